@@ -6,7 +6,7 @@ mod rules;
 use crate::ask::{Console, Refused, User};
 use crate::form::{Forms, Part, Sent, Wanted, answer, invalid};
 use crate::frame::{Frame, back_to, html};
-use crate::text::{self, encoded, things};
+use crate::text::{count, encoded, is, things};
 use api::Permission;
 use api::types::SessionType;
 use api::types::policy::{
@@ -102,24 +102,20 @@ fn sentence(
     let mut told = Vec::new();
     if let Some(all) = subscribers {
         let fixed = all.iter().filter(|one| one.session_type == SessionType::Static && one.allowed);
-        let out = all.iter().filter(|one| !one.allowed).count() as u64;
         let fixed = things(fixed.count() as u64, "subscriber");
-        told.push(format!("{fixed} may pass with a fixed address, {} kept out.", are(out)));
+        let out = all.iter().filter(|one| !one.allowed).count() as u64;
+        let (out, are) = (count(out), is(out));
+        told.push(format!("{fixed} may pass with a fixed address, {out} {are} kept out."));
     }
     if let Some(bans) = bans {
-        let is = if bans == 1 { "is" } else { "are" };
-        told.push(format!("{} {is} banned.", things(bans as u64, "network")));
+        let bans = bans as u64;
+        told.push(format!("{} {} banned.", things(bans, "network"), is(bans)));
     }
     if let Some(rules) = rules {
         let on = rules.iter().filter(|rule| rule.is_on).count() as u64;
-        let is = if on == 1 { "is" } else { "are" };
-        told.push(format!("{} {is} in force.", things(on, "firewall rule")));
+        told.push(format!("{} {} in force.", things(on, "firewall rule"), is(on)));
     }
     told.join(" ")
-}
-
-fn are(n: u64) -> String {
-    format!("{} {}", text::count(n), if n == 1 { "is" } else { "are" })
 }
 
 fn ban(ban: &BanInfo, frame: &Frame) -> Ban {
@@ -190,7 +186,11 @@ fn subscriber_path(address: Ipv4Addr, what: &str) -> String {
     format!("/api/v1/policy/subscribers/{address}{what}")
 }
 
-async fn set_allowed(user: &User, address: Ipv4Addr, allowed: bool) -> Result<(), Refused> {
+pub(crate) async fn set_allowed(
+    user: &User,
+    address: Ipv4Addr,
+    allowed: bool,
+) -> Result<(), Refused> {
     let path = subscriber_path(address, "/allowed");
     let request = AllowedRequest { allowed };
     user.send::<Value>(Method::PUT, &path, Some(&request)).await.map(drop)

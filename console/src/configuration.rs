@@ -6,7 +6,7 @@ mod versions;
 use crate::ask::{Console, Refused, User};
 use crate::form::{Forms, Part, Sent, Wanted, answer, invalid};
 use crate::frame::{Frame, go_to, html};
-use crate::text::things;
+use crate::text::{encoded, is, things};
 use api::types::config::{
     ArchiveList, CommitRequest, CommitResponse, CompareResponse, ConfigChange, ConfigView,
     DeleteRequest, DiscardResponse, EditResponse, RollbackRequest, SetRequest, keys, path,
@@ -117,14 +117,14 @@ fn news(shown: &CompareResponse) -> String {
     if shown.count == 0 {
         return "Nothing is being changed.".to_owned();
     }
-    let what = things(shown.count as u64, "value");
+    let count = shown.count as u64;
+    let (what, is) = (things(count, "value"), is(count));
     let who = shown.editors.join(" and ");
     let state = if shown.errors.is_empty() {
         "Nothing of it is in force yet."
     } else {
         "It cannot be put into force yet."
     };
-    let is = if shown.count == 1 { "is" } else { "are" };
     format!("{what} {is} being changed by {who}. {state}")
 }
 
@@ -191,7 +191,7 @@ async fn show(
 
 /// The way to a place on the page.
 fn link(at: &str) -> String {
-    format!("/configuration?at={}#tree", crate::text::encoded(at))
+    format!("/configuration?at={}#tree", encoded(at))
 }
 
 /// Another page after something was done, or this one with the reason why it was not.

@@ -20,7 +20,7 @@ use loss::{Loss, losses};
 use serde::Deserialize;
 
 /// How far back the page looks, in seconds.
-const PAST_S: u64 = 3600;
+pub(crate) const PAST_S: u64 = 3600;
 /// Parts of the list of ended sessions that are read for a page, each with a thousand.
 const PARTS: usize = 10;
 

@@ -86,8 +86,8 @@ impl Sent {
 
     /// What is wrong with a field.
     pub(crate) fn wrong(&self, name: &str) -> Option<&str> {
-        let here = self.wrong.iter().filter(|error| self.is_here(error));
-        here.filter(|error| field(&error.path) == name).map(|error| &*error.message).next()
+        let is_it = |error: &&FieldError| field(&error.path) == name && self.is_here(error);
+        self.wrong.iter().find(is_it).map(|error| &*error.message)
     }
 
     /// What is wrong with no field of the form.
@@ -115,15 +115,18 @@ impl Forms {
         Self(Some((name, sent)))
     }
 
+    fn refused(&self, name: &str) -> Option<&Sent> {
+        self.0.as_ref().filter(|(known, _)| *known == name).map(|(_, sent)| sent)
+    }
+
     pub(crate) fn get(&self, name: &str) -> &Sent {
         const EMPTY: &Sent = &Sent { fields: Vec::new(), wrong: Vec::new() };
-        self.0.as_ref().filter(|(known, _)| *known == name).map_or(EMPTY, |(_, sent)| sent)
+        self.refused(name).unwrap_or(EMPTY)
     }
 
     /// The form, or what stands in it at first.
     pub(crate) fn or(&self, name: &str, first: impl Into<Sent>) -> Sent {
-        let sent = self.0.as_ref().filter(|(known, _)| *known == name);
-        sent.map_or_else(|| first.into(), |(_, sent)| sent.clone())
+        self.refused(name).cloned().unwrap_or_else(|| first.into())
     }
 }
 

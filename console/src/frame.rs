@@ -53,6 +53,8 @@ pub(crate) struct Frame {
     may: PermissionSet,
     pub(crate) site: String,
     pub(crate) node: String,
+    /// For how long the node has been up, in seconds; without end when it does not tell.
+    pub(crate) up_s: u64,
     pub(crate) clock: Clock,
     /// What the last form has done.
     pub(crate) done: Option<String>,
@@ -70,6 +72,7 @@ impl Frame {
             user.get::<Pending>("/api/v1/pending?consistency=local"),
         );
         // A role that may not see one of them has the page without it.
+        let up_s = health.as_ref().map_or(u64::MAX, |health| health.uptime_s);
         let (node, zone) = health.map(|health| (health.node, health.timezone)).unwrap_or_default();
         Self {
             title: title.into(),
@@ -78,6 +81,7 @@ impl Frame {
             may: user.may(),
             site: general.map(|general| general.name).unwrap_or_default(),
             node,
+            up_s,
             clock: Clock::new(&zone, now()),
             done: None,
             is_undone: user.is_undone,

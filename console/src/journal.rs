@@ -10,7 +10,7 @@ use crate::clock::Clock;
 use crate::form::Sent;
 use crate::frame::{Frame, html};
 use crate::text;
-use api::types::ClusterStatus;
+use api::types::{Member, MemberList};
 use api::{ApiError, Permission};
 use askama::Template;
 use axum::Router;
@@ -24,7 +24,7 @@ use timeline::{Entry, Place, Show, Stretch, Wanted, blocks, read};
 /// Entries on a page.
 const PAGE: usize = 100;
 /// Records that are looked through for a page when only some are wanted.
-const SEARCHED: u32 = 500;
+const SEARCHED: usize = 500;
 
 /// A filter, and where the page begins.
 #[derive(Default, Deserialize)]
@@ -40,7 +40,7 @@ impl Asked {
     fn wanted(&self) -> Wanted {
         let (show, search) = (Show::read(&self.show), self.search.trim().to_lowercase());
         let is_all = show == Show::All && search.is_empty();
-        let records = if is_all { u32::try_from(PAGE).unwrap_or(SEARCHED) } else { SEARCHED };
+        let records = if is_all { PAGE } else { SEARCHED };
         Wanted { show, search, records, most: PAGE }
     }
 
@@ -109,9 +109,7 @@ fn sentence(stretch: &Stretch, frame: &Frame) -> String {
             None => "Nothing like that is kept.".to_owned(),
         };
     };
-    let count = |fits: fn(&&Entry) -> bool| {
-        u64::try_from(stretch.entries.iter().filter(fits).count()).unwrap_or(u64::MAX)
-    };
+    let count = |fits: fn(&&Entry) -> bool| stretch.entries.iter().filter(fits).count() as u64;
     let mut told = Vec::new();
     match count(|entry| entry.is_person) {
         0 => {}
@@ -128,23 +126,19 @@ fn sentence(stretch: &Stretch, frame: &Frame) -> String {
     format!("Since {} {}.", frame.clock.when(oldest.at_s), told.join(", and "))
 }
 
-fn others(status: &ClusterStatus, node: &str) -> Vec<Other> {
-    let others = status.nodes.iter().filter(|other| other.name != node);
-    let other = |other: &api::types::NodeStatus| Other {
-        name: other.name.clone(),
-        address: other.api_addr.to_string(),
-    };
-    others.map(other).collect()
+fn others(members: Vec<Member>, node: &str) -> Vec<Other> {
+    let others = members.into_iter().filter(|other| other.name != node);
+    others.map(|other| Other { address: other.api_addr.to_string(), name: other.name }).collect()
 }
 
 async fn show(user: User, Query(asked): Query<Asked>) -> Result<Response, Refused> {
     let wanted = asked.wanted();
-    let (stretch, frame, status) = tokio::join!(
+    let (stretch, frame, members) = tokio::join!(
         read(&user, &wanted, asked.place()),
         Frame::of(&user, "/journal", "Journal"),
-        user.get::<ClusterStatus>("/api/v1/cluster"),
+        user.get::<MemberList>("/api/v1/cluster/members"),
     );
-    let (stretch, frame) = (stretch?, frame);
+    let stretch = stretch?;
     let sentence = sentence(&stretch, &frame);
     let older = stretch.next.as_ref().map(|place| {
         let audit = place.audit.as_deref().map(text::encoded).unwrap_or_default();
@@ -159,7 +153,7 @@ async fn show(user: User, Query(asked): Query<Asked>) -> Result<Response, Refuse
         sentence,
         blocks: blocks(stretch.entries).into_iter().map(block).collect(),
         older,
-        others: status.map(|status| others(&status, &frame.node)).unwrap_or_default(),
+        others: members.map(|list| others(list.members, &frame.node)).unwrap_or_default(),
         sees_people: user.may().contains(Permission::UsersRead),
         sees_node: user.may().contains(Permission::LogsView),
         asked,

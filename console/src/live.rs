@@ -1,6 +1,9 @@
 //! What moves on a page: a WebSocket sends the parts that have changed.
 
+use crate::ask::Refused;
 use crate::clock::Clock;
+use crate::verdict::Verdict;
+use askama::Template;
 use axum::extract::ws::{Message, WebSocket};
 use serde::Serialize;
 use std::collections::BTreeMap;
@@ -15,13 +18,26 @@ pub(crate) struct Part {
     pub(crate) html: String,
 }
 
+impl Part {
+    pub(crate) fn of(name: &'static str, template: &impl Template) -> Result<Self, Refused> {
+        Ok(Self { name, html: template.render().map_err(Refused::fault)? })
+    }
+}
+
 /// What a page shows at a moment.
 #[derive(Debug)]
 pub(crate) struct Now {
-    /// The sentence on top, which is the title of the page as well.
-    pub(crate) sentence: String,
+    /// What stands on top. Its sentence is the title of the page as well.
+    pub(crate) verdict: Verdict,
     pub(crate) clock: Clock,
     pub(crate) parts: Vec<Part>,
+}
+
+impl Now {
+    /// The text of a part, which is HTML already; empty when the page has no such part.
+    pub(crate) fn part(&self, name: &str) -> &str {
+        self.parts.iter().find(|part| part.name == name).map_or("", |part| &part.html)
+    }
 }
 
 /// What a browser puts into the page.
@@ -67,7 +83,7 @@ impl Viewer {
         let new = now.parts.iter().filter(|part| !old.contains(part));
         let parts = new.map(|part| (part.name, part.html.as_str())).collect();
         // A frame without parts says that all is as it was.
-        let frame = Frame { title: &now.sentence, time: now.clock.time(), parts };
+        let frame = Frame { title: &now.verdict.sentence, time: now.clock.time(), parts };
         let Ok(text) = serde_json::to_string(&frame) else { return false };
         let is_sent = self.socket.send(Message::Text(text.into())).await.is_ok();
         self.shown = Some(now);

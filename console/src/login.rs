@@ -162,7 +162,7 @@ async fn show(Query(Next { next }): Query<Next>) -> Response {
 }
 
 /// The browser with its new cookies, on the page that was wanted.
-fn logged_in(tokens: &TokenAnswer, next: &str) -> Response {
+fn logged_in(tokens: &TokenAnswer, next: Option<&str>) -> Response {
     let mut cookies =
         vec![(SET_COOKIE, set_cookie(ACCESS, tokens.access_token.expose(), tokens.expires_in))];
     if let Some(refresh) = &tokens.refresh_token {
@@ -171,7 +171,7 @@ fn logged_in(tokens: &TokenAnswer, next: &str) -> Response {
         let max_age_s = until.saturating_sub(since);
         cookies.push((SET_COOKIE, set_cookie(REFRESH, refresh.expose(), max_age_s)));
     }
-    (AppendHeaders(cookies), go_to(next)).into_response()
+    (AppendHeaders(cookies), go_to(own_page(next))).into_response()
 }
 
 #[derive(Deserialize)]
@@ -186,18 +186,17 @@ async fn by_password(
     ConnectInfo(peer): ConnectInfo<SocketAddr>,
     Form(Password { username, password, next }): Form<Password>,
 ) -> Response {
-    let next = own_page(next.as_deref());
     let request = LoginRequest { username: username.trim().to_owned(), password };
     let asked = (Method::POST, "/api/v1/auth/login");
     match console.send(Some(peer), None, asked, Some(&request)).await {
-        Ok(LoginAnswer::Tokens(tokens)) => logged_in(&tokens, next),
+        Ok(LoginAnswer::Tokens(tokens)) => logged_in(&tokens, next.as_deref()),
         Ok(LoginAnswer::Challenge(wanted)) => {
             let challenge = Some(wanted.challenge.expose().to_owned());
-            html(&Page { challenge, ..Page::new(Some(next)) })
+            html(&Page { challenge, ..Page::new(next.as_deref()) })
         }
         Err(refused) => {
             let wrong = Some(refused.to_string());
-            again(&refused, &Page { username, wrong, ..Page::new(Some(next)) })
+            again(&refused, &Page { username, wrong, ..Page::new(next.as_deref()) })
         }
     }
 }
@@ -214,7 +213,6 @@ async fn by_code(
     ConnectInfo(peer): ConnectInfo<SocketAddr>,
     Form(Code { challenge, code, next }): Form<Code>,
 ) -> Response {
-    let next = own_page(next.as_deref());
     let same = Some(challenge.expose().to_owned());
     let request = TotpLoginRequest {
         challenge: Some(challenge),
@@ -223,10 +221,10 @@ async fn by_code(
     };
     let asked = (Method::POST, "/api/v1/auth/totp/login");
     match console.send::<TokenAnswer>(Some(peer), None, asked, Some(&request)).await {
-        Ok(tokens) => logged_in(&tokens, next),
+        Ok(tokens) => logged_in(&tokens, next.as_deref()),
         Err(refused) => {
             let wrong = Some(refused.to_string());
-            again(&refused, &Page { challenge: same, wrong, ..Page::new(Some(next)) })
+            again(&refused, &Page { challenge: same, wrong, ..Page::new(next.as_deref()) })
         }
     }
 }
@@ -238,15 +236,16 @@ async fn renew(
     headers: HeaderMap,
     Query(Next { next }): Query<Next>,
 ) -> Response {
-    let next = own_page(next.as_deref());
     let Some(refresh_token) = cookie(&headers, REFRESH) else {
-        return html(&Page::new(Some(next)));
+        return html(&Page::new(next.as_deref()));
     };
     let asked = (Method::POST, "/api/v1/auth/refresh");
     let request = RefreshRequest { refresh_token };
     match console.send::<TokenAnswer>(Some(peer), None, asked, Some(&request)).await {
-        Ok(tokens) => logged_in(&tokens, next),
-        Err(refused) if refused.status == StatusCode::UNAUTHORIZED => html(&Page::new(Some(next))),
+        Ok(tokens) => logged_in(&tokens, next.as_deref()),
+        Err(refused) if refused.status == StatusCode::UNAUTHORIZED => {
+            html(&Page::new(next.as_deref()))
+        }
         Err(refused) => trouble(&refused),
     }
 }

@@ -8,7 +8,7 @@ mod watched;
 use crate::ask::{Console, Refused, User};
 use crate::capacity::{almost_full, growth};
 use crate::chart::{self, Curve};
-use crate::clock::{Clock, now};
+use crate::clock::Clock;
 use crate::cluster::takeovers::{last, takeovers};
 use crate::drawing::{Drawing, draw};
 use crate::frame::{Frame, first_page, go_to, html};
@@ -17,7 +17,6 @@ use crate::verdict::{Worry, verdict};
 use api::Permission;
 use api::types::address::PoolList;
 use api::types::history::{HistoryList, Pending};
-use api::types::network::SystemHealth;
 use api::types::past::DisturbanceList;
 use api::types::{AuditList, ClusterStatus, SubscriberTotals};
 use askama::Template;
@@ -75,20 +74,9 @@ struct Recent<'a> {
 struct Overview<'a> {
     frame: Frame,
     span: &'static str,
-    parts: &'a [Part],
+    present: &'a Now,
     curves: Vec<Curve>,
     marks: Vec<Mark>,
-}
-
-impl Overview<'_> {
-    /// The text of a part, which is HTML already.
-    fn part(&self, name: &str) -> &str {
-        self.parts.iter().find(|part| part.name == name).map_or("", |part| &part.html)
-    }
-}
-
-fn part(name: &'static str, template: &impl Template) -> Result<Part, Refused> {
-    Ok(Part { name, html: template.render().map_err(Refused::fault)? })
 }
 
 /// Everything that changes, as the user may see it.
@@ -116,16 +104,16 @@ async fn at_present(user: &User) -> Result<Arc<Now>, Refused> {
     needs.extend(full.map(|text| Need { text, link: "/capacity" }));
     let news = news(audit, disturbances, &takeovers);
     let mut parts = vec![
-        part("verdict", &verdict)?,
-        part("takeover", &LastTakeover { last: last(&takeovers, now) })?,
-        part("drawing", &Picture { drawing: draw(&status, &takeovers, now) })?,
-        part("needs", &Needs { needs, is_worried: verdict.worry != Worry::None })?,
-        part("recent", &Recent { news, clock: &clock })?,
+        Part::of("verdict", &verdict)?,
+        Part::of("takeover", &LastTakeover { last: last(&takeovers, now) })?,
+        Part::of("drawing", &Picture { drawing: draw(&status, &takeovers, now) })?,
+        Part::of("needs", &Needs { needs, is_worried: verdict.worry != Worry::None })?,
+        Part::of("recent", &Recent { news, clock: &clock })?,
     ];
     if let Ok(totals) = totals {
-        parts.push(part("totals", &Totals { totals })?);
+        parts.push(Part::of("totals", &Totals { totals })?);
     }
-    Ok(Arc::new(Now { sentence: verdict.sentence, clock, parts }))
+    Ok(Arc::new(Now { verdict, clock, parts }))
 }
 
 /// The same for everybody who asks in this second.
@@ -138,20 +126,18 @@ async fn show(user: User) -> Result<Response, Refused> {
         return Ok(go_to(first_page(user.may())));
     }
     let present = latest(&user).await?;
-    let to = now().as_secs();
-    let health = user.get::<SystemHealth>("/api/v1/system/health").await;
-    let up_s = health.map_or(u64::MAX, |health| health.uptime_s);
-    let (span_s, name) = SPANS.into_iter().find(|(s, _)| *s >= up_s).unwrap_or(SPANS[3]);
+    let frame = Frame::of(&user, "/", &*present.verdict.sentence).await;
+    let to = frame.clock.now.as_secs();
+    let (span_s, name) = SPANS.into_iter().find(|(s, _)| *s >= frame.up_s).unwrap_or(SPANS[3]);
     let span = (to.saturating_sub(span_s), to);
-    let (frame, curves, commits, takeovers) = tokio::join!(
-        Frame::of(&user, "/", &*present.sentence),
+    let (curves, commits, takeovers) = tokio::join!(
         curves(&user, span),
         user.get::<HistoryList>("/api/v1/config/history?limit=50&consistency=local"),
         takeovers(&user),
     );
     let commits = commits.map(|list| list.versions).unwrap_or_default();
     let marks = marks(commits, &takeovers.unwrap_or_default(), span, &frame.clock);
-    Ok(html(&Overview { frame, span: name, parts: &present.parts, curves, marks }))
+    Ok(html(&Overview { frame, span: name, present: &present, curves, marks }))
 }
 
 pub(crate) fn routes() -> Router<Console> {

@@ -13,7 +13,7 @@ mod watched;
 use crate::ask::{Console, Refused, User};
 use crate::form::{Forms, Sent};
 use crate::frame::{Frame, html};
-use crate::live::Part;
+use crate::live::Now;
 use crate::text::encoded;
 use api::Permission;
 use api::types::local_user::{RefusedLogin, UsageDay, UsageList, customer_name};
@@ -24,8 +24,8 @@ use axum::extract::{Path, Query};
 use axum::response::{Redirect, Response};
 use axum::routing::{get, post};
 use deeds::{Deed, deeds};
-pub(crate) use facts::rates;
 use facts::{Fact, contract, ticket};
+pub(crate) use facts::{plan_rate, rates};
 use known::Known;
 use model::SessionId;
 pub(crate) use past::why;
@@ -63,7 +63,7 @@ impl Asked {
 struct Page {
     frame: Frame,
     known: Known,
-    parts: Vec<Part>,
+    present: Now,
     strip: Strip,
     contract: Vec<Fact>,
     days: Vec<UsageDay>,
@@ -79,11 +79,6 @@ struct Page {
 }
 
 impl Page {
-    /// The text of a part, which is HTML already.
-    fn part(&self, name: &str) -> &str {
-        self.parts.iter().find(|part| part.name == name).map_or("", |part| &part.html)
-    }
-
     fn last_refused(&self) -> &[RefusedLogin] {
         &self.known.refused[..self.known.refused.len().min(REFUSED)]
     }
@@ -98,16 +93,18 @@ async fn days(user: &User, account: &str) -> Vec<UsageDay> {
 }
 
 async fn page(user: &User, name: &str, asked: &Asked, forms: Forms) -> Result<Page, Refused> {
-    let (mut frame, known) =
-        tokio::join!(Frame::of(user, "/subscribers", ""), Known::of(user, name, asked.session));
+    let (mut frame, known) = tokio::join!(
+        Frame::of(user, "/subscribers", ""),
+        Known::of(user, name, asked.session, true)
+    );
     let known = known?;
     let (days, audit) = tokio::join!(
         days(user, known.account()),
         user.get::<AuditList>("/api/v1/auth/audit?limit=1000"),
     );
-    let (verdict, parts) = present(&known, None, true, &frame.clock)?;
-    let ticket = ticket(&known, &verdict, &frame.clock);
-    frame.title = verdict.sentence;
+    let present = present(&known, None, true, frame.clock.clone())?;
+    let ticket = ticket(&known, &present.verdict, &frame.clock);
+    frame.title.clone_from(&present.verdict.sentence);
     frame.done = asked.words().map(str::to_owned);
     Ok(Page {
         rate: actions::rate_form(&known, &forms),
@@ -118,7 +115,7 @@ async fn page(user: &User, name: &str, asked: &Asked, forms: Forms) -> Result<Pa
         strip: strip(&known, frame.clock.now),
         frame,
         known,
-        parts,
+        present,
         days,
         ticket,
         forms,

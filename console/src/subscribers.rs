@@ -10,7 +10,8 @@ mod waiting;
 use crate::ask::{Console, Refused, User};
 use crate::form::Sent;
 use crate::frame::{Frame, go_to, html};
-use crate::text::{count, encoded, things};
+use crate::subscriber::known::STILL_TRIES_S;
+use crate::text::{count, encoded, is, things};
 use api::types::local_user::{RefusedList, RefusedLogin};
 use api::types::policy::WaitingList;
 use api::types::{SubscriberList, SubscriberSummary, SubscriberTotals};
@@ -33,8 +34,11 @@ const LISTS: &[(&str, &str)] = &[
     ("/subscribers/customers", "Customers"),
 ];
 
-/// Who was refused within this time still wants in, in seconds: routers go on dialling.
-const STILL_TRIES_S: u64 = 900;
+/// Those of some values that are not empty, as further parts of a question to the API.
+fn given<const N: usize>(values: [(&str, &str); N]) -> String {
+    let given = values.iter().filter(|(_, value)| !value.is_empty());
+    given.map(|(name, value)| format!("&{name}={}", encoded(value))).collect()
+}
 
 /// Which sessions.
 #[derive(Clone, Debug, Default, Deserialize)]
@@ -63,16 +67,8 @@ impl Asked {
 
     /// The same in a question to the API.
     fn query(&self) -> String {
-        let search = match self.search.trim() {
-            "" => String::new(),
-            search => format!("&search={}", encoded(search)),
-        };
-        let kind = match self.kind.as_str() {
-            "" => String::new(),
-            kind => format!("&type={}", encoded(kind)),
-        };
-        let after = self.after.map(|after| format!("&after={after}")).unwrap_or_default();
-        format!("{search}{kind}{after}")
+        let after = self.after.map(|after| after.to_string()).unwrap_or_default();
+        given([("search", self.search.trim()), ("type", &self.kind), ("after", &after)])
     }
 }
 
@@ -112,10 +108,12 @@ fn online(totals: &SubscriberTotals) -> String {
     let kinds =
         kinds.iter().filter(|(n, _)| *n > 0).map(|(n, kind)| format!("{} {kind}", count(*n)));
     let kinds: Vec<_> = kinds.collect();
-    let verb = if totals.total == 1 { "is" } else { "are" };
     match &kinds[..] {
         [] => "Nobody is online.".to_owned(),
-        _ => format!("{} {verb} online: {}.", count(totals.total), kinds.join(", ")),
+        _ => {
+            let (all, is) = (count(totals.total), is(totals.total));
+            format!("{all} {is} online: {}.", kinds.join(", "))
+        }
     }
 }
 
@@ -166,8 +164,8 @@ async fn search(user: &User, asked: Asked) -> Result<Response, Refused> {
     if let Some(name) = found.only(&asked) {
         return Ok(go_to(&format!("/customer/{}", encoded(name))));
     }
-    frame.title = found.words(asked.search.trim());
     let offline = found.offline();
+    frame.title = found.words(asked.search.trim(), offline.len());
     let (sessions, next) = (found.sessions.sessions, found.sessions.next);
     Ok(html(&Page { frame, leads: Vec::new(), asked, sessions, next, offline }))
 }

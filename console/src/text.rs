@@ -20,6 +20,11 @@ pub(crate) fn things(n: u64, what: &str) -> String {
     format!("{} {what}{}", count(n), if n == 1 { "" } else { "s" })
 }
 
+/// What follows a number of things: `1 session is`, `2 sessions are`.
+pub(crate) fn is(n: u64) -> &'static str {
+    if n == 1 { "is" } else { "are" }
+}
+
 /// A text as one part of a path, or as a value in a query.
 pub(crate) fn encoded(text: &str) -> String {
     let mut path = String::with_capacity(text.len());

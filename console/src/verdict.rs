@@ -1,6 +1,6 @@
 //! The sentence on top of the first page: is everything served, and what would the next failure do?
 
-use api::types::{ClusterStatus, GroupStatus, NodeStatus};
+use api::types::{ClusterStatus, GroupNodeStatus, GroupStatus, NodeStatus};
 use askama::Template;
 use model::{Fence, NodeRole};
 
@@ -54,20 +54,24 @@ fn list(names: &[&str]) -> String {
     }
 }
 
-fn is_served(group: &GroupStatus) -> bool {
+/// Whether somebody forwards the packets of a group.
+pub(crate) fn is_served(group: &GroupStatus) -> bool {
     group.fence == Some(Fence::Open)
+}
+
+/// The nodes that do not own a group.
+fn others(group: &GroupStatus) -> impl Iterator<Item = &GroupNodeStatus> {
+    group.nodes.iter().filter(|node| Some(&node.name) != group.owner.as_ref())
 }
 
 /// The nodes that could take a group from its owner now.
 fn successors(group: &GroupStatus) -> impl Iterator<Item = &str> {
-    let others = group.nodes.iter().filter(|node| Some(&node.name) != group.owner.as_ref());
-    others.filter(|node| node.eligible).map(|node| node.name.as_str())
+    others(group).filter(|node| node.eligible).map(|node| node.name.as_str())
 }
 
 /// Why no other node could take a group over.
 fn obstacle(group: &GroupStatus) -> String {
-    let others = group.nodes.iter().filter(|node| Some(&node.name) != group.owner.as_ref());
-    let reasons: Vec<String> = others
+    let reasons: Vec<String> = others(group)
         .map(|node| match &node.reason {
             Some(reason) => format!("{}: {reason}", node.name),
             None => format!("{} is not ready", node.name),

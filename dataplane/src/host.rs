@@ -307,18 +307,25 @@ fn parse_routes(json: &str) -> Result<Vec<HostRoute>, DataplaneError> {
     Ok(routes.into_iter().filter(wanted).map(route).collect())
 }
 
-/// What FRR says of BGP; `socket` is the folder with the sockets of its daemons, when it is another than
+/// What FRR answers to a command; `socket` is the folder with the sockets of its daemons, when it is another than
 /// Debian's.
 ///
 /// # Errors
 /// [`DataplaneError::ToolMissing`] without FRR, and what `vtysh` says when its daemons do not run.
-pub async fn bgp_summary(socket: Option<&Path>) -> Result<BgpSummary, DataplaneError> {
-    let mut args = vec!["-c", "show bgp ipv4 unicast summary json"];
+pub async fn ask_frr(command: &str, socket: Option<&Path>) -> Result<String, DataplaneError> {
+    let mut args = vec!["-c", command];
     if let Some(socket) = socket.and_then(Path::to_str) {
         args.extend(["--vty_socket", socket]);
     }
-    let text = VTYSH.run(&args, "").await?;
-    parse_bgp(&text)
+    VTYSH.run(&args, "").await
+}
+
+/// What FRR says of BGP.
+///
+/// # Errors
+/// Those of [`ask_frr`].
+pub async fn bgp_summary(socket: Option<&Path>) -> Result<BgpSummary, DataplaneError> {
+    parse_bgp(&ask_frr("show bgp ipv4 unicast summary json", socket).await?)
 }
 
 #[derive(Default, Deserialize)]

@@ -81,7 +81,7 @@ pub use priority::raise_thread_priority;
 pub use static_route::{ELSEWHERE_TABLE, RoutesSet, STATIC_ROUTE_PROTOCOL, StaticRoutes};
 pub use steering::spread_first_queue;
 pub use tc::Shaped;
-pub use tool::Tool;
+pub use tool::{Tool, VTYSH};
 
 use kernel::Kernel;
 use model::firewall::{ClusterAccess, Firewall};

@@ -23,7 +23,8 @@ pub struct Tool {
 
 pub(crate) const TC: Tool = Tool { program: "tc", package: "iproute2" };
 pub(crate) const IP: Tool = Tool { program: "ip", package: "iproute2" };
-pub(crate) const VTYSH: Tool = Tool { program: "vtysh", package: "frr" };
+/// The shell of FRR.
+pub const VTYSH: Tool = Tool { program: "vtysh", package: "frr" };
 pub(crate) const HOSTNAMECTL: Tool = Tool { program: "hostnamectl", package: "systemd" };
 pub(crate) const TIMEDATECTL: Tool = Tool { program: "timedatectl", package: "systemd" };
 pub(crate) const NFT: Tool = Tool { program: "nft", package: "nftables" };

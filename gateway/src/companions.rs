@@ -51,6 +51,11 @@ pub struct Change {
     judged: String,
 }
 
+/// Whether both configurations say the same of companions, whose plans look at no other sections.
+fn has_same_settings(a: &Configuration, b: &Configuration) -> bool {
+    a.time == b.time && a.dns == b.dns
+}
+
 /// What companions would do otherwise with `after` than with `before`; those that end are left out.
 #[must_use]
 pub fn changes(
@@ -59,6 +64,9 @@ pub fn changes(
     state: &State,
     local: &Local,
 ) -> Vec<Change> {
+    if has_same_settings(before, after) {
+        return Vec::new();
+    }
     let site = Site::of(state);
     let change = |daemon: &'static Daemon| {
         let places = Places::of(daemon, &local.config.name);
@@ -139,6 +147,12 @@ impl Companions {
     /// How one of them is; `None` where none runs.
     pub async fn get(&self, name: &str) -> Option<ServiceInfo> {
         Some(self.find(name)?.info().await)
+    }
+
+    /// Whether one of them runs.
+    #[must_use]
+    pub fn is_running(&self, name: &str) -> bool {
+        self.find(name).is_some_and(|companion| companion.condition.borrow().running)
     }
 
     /// Whether each runs that should, and how often it died, by name.

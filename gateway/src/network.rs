@@ -8,10 +8,10 @@ pub use other_members::{OtherMember, diverts, others_with_routes, spare};
 
 use crate::clock;
 use crate::config::Config;
-use crate::settings::{RUNNING, settings};
+use crate::settings::{replaced, settings, version};
 use api::types::Configuration;
 use dataplane::{DataplaneError, Drift, Interfaces, LinkEvents, Monitor, StaticRoutes, host};
-use model::{Collection, NodeRole, StaticRoute};
+use model::{NodeRole, StaticRoute};
 use raft_store::{State, Store};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -33,15 +33,10 @@ pub async fn keep(store: Store, own: Arc<Config>) {
             return;
         }
     };
-    let mut applied = store.applied();
     let mut monitor = Monitor::open().ok();
     let mut links = LinkEvents::open().ok();
     loop {
-        applied.borrow_and_update();
         let state = store.state();
-        let version =
-            |s: &State| s.document(Collection::Config, RUNNING).map(|document| document.modified);
-        let now = version(&state);
         let config = settings(&state);
         // Routes lead through interfaces.
         if let Err(error) = keeper.set_interfaces(&config, &state).await {
@@ -50,7 +45,6 @@ pub async fn keep(store: Store, own: Arc<Config>) {
         if let Err(error) = keeper.set_routes(&config, &state).await {
             error!(event = "TANDEM-ROUTES-FAILED", %error, "static routes cannot be compared");
         }
-        let committed = applied.wait_for(|_| version(&store.state()) != now);
         let taken = async {
             tokio::select! {
                 () = taken(&mut monitor) => {}
@@ -59,7 +53,7 @@ pub async fn keep(store: Store, own: Arc<Config>) {
             clock::until(Some(clock::now() + AFTER)).await;
         };
         tokio::select! {
-            committed = committed => if committed.is_err() { return },
+            committed = replaced(&store, version(&state)) => if committed.is_err() { return },
             () = taken => {}
             () = clock::until(Some(clock::now() + LOOK)) => {}
         }

@@ -32,7 +32,7 @@ pub use gap_notes::tell_gaps;
 const LOOK: Duration = Duration::from_millis(50);
 /// Pause after a takeover that did not succeed.
 const RETRY_PAUSE: Duration = Duration::from_millis(50);
-/// How long one proposal of an `Acquire` may take.
+/// How long the proposal of a new owner may take.
 const ACQUIRE_TIMEOUT: Duration = Duration::from_millis(500);
 /// How often a takeover goes above the epoch that a voter has told.
 const SEALS_MAX: usize = 3;
@@ -473,7 +473,7 @@ impl Drop for Moving {
 /// Follows committed ownership on a data node: acquires and releases the lease.
 ///
 /// What the state says at start is not taken up: after a restart a node becomes owner only by a new
-/// `Acquire`, since its former promises may have ended.
+/// entry, since its former promises may have ended.
 pub async fn follow(local: Local) {
     let mut from = local.store.state().applied();
     loop {

@@ -8,5 +8,5 @@ mod scan;
 pub mod users;
 
 pub use firewall::{cluster_access, wanted_firewall};
-pub use running::{RUNNING, Running, running, settings, unreadable, watch};
+pub use running::{RUNNING, Running, replaced, running, settings, unreadable, version, watch};
 pub use scan::scan;

@@ -1,6 +1,7 @@
 //! Block lists of the name service: one node fetches them, and the log gives their names to all.
 
 use crate::audit::Journal;
+use crate::outbound::web_client;
 use api::ApiError;
 use api::types::config::{BlocklistConfig, BlocklistFormat, DnsConfig};
 use gateway::clock;
@@ -159,14 +160,7 @@ pub(crate) async fn refresh(
 
 /// The names of a list, one on each line, and the size of its file.
 async fn fetch(list: &BlocklistConfig) -> Result<(String, usize), String> {
-    let client = reqwest::Client::builder()
-        .timeout(FETCH_TIMEOUT)
-        .connect_timeout(CONNECT_TIMEOUT)
-        // The URL was chosen by an operator; where it points to is not for the list's keeper to choose.
-        .redirect(reqwest::redirect::Policy::none())
-        .user_agent(concat!("tandem/", env!("CARGO_PKG_VERSION")))
-        .build()
-        .map_err(|e| e.to_string())?;
+    let client = web_client(FETCH_TIMEOUT, CONNECT_TIMEOUT).map_err(|e| e.to_string())?;
     let answer = client.get(&list.url).send().await;
     let mut answer = answer.map_err(|e| e.without_url().to_string())?;
     if !answer.status().is_success() {

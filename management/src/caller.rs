@@ -3,7 +3,7 @@
 mod identity;
 pub(crate) mod jwt;
 
-pub use identity::{FirstStep, Hold, Identity, LoginOutcome, Origin, Presented, Refresh, Session};
+pub use identity::{FirstStep, Hold, Identity, Origin, Presented, Refresh, Session};
 pub use jwt::Claims;
 
 use api::types::CredentialKind;

@@ -18,6 +18,7 @@ pub(crate) mod machine;
 pub mod metrics;
 mod moves;
 pub mod operations;
+mod outbound;
 mod password;
 pub mod phase;
 pub mod policy;

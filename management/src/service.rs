@@ -12,6 +12,7 @@ use gateway::clock;
 use gateway::member::Member;
 use model::{ClusterId, Secret, UnixMs};
 use raft_store::{Command, Committed, State};
+use serde_json::Value;
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, OnceLock};
 
@@ -88,6 +89,23 @@ impl Api {
         client: Option<(u64, u64)>,
     ) -> Result<Committed, WriteError> {
         self.journal().map_err(WriteError::Failed)?.propose(command, client).await
+    }
+
+    /// Does what is no entry of the log. Its record is there before, and then says what became of it.
+    pub(crate) async fn noted<T: Send>(
+        &self,
+        who: &Who,
+        act: Act,
+        after: Value,
+        work: impl Future<Output = Result<T, ApiError>> + Send,
+    ) -> Result<T, ApiError> {
+        let journal = self.journal()?;
+        let note = journal.begin(who, act).await;
+        let done = work.await;
+        let outcome =
+            done.as_ref().err().map_or_else(|| "done".to_owned(), |e| format!("refused: {e}"));
+        journal.end(note, &outcome, after).await;
+        done
     }
 
     /// Random octets; the same ones for the same `Idempotency-Key` of the same user, so that a

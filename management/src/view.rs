@@ -14,8 +14,8 @@ use gateway::member::Member;
 use gateway::peer::Status;
 use gateway::serving::Serving;
 use model::{
-    AgentIds, Authorisation, Fence, Group, Line, NodeId, NodeRole, Session, SessionIpv6,
-    SessionKind,
+    AgentIds, Authorisation, Fence, Group, GroupService, Line, NodeId, NodeRole, Session,
+    SessionIpv6, SessionKind,
 };
 use raft_store::{Role, State};
 use std::collections::BTreeMap;
@@ -46,8 +46,16 @@ pub(crate) fn subscribers(
         };
         return one.filter(fits).map(|s| summary(state, traffic, s)).into_iter().collect();
     }
-    let found = state.sessions_after(query.after).filter(fits).take(limit);
-    found.map(|s| summary(state, traffic, s)).collect()
+    let summaries = |found: &mut dyn Iterator<Item = &Arc<Session>>| {
+        found.filter(fits).take(limit).map(|s| summary(state, traffic, s)).collect()
+    };
+    if let (Some(name), Some(GroupService::Pppoe)) = (&query.username, query.service) {
+        // Mostly both know the same sessions.
+        let found = state.sessions_of_user(name).chain(state.sessions_called(name));
+        let by_id: BTreeMap<_, _> = found.map(|s| (s.id, s)).collect();
+        return summaries(&mut by_id.into_values());
+    }
+    summaries(&mut state.sessions_after(query.after))
 }
 
 /// Counts sessions by kind.

@@ -82,7 +82,11 @@ pub fn write_private_dir(dir: &Path, files: &[(&str, &[u8])]) -> io::Result<()> 
     sync_parent(dir)
 }
 
-fn remove_dir(dir: &Path) -> io::Result<()> {
+/// Removes a folder with all in it, if it is there.
+///
+/// # Errors
+/// Whatever the disk says.
+pub fn remove_dir(dir: &Path) -> io::Result<()> {
     match std::fs::remove_dir_all(dir) {
         Err(e) if e.kind() != io::ErrorKind::NotFound => Err(e),
         Ok(()) | Err(_) => Ok(()),

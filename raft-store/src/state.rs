@@ -363,3 +363,12 @@ impl State {
         self.nat.get_mut(&first)
     }
 }
+
+/// Forgets the first records of a log beyond `kept`.
+fn forget_oldest<K: Copy + Ord, V: Clone>(records: &mut OrdMap<K, V>, kept: usize) {
+    while records.len() > kept
+        && let Some(oldest) = records.get_min().map(|(key, _)| *key)
+    {
+        records.remove(&oldest);
+    }
+}

@@ -2,6 +2,8 @@
 
 use model::{ClusterId, NodeId, Revision, Secret};
 use serde::{Deserialize, Serialize};
+use std::fs::File;
+use std::io::{self, Read as _};
 use utoipa::{IntoParams, ToSchema};
 
 /// Begins or ends the maintenance of a member.
@@ -62,6 +64,18 @@ pub struct BackupRequest {
     /// keeps it.
     #[schema(value_type = String)]
     pub key: Secret,
+}
+
+impl BackupRequest {
+    /// A key that nobody has had before.
+    ///
+    /// # Errors
+    /// When `/dev/urandom` cannot be read.
+    pub fn new_key() -> io::Result<Secret> {
+        let mut octets = [0_u8; 32];
+        File::open("/dev/urandom")?.read_exact(&mut octets)?;
+        Ok(Secret::new(format!("tandem-backup-key-1:{}", hex::encode(octets))))
+    }
 }
 
 /// The first line of a backup, in JSON. What follows it is encrypted.

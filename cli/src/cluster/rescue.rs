@@ -6,15 +6,14 @@ use crate::format::time;
 use crate::global::Global;
 use crate::output;
 use api::model::{ClusterId, Secret};
-use api::types::operations::RecoverRequest;
+use api::types::operations::{BackupRequest, RecoverRequest};
 use clap::Args;
 use std::fs::{File, OpenOptions};
-use std::io::{IsTerminal, Read, Write};
+use std::io::{IsTerminal, Write};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-const KEY_PREFIX: &str = "tandem-backup-key-1:";
 /// How often a node is asked whether it is back.
 const POLL: Duration = Duration::from_millis(500);
 
@@ -62,18 +61,13 @@ fn backup_key(path: &Path) -> Result<Secret, CliError> {
     if path.exists() {
         return Ok(Secret::new(read_file(path)?.trim()));
     }
-    let random = Path::new("/dev/urandom");
-    let mut octets = [0_u8; 32];
-    let drawn = File::open(random).and_then(|mut file| file.read_exact(&mut octets));
-    drawn.map_err(|e| CliError::file(random, e))?;
-    let digits: String = octets.iter().map(|octet| format!("{octet:02x}")).collect();
-    let key = format!("{KEY_PREFIX}{digits}");
+    let key = BackupRequest::new_key().map_err(|e| CliError::file("/dev/urandom", e))?;
     let mut file = create(path)?;
-    let kept = writeln!(file, "{key}").and_then(|()| file.sync_all());
+    let kept = writeln!(file, "{}", key.expose()).and_then(|()| file.sync_all());
     kept.map_err(|e| CliError::file(path, e))?;
     let text = "made the backup key; without it no backup can be read: keep a copy apart from them";
     output::remark(format!("{}: {text}", path.display()));
-    Ok(Secret::new(key))
+    Ok(key)
 }
 
 pub(super) async fn backup(global: &Global, args: &BackupArgs) -> Result<(), CliError> {

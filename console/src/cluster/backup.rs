@@ -2,7 +2,7 @@
 
 use crate::ask::{Console, Refused, User};
 use crate::download;
-use crate::frame::{Frame, html};
+use crate::frame::{Frame, again, html};
 use api::Permission;
 use api::types::operations::BackupRequest;
 use askama::Template;
@@ -12,11 +12,6 @@ use axum::routing::get;
 use axum::{Form, Router};
 use model::Secret;
 use serde::Deserialize;
-use std::fs::File;
-use std::io::Read as _;
-
-/// What a key begins with.
-const KEY: &str = "tandem-backup-key-1:";
 
 #[derive(Template)]
 #[template(path = "cluster/backup.html")]
@@ -27,22 +22,15 @@ struct Page {
     why_not: Option<String>,
 }
 
-/// A key that nobody has had before.
-fn new_key() -> std::io::Result<Secret> {
-    let mut octets = [0_u8; 32];
-    File::open("/dev/urandom")?.read_exact(&mut octets)?;
-    let digits: String = octets.iter().map(|octet| format!("{octet:02x}")).collect();
-    Ok(Secret::new(format!("{KEY}{digits}")))
-}
-
-async fn page(user: &User, key: Secret, wrong: Option<String>) -> Result<Response, Refused> {
+async fn page(user: &User, key: Secret, wrong: Option<String>) -> Page {
     let frame = Frame::of(user, "/cluster", "Backup").await;
     let why_not = user.lacks(Permission::HaManage);
-    Ok(html(&Page { frame, key, wrong, why_not }))
+    Page { frame, key, wrong, why_not }
 }
 
 async fn show(user: User) -> Result<Response, Refused> {
-    page(&user, new_key().map_err(Refused::fault)?, None).await
+    let key = BackupRequest::new_key().map_err(Refused::fault)?;
+    Ok(html(&page(&user, key, None).await))
 }
 
 #[derive(Deserialize)]
@@ -59,8 +47,8 @@ async fn download(
     let key = Secret::new(key.expose().trim());
     if kept.is_none() {
         let wrong = "Keep the key first: without it nobody can read the file.".to_owned();
-        let page = page(&user, key, Some(wrong)).await?;
-        return Ok((StatusCode::UNPROCESSABLE_ENTITY, page).into_response());
+        let page = page(&user, key, Some(wrong)).await;
+        return Ok((StatusCode::UNPROCESSABLE_ENTITY, html(&page)).into_response());
     }
     let request = BackupRequest { key };
     match user.open(Method::POST, "/api/v1/cluster/backup", Some(&request)).await {
@@ -70,8 +58,8 @@ async fn download(
             Ok(download::file("application/octet-stream", name, &clock, made.into_body()))
         }
         Err(refused) => {
-            let page = page(&user, request.key, Some(refused.to_string())).await?;
-            Ok((refused.status, page).into_response())
+            let page = page(&user, request.key, Some(refused.to_string())).await;
+            Ok(again(&refused, &page))
         }
     }
 }

@@ -5,7 +5,6 @@ use crate::ask::{Refused, User};
 use api::Permission;
 use api::types::status::{LogLine, LogList};
 use api::types::{AuditEntry, AuditList};
-use serde::Deserialize;
 use serde_json::Value;
 use std::iter::Peekable;
 
@@ -121,7 +120,7 @@ impl Entry {
 }
 
 /// Where a page begins: behind this record, and behind this line of the node's log.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Place {
     pub(super) audit: Option<String>,
     pub(super) log: Option<u64>,
@@ -184,7 +183,7 @@ pub(super) struct Wanted {
     /// In small letters.
     pub(super) search: String,
     /// Records of the audit trail that are read at once, and the most entries.
-    pub(super) records: u32,
+    pub(super) records: usize,
     pub(super) most: usize,
 }
 

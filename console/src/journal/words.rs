@@ -60,9 +60,7 @@ fn object(entry: &AuditEntry) -> String {
 fn edited(entry: &AuditEntry) -> String {
     match entry.after.as_array().map(Vec::as_slice) {
         Some([one]) => format!("prepared a change of {}", one["path"].as_str().unwrap_or_default()),
-        Some([_, _, ..]) => {
-            format!("prepared {} changes", entry.after.as_array().map_or(0, Vec::len))
-        }
+        Some(all @ [_, _, ..]) => format!("prepared {} changes", all.len()),
         Some([]) | None => "edited the configuration, without committing it".to_owned(),
     }
 }
@@ -110,11 +108,10 @@ pub(crate) fn words(entry: &AuditEntry) -> String {
         "drain" => "began the maintenance of",
         "ban" if entry.after["banned"] == Value::Bool(true) => "banned",
         "ban" => "lifted the ban of",
-        _ if act.is_some() => act.unwrap_or_default(),
         "create" => "made",
         "delete" | "remove" => "removed",
         "change" | "put" | "state" | "subscriber" | "update" => "changed",
-        _ => action,
+        _ => act.unwrap_or(action),
     };
     format!("{verb} {}", object(entry))
 }

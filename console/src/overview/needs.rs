@@ -1,14 +1,12 @@
 //! What needs somebody: things with a next step, each with the page where to take it.
 
 use crate::clock::Clock;
+use crate::disturbances::PAST_S;
 use crate::text;
 use api::types::ClusterStatus;
 use api::types::history::Pending;
 use api::types::past::Disturbance;
 use model::UnixMs;
-
-/// For how long a disturbance needs somebody, in seconds: the page of disturbances looks back as far.
-const AWAY_S: u64 = 3600;
 
 /// Something with a next step.
 pub(super) struct Need {
@@ -20,7 +18,8 @@ pub(super) struct Need {
 /// Places where most of those who were lost a moment ago are still away.
 pub(super) fn lost(disturbances: &[Disturbance], clock: &Clock) -> Vec<Need> {
     let away = |all: &Disturbance| {
-        let is_fresh = all.started_at + AWAY_S > clock.now.as_secs();
+        // The page that it leads to looks back as far.
+        let is_fresh = all.started_at + PAST_S > clock.now.as_secs();
         let away = all.lost.saturating_sub(all.back);
         let subscribers = text::things(away as u64, "subscriber");
         let (place, since) = (&all.interface, clock.when(all.started_at));

@@ -52,10 +52,10 @@ pub(super) fn taken(takeover: &Takeover) -> String {
     format!("took {group} over from {from}{gap}")
 }
 
-impl From<Takeover> for News {
-    fn from(takeover: Takeover) -> Self {
-        let what = taken(&takeover);
-        Self { at_s: takeover.at, who: takeover.to, what, link: "/cluster" }
+impl From<&Takeover> for News {
+    fn from(takeover: &Takeover) -> Self {
+        let (who, what) = (takeover.to.clone(), taken(takeover));
+        Self { at_s: takeover.at, who, what, link: "/cluster" }
     }
 }
 
@@ -68,7 +68,7 @@ pub(super) fn news(
     audit.retain(|act| act.outcome == "done" && is_news(&act.action));
     let mut news: Vec<News> = audit.chunk_by(is_same).filter_map(deeds).collect();
     news.extend(disturbances.into_iter().map(News::from));
-    news.extend(takeovers.iter().cloned().map(News::from));
+    news.extend(takeovers.iter().map(News::from));
     news.sort_by_key(|one| Reverse(one.at_s));
     news.truncate(SHOWN);
     news

@@ -1,6 +1,7 @@
 //! What can be done about a subscriber.
 
 use super::{Asked, Known, page};
+use crate::access;
 use crate::ask::{Refused, User};
 use crate::form::{Forms, Sent, answer, invalid};
 use crate::frame::go_to;
@@ -8,7 +9,7 @@ use crate::text::encoded;
 use api::types::local_user::{
     LocalUser, LocalUserRequest, StateChanged, StateRequest, UserState, customer_name,
 };
-use api::types::policy::{AllowedRequest, BanChanged, IpoeSubscriber};
+use api::types::policy::BanChanged;
 use api::types::{Disconnected, RateChanged, RateRequest};
 use axum::Form;
 use axum::extract::Path;
@@ -138,9 +139,7 @@ pub(super) async fn set_state(
 }
 
 async fn try_allowed(user: &User, sent: &Sent) -> Result<(), Refused> {
-    let path = format!("/api/v1/policy/subscribers/{}/allowed", address(sent)?);
-    let request = AllowedRequest { allowed: sent.has("allowed", "yes") };
-    user.send::<IpoeSubscriber>(Method::PUT, &path, Some(&request)).await.map(drop)
+    access::set_allowed(user, address(sent)?, sent.has("allowed", "yes")).await
 }
 
 pub(super) async fn set_allowed(

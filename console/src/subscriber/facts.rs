@@ -28,6 +28,12 @@ pub(crate) fn rates(down: u64, up: u64) -> String {
     }
 }
 
+/// The rate that a customer has by its plan.
+pub(crate) fn plan_rate(customer: &LocalUser) -> String {
+    let rate = customer.rate_down.zip(customer.rate_up);
+    rate.map_or_else(|| "that of its pool".to_owned(), |(down, up)| rates(down, up))
+}
+
 fn facts<const N: usize>(all: [(&'static str, Option<String>); N]) -> Vec<Fact> {
     let known = all.into_iter().filter_map(|(name, value)| Some(Fact { name, value: value? }));
     known.filter(|fact| !fact.value.is_empty()).collect()
@@ -78,11 +84,10 @@ pub(super) fn addresses(session: &SubscriberDetail, clock: &Clock) -> Vec<Fact> 
 
 /// What the cluster keeps of a customer.
 pub(super) fn contract(customer: &LocalUser) -> Vec<Fact> {
-    let rate = customer.rate_down.zip(customer.rate_up).map(|(down, up)| rates(down, up));
     let is_suspended = customer.state == UserState::Suspended;
     facts([
         ("Plan", Some(customer.plan.clone())),
-        ("Rate of the plan", Some(rate.unwrap_or_else(|| "that of its pool".to_owned()))),
+        ("Rate of the plan", Some(plan_rate(customer))),
         ("Fixed address", shown(customer.address)),
         ("Fixed pool", customer.pool.clone()),
         ("Last day", customer.last_day.clone()),

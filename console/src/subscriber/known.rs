@@ -9,6 +9,9 @@ use api::types::{ClusterStatus, SessionType, SubscriberDetail, SubscriberList, S
 use model::{BanScope, Ipv4Net, SessionId};
 use std::cmp::Reverse;
 
+/// A router that was refused within this time goes on dialling, in seconds.
+pub(crate) const STILL_TRIES_S: u64 = 900;
+
 /// Its sessions, its record, and what keeps it out.
 pub(crate) struct Known {
     pub(super) name: String,
@@ -42,11 +45,13 @@ pub(crate) fn is_part(past: &PastSession, of: &Disturbance) -> bool {
 }
 
 impl Known {
-    /// Asks for all of it. Of several sessions it is about the wanted one, else the newest.
+    /// Asks for all of it. Of several sessions it is about the wanted one, else the newest. Refused logins come from all nodes, and while it is
+    /// online only a page that `lists_refused` ones needs them.
     pub(super) async fn of(
         user: &User,
         name: &str,
         wanted: Option<SessionId>,
+        lists_refused: bool,
     ) -> Result<Self, Refused> {
         let path = format!("/api/v1/subscribers?username={}", encoded(name));
         let mut others = user.get::<SubscriberList>(&path).await?.sessions;
@@ -67,7 +72,7 @@ impl Known {
             disturbance: None,
             cluster: None,
         };
-        known.ask(user).await;
+        known.ask(user, lists_refused || known.session.is_none()).await;
         if known.session.is_none() {
             known.ask_why_offline(user).await;
         }
@@ -75,13 +80,15 @@ impl Known {
     }
 
     /// What the role may not see stays unknown.
-    async fn ask(&mut self, user: &User) {
+    async fn ask(&mut self, user: &User, asks_refused: bool) {
         let customer = format!("/api/v1/subscribers/users/{}", encoded(&self.name));
         let past = format!("/api/v1/subscribers/past?username={}", encoded(self.account()));
+        let refused =
+            async { if asks_refused { refused(user, &self.name).await } else { Vec::new() } };
         let (customer, past, refused, bans, cluster) = tokio::join!(
             user.get::<LocalUser>(&customer),
             user.get::<PastList>(&past),
-            refused(user, &self.name),
+            refused,
             user.get::<BanList>("/api/v1/policy/bans"),
             user.get::<ClusterStatus>("/api/v1/cluster"),
         );

@@ -1,13 +1,13 @@
 //! Sessions that have ended: how often the line was lost, and a strip of the last day.
 
 use super::Known;
-use crate::chart::{WIDTH, place};
+use crate::chart::place;
 use crate::text;
 use api::types::past::PastSession;
 use model::UnixMs;
 use std::collections::BTreeMap;
 
-const DAY_S: u64 = 86_400;
+pub(super) const DAY_S: u64 = 86_400;
 
 /// Why a session has ended, in words that follow `because`.
 pub(crate) fn why(reason: &str) -> &str {
@@ -62,12 +62,6 @@ pub(super) fn strip(known: &Known, now: UnixMs) -> Strip {
     let width = |begin, end| place(end, span).saturating_sub(place(begin, span)).max(1);
     let online = all.into_iter().map(|(begin, end)| (place(begin, span), width(begin, end)));
     Strip { online: online.collect(), words }
-}
-
-impl Strip {
-    pub(super) fn width(&self) -> u32 {
-        WIDTH
-    }
 }
 
 #[cfg(test)]

@@ -1,20 +1,18 @@
 //! The sentence on top of a subscriber's page: is it online, and if not, is it the house, the line, or us?
 
 use super::Known;
-use super::past::{drops, why};
+use super::known::STILL_TRIES_S;
+use super::past::{DAY_S, drops, why};
 use crate::clock::Clock;
 use crate::text;
-use crate::verdict::{Verdict, Worry, verdict};
+use crate::verdict::{Verdict, Worry, is_served, verdict};
 use api::types::SubscriberDetail;
 use api::types::local_user::RefusedLogin;
-use model::{BanScope, Fence};
+use model::BanScope;
 
-/// A router that was refused within this time goes on dialling, in seconds.
-const STILL_TRIES_S: u64 = 900;
 /// So many drops within a day are no accident.
 const DROPS_MANY: usize = 3;
 const NO_WORD: &str = "Is its router on, and its cable in? Then it is the line.";
-const DAY_S: u64 = 86_400;
 
 /// What to do about a refusal, by its reason.
 fn advice(reason: &str) -> &'static str {
@@ -39,7 +37,7 @@ fn online(known: &Known, session: &SubscriberDetail, clock: &Clock) -> Verdict {
     let name = &known.name;
     let (group, address) = (&session.group, session.ip_address);
     let groups = known.cluster.iter().flat_map(|cluster| &cluster.groups);
-    let is_silent = groups.filter(|g| g.name == *group).any(|g| g.fence != Some(Fence::Open));
+    let is_silent = groups.filter(|g| g.name == *group).any(|g| !is_served(g));
     let ban = known.ban.as_ref().filter(|ban| ban.scope == BanScope::All);
     let (worry, sentence, next) = if is_silent {
         let next = "It is on our side: the overview says what to do first.".to_owned();

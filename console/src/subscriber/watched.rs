@@ -6,7 +6,6 @@ use super::{Asked, Known};
 use crate::ask::{Refused, User};
 use crate::clock::{Clock, now};
 use crate::live::{Now, Part, Viewer};
-use crate::verdict::Verdict;
 use api::types::SubscriberDetail;
 use api::types::local_user::customer_name;
 use askama::Template;
@@ -52,8 +51,8 @@ struct Session<'a> {
     pace: Option<(u64, u64)>,
     /// Whether the rest of the page is about the same session.
     is_on_page: bool,
-    line: &'a [Fact],
-    addresses: &'a [Fact],
+    line: Vec<Fact>,
+    addresses: Vec<Fact>,
 }
 
 /// Judges the subscriber, and makes the parts that move.
@@ -61,29 +60,26 @@ pub(super) fn present(
     known: &Known,
     pace: Option<(u64, u64)>,
     is_on_page: bool,
-    clock: &Clock,
-) -> Result<(Verdict, Vec<Part>), Refused> {
-    let verdict = standing(known, clock);
-    let session = known.session.as_ref();
-    let line = session.map(line).unwrap_or_default();
-    let addresses = session.map(|session| addresses(session, clock)).unwrap_or_default();
-    let html = match session {
-        Some(session) => Session {
-            name: &known.name,
-            session,
-            since: clock.when(session.started_at),
-            pace,
-            is_on_page,
-            line: &line,
-            addresses: &addresses,
+    clock: Clock,
+) -> Result<Now, Refused> {
+    let verdict = standing(known, &clock);
+    let session = match &known.session {
+        Some(session) => {
+            let session = Session {
+                name: &known.name,
+                session,
+                since: clock.when(session.started_at),
+                pace,
+                is_on_page,
+                line: line(session),
+                addresses: addresses(session, &clock),
+            };
+            Part::of("session", &session)?
         }
-        .render()
-        .map_err(Refused::fault)?,
-        None => String::new(),
+        None => Part { name: "session", html: String::new() },
     };
-    let top = verdict.render().map_err(Refused::fault)?;
-    let parts = vec![Part { name: "verdict", html: top }, Part { name: "session", html }];
-    Ok((verdict, parts))
+    let parts = vec![Part::of("verdict", &verdict)?, session];
+    Ok(Now { verdict, clock, parts })
 }
 
 async fn watch(socket: WebSocket, user: User, name: String, on_page: Option<SessionId>) {
@@ -92,13 +88,13 @@ async fn watch(socket: WebSocket, user: User, name: String, on_page: Option<Sess
     let mut before: Option<Count> = None;
     while viewer.is_due().await {
         let Ok(user) = user.again().await else { return };
-        let Ok(known) = Known::of(&user, &name, on_page).await else { return };
+        let Ok(known) = Known::of(&user, &name, on_page, false).await else { return };
         let clock = opened.at(now());
         let count = known.session.as_ref().map(|session| Count::of(session, clock.now));
         let pace = count.zip(before).and_then(|(count, before)| count.pace(&before));
         let is_on_page = count.map(|count| count.session) == on_page;
-        let Ok((verdict, parts)) = present(&known, pace, is_on_page, &clock) else { return };
-        if !viewer.show(Arc::new(Now { sentence: verdict.sentence, clock, parts })).await {
+        let Ok(present) = present(&known, pace, is_on_page, clock) else { return };
+        if !viewer.show(Arc::new(present)).await {
             return;
         }
         before = count;

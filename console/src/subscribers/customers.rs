@@ -1,10 +1,9 @@
 //! Customers that the cluster knows, online or not.
 
+use super::given;
 use crate::ask::{Refused, User};
 use crate::form::Sent;
 use crate::frame::{Frame, html};
-use crate::subscriber::rates;
-use crate::text::encoded;
 use api::types::local_user::{LocalUser, LocalUserList, UserState};
 use askama::Template;
 use axum::extract::Query;
@@ -41,18 +40,9 @@ struct Page {
     next: Option<String>,
 }
 
-impl Page {
-    fn rate(&self, customer: &LocalUser) -> String {
-        let rate = customer.rate_down.zip(customer.rate_up);
-        rate.map_or_else(|| "that of its pool".to_owned(), |(down, up)| rates(down, up))
-    }
-}
-
 pub(super) async fn show(user: User, Query(asked): Query<Asked>) -> Result<Response, Refused> {
     let after = asked.after.as_deref().unwrap_or_default();
-    let given = [("search", asked.search.trim()), ("state", &asked.state), ("after", after)];
-    let given = given.iter().filter(|(_, value)| !value.is_empty());
-    let query: String = given.map(|(name, value)| format!("&{name}={}", encoded(value))).collect();
+    let query = given([("search", asked.search.trim()), ("state", &asked.state), ("after", after)]);
     let list = format!("/api/v1/subscribers/users?limit=100{query}");
     let (frame, list) = tokio::join!(
         Frame::of(&user, "/subscribers", "Customers"),

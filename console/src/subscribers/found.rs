@@ -2,7 +2,7 @@
 
 use super::Asked;
 use crate::ask::{Refused, User};
-use crate::text::{encoded, things};
+use crate::text::{encoded, is, things};
 use api::types::SubscriberList;
 use api::types::local_user::{LocalUserList, RefusedList, UserState, customer_name};
 use std::collections::{BTreeMap, BTreeSet};
@@ -72,18 +72,17 @@ impl Found {
         offline.map(|(name, about)| Offline { name, about }).collect()
     }
 
-    /// The first line of the page.
-    pub(super) fn words(&self, search: &str) -> String {
+    /// The first line of the page, which lists so many who are offline.
+    pub(super) fn words(&self, search: &str, offline: usize) -> String {
         let sessions = self.sessions.sessions.len();
         let more = if self.sessions.next.is_some() { "the first " } else { "" };
-        let offline = self.offline().len();
         if sessions + offline == 0 {
             return format!("Nobody is found for “{search}”.");
         }
         let sessions = things(sessions as u64, "session");
         let offline = match offline {
             0 => String::new(),
-            n => format!(", and {n} who {} offline", if n == 1 { "is" } else { "are" }),
+            n => format!(", and {n} who {} offline", is(n as u64)),
         };
         format!("“{search}”: {more}{sessions}{offline}.")
     }

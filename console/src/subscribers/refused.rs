@@ -1,6 +1,6 @@
 //! Who wants in and was refused, with the reason.
 
-use super::{Listed, still_refused};
+use super::{Listed, given, still_refused};
 use crate::ask::{Refused, User};
 use crate::form::{Part, Sent};
 use crate::frame::{Frame, html};
@@ -29,10 +29,7 @@ pub(super) async fn show(
     user: User,
     Query(Listed { search, page }): Query<Listed>,
 ) -> Result<Response, Refused> {
-    let wanted = match search.trim() {
-        "" => String::new(),
-        search => format!("&search={}", encoded(search)),
-    };
+    let wanted = given([("search", search.trim())]);
     let list = format!("/api/v1/subscribers/refused?limit=1000{wanted}");
     let (mut frame, list) =
         tokio::join!(Frame::of(&user, "/subscribers", ""), user.get::<RefusedList>(&list));

@@ -1,15 +1,15 @@
 //! Devices that use an address without being subscribers, and wait until somebody lets them in.
 
 use super::Listed;
+use crate::access::set_allowed;
 use crate::ask::{Refused, User};
 use crate::form::Part;
 use crate::frame::{Frame, again, go_to, html};
 use api::Permission;
-use api::types::policy::{AllowedRequest, IpoeSubscriber, WaitingList, WaitingSource};
+use api::types::policy::{WaitingList, WaitingSource};
 use askama::Template;
 use axum::Form;
 use axum::extract::Query;
-use axum::http::Method;
 use axum::response::Response;
 use serde::Deserialize;
 use std::net::Ipv4Addr;
@@ -59,10 +59,8 @@ pub(super) async fn let_in(
     user: User,
     Form(Source { address }): Form<Source>,
 ) -> Result<Response, Refused> {
-    let path = format!("/api/v1/policy/subscribers/{address}/allowed");
-    let request = AllowedRequest { allowed: true };
-    match user.send::<IpoeSubscriber>(Method::PUT, &path, Some(&request)).await {
-        Ok(_) => Ok(go_to(&format!("/customer/{address}"))),
+    match set_allowed(&user, address, true).await {
+        Ok(()) => Ok(go_to(&format!("/customer/{address}"))),
         Err(refused) => {
             let wrong = Some(format!("{address} was not let in: {refused}."));
             Ok(again(&refused, &page(&user, None, wrong).await?))

@@ -1,6 +1,7 @@
 //! What a companion is, and what it runs with.
 
 use super::site::Site;
+use api::ApiError;
 use api::types::Configuration;
 use dataplane::Tool;
 use std::collections::BTreeMap;
@@ -35,7 +36,7 @@ pub struct Daemon {
     pub(super) arguments: &'static [&'static str],
     /// The program that lets a running one take its files over, with its last argument; `None` for one that has to start anew.
     pub(super) reload: Option<(Tool, &'static str)>,
-    /// What it is to run with; `None` when it is off.
+    /// What it is to run with, by no other sections than those of companions; `None` when it is off.
     pub(super) plan: fn(&Configuration, &Site, &Places) -> Option<Plan>,
 }
 
@@ -54,6 +55,13 @@ impl Daemon {
     pub(super) fn missing(&self) -> String {
         let Tool { program, package } = self.tool;
         format!("{program} is not installed: install the Debian package {package}")
+    }
+
+    /// The refusal of what needs it where it is missing.
+    #[must_use]
+    pub fn not_installed(&self) -> ApiError {
+        let Tool { program, package } = self.tool;
+        ApiError::NotInstalled { program: program.to_owned(), package: package.to_owned() }
     }
 
     /// The version of the program; empty when it does not tell one.

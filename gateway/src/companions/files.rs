@@ -1,5 +1,6 @@
 //! The files of a companion: all of them change in one step, however many there are.
 
+use raft_store::files::remove_dir;
 use std::collections::BTreeMap;
 use std::fs::{self, Permissions};
 use std::io::{self, ErrorKind};
@@ -24,7 +25,7 @@ pub(super) fn replace(folder: &Path, files: &BTreeMap<&str, String>) -> io::Resu
     let [first, second] = TURNS;
     let new = if old.is_some_and(|old| old == Path::new(first)) { second } else { first };
     let place = folder.join(new);
-    remove(&place)?;
+    remove_dir(&place)?;
     make_folder(&place)?;
     for (name, text) in files {
         let path = place.join(name);
@@ -48,13 +49,6 @@ fn is_same(folder: &Path, files: &BTreeMap<&str, String>) -> io::Result<bool> {
         fs::read(folder.join(name)).is_ok_and(|there| there == text.as_bytes())
     };
     Ok(fs::read_dir(folder)?.count() == files.len() && files.iter().all(is_there))
-}
-
-fn remove(folder: &Path) -> io::Result<()> {
-    match fs::remove_dir_all(folder) {
-        Err(error) if error.kind() != ErrorKind::NotFound => Err(error),
-        Ok(()) | Err(_) => Ok(()),
-    }
 }
 
 /// Makes a folder that other users may pass, and those above it.

@@ -2,22 +2,17 @@
 
 use super::daemon::version_in;
 use api::types::service::ServiceInfo;
-use dataplane::{DataplaneError, Tool};
+use dataplane::{DataplaneError, VTYSH, host};
 use std::path::Path;
 use std::time::Duration;
 
-const VTYSH: Tool = Tool { program: "vtysh", package: "frr" };
 /// How long it may take to answer; the others are not kept waiting.
 const PATIENCE: Duration = Duration::from_secs(1);
 
 /// How it is on this node, `None` where it is not installed. `socket` is the folder with the sockets of its daemons, when it is another than
 /// Debian's.
 pub(super) async fn info(socket: Option<&Path>) -> Option<ServiceInfo> {
-    let mut args = vec!["-c", "show version"];
-    if let Some(socket) = socket.and_then(Path::to_str) {
-        args.extend(["--vty_socket", socket]);
-    }
-    let said = tokio::time::timeout(PATIENCE, VTYSH.run(&args, "")).await;
+    let said = tokio::time::timeout(PATIENCE, host::ask_frr("show version", socket)).await;
     let version = match &said {
         Ok(Err(DataplaneError::ToolMissing { .. })) => return None,
         Ok(Ok(text)) => version_in(text),

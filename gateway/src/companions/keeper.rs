@@ -2,13 +2,14 @@
 
 use super::daemon::{Daemon, Places, Plan};
 use super::files;
+use super::has_same_settings;
 use super::log::Log;
 use super::pauses::Pauses;
 use super::runner::Runner;
 use super::site::Site;
 use crate::clock;
-use crate::settings::{RUNNING, Running, running};
-use model::{Collection, Revision, Tick};
+use crate::settings::{Running, replaced, running, version};
+use model::Tick;
 use raft_store::{State, Store};
 use std::sync::Arc;
 use std::time::Duration;
@@ -60,10 +61,6 @@ pub(super) struct Keeper {
     asked: Arc<Notify>,
 }
 
-fn version(state: &State) -> Option<Revision> {
-    state.document(Collection::Config, RUNNING).map(|document| document.modified)
-}
-
 impl Keeper {
     pub(super) fn new(
         (daemon, places, log): (&'static Daemon, Places, Log),
@@ -88,9 +85,7 @@ impl Keeper {
 
     /// Runs until the store stops. Daemons of units outlive this process: whoever they serve goes on.
     pub(super) async fn run(mut self, store: Store) {
-        let mut applied = store.applied();
         loop {
-            applied.borrow_and_update();
             let state = store.state();
             let now = version(&state);
             let wanted = self.wanted(&state);
@@ -104,7 +99,7 @@ impl Keeper {
             let look = clock::now() + LOOK;
             let next = if self.rest > clock::now() { self.rest.min(look) } else { look };
             tokio::select! {
-                committed = applied.wait_for(|_| version(&store.state()) != now) => {
+                committed = replaced(&store, now) => {
                     if committed.is_err() {
                         return;
                     }
@@ -118,11 +113,13 @@ impl Keeper {
         }
     }
 
-    /// What the daemon is to run with. It is worked out anew only when something has changed: there may be many names to block.
+    /// What the daemon is to run with. It is worked out anew only when something of it has changed: there may be many names to block.
     fn wanted(&mut self, state: &State) -> Option<Arc<Plan>> {
         let config = running(state);
         let site = Site::whole(state, &config.config.dns);
-        let is_known = |seen: &Seen| Arc::ptr_eq(&seen.config, &config) && seen.site == site;
+        let is_known = |seen: &Seen| {
+            has_same_settings(&seen.config.config, &config.config) && seen.site == site
+        };
         if let Some(seen) = self.seen.as_ref().filter(|seen| is_known(seen)) {
             return seen.plan.clone();
         }
@@ -236,11 +233,6 @@ impl Keeper {
                 service, program, "a daemon beside this one runs"
             );
         }
-        let now = Condition { enabled, running, problem, deaths: before.deaths };
-        self.condition.send_if_modified(|condition| {
-            let is_new = *condition != now;
-            *condition = now;
-            is_new
-        });
+        self.condition.send_replace(Condition { enabled, running, problem, deaths: before.deaths });
     }
 }

@@ -109,7 +109,7 @@ impl Handle {
         self.send(Command::Groups(groups));
     }
 
-    /// Starts to renew: this node has applied its `Acquire`.
+    /// Starts to renew: this node has applied the entry that makes it the owner.
     pub fn acquire(&self, group: GroupId, epoch: Epoch) {
         self.send(Command::Acquire { group, epoch });
     }

@@ -5,12 +5,13 @@ use crate::fitness::Fault;
 use crate::peer::Local;
 use api::ApiError;
 use api::types::Configuration;
-use model::Collection;
-use raft_store::State;
+use model::{Collection, Revision};
+use raft_store::{State, Store};
 use serde::Deserialize;
 use serde_json::Value;
 use std::convert::Infallible;
 use std::sync::Arc;
+use tokio::sync::watch::error::RecvError;
 use tracing::{error, info};
 
 /// Key of the running configuration in [`Collection::Config`].
@@ -41,6 +42,21 @@ pub fn running(state: &State) -> Arc<Running> {
 #[must_use]
 pub fn settings(state: &State) -> Configuration {
     running(state).config.clone()
+}
+
+/// The revision that made what runs; `None` before the first commit.
+#[must_use]
+pub fn version(state: &State) -> Option<Revision> {
+    state.document(Collection::Config, RUNNING).map(|document| document.modified)
+}
+
+/// Waits until another configuration runs than that of a version.
+///
+/// # Errors
+/// That the store has stopped.
+pub async fn replaced(store: &Store, seen: Option<Revision>) -> Result<(), RecvError> {
+    store.applied().wait_for(|_| version(&store.state()) != seen).await?;
+    Ok(())
 }
 
 /// An error in what only this product writes.

@@ -111,20 +111,6 @@ pub struct Session {
     pub totp_setup_required: bool,
 }
 
-/// What a right password leads to.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum LoginOutcome {
-    /// Logged in.
-    Session(Session),
-    /// A code is missing.
-    CodeNeeded {
-        /// Login name.
-        username: String,
-        /// The user's generation: a later change of the password voids the challenge.
-        generation: u64,
-    },
-}
-
 /// How a second login step proves that the password was right.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum FirstStep {

@@ -61,14 +61,13 @@ pub(super) async fn lacking_companions(
                 None => {}
             }
         }
-        let (program, package) = (daemon.tool.program, daemon.tool.package);
         if gone.is_empty() {
             continue;
         }
         if there == 0 {
-            let (program, package) = (program.to_owned(), package.to_owned());
-            return Err(ApiError::NotInstalled { program, package });
+            return Err(daemon.not_installed());
         }
+        let (program, package) = (daemon.tool.program, daemon.tool.package);
         let nodes = gone.join(" and ");
         let why =
             format!("{program} is missing on {nodes}: install the Debian package {package} there");

@@ -115,9 +115,7 @@ impl From<ApiError> for Wrong {
 
 impl IntoResponse for Wrong {
     fn into_response(self) -> Response {
-        let mut response = self.error.into_response();
-        *response.status_mut() = self.status;
-        in_a_sentence(response)
+        (self.status, self.error).into_response()
     }
 }
 

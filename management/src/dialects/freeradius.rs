@@ -29,7 +29,7 @@ use axum::response::{IntoResponse, Response};
 use axum::routing::{MethodRouter, get, post};
 use axum::{Json, Router};
 use fields::{Checked, Fields};
-use gateway::settings::{scan, settings, users};
+use gateway::settings::{running, scan, users};
 use model::Secret;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -127,7 +127,8 @@ fn token(parts: &Parts) -> Result<Secret, Refusal> {
 async fn is_right(api: &Api, token: &Secret) -> Result<bool, ApiError> {
     let store = &api.member()?.local.store;
     let is_configured = || {
-        let configured = settings(&store.state()).api.freeradius.token;
+        let running = running(&store.state());
+        let configured = running.config.api.freeradius.token.as_ref();
         configured.is_some_and(|right| same_secret(token.expose(), right.expose()))
     };
     if is_configured() {
@@ -203,7 +204,7 @@ pub(crate) async fn freeradius_authorize(
     let answer = |auth_type: &str, reply| Authorized { auth_type: auth_type.to_owned(), reply };
     Ok(match accept {
         Some(reply) => Json(answer("Accept", reply)).into_response(),
-        None if settings(&state).api.freeradius.authorize_reject => {
+        None if running(&state).config.api.freeradius.authorize_reject => {
             let body = answer("Reject", AccessAccept::default());
             (StatusCode::UNAUTHORIZED, Json(body)).into_response()
         }

@@ -9,8 +9,7 @@ use crate::host::name_servers;
 use crate::http::extract::{Answer, Body, Enveloped, Message, NoQuery, Read, Told};
 use crate::http::routes::{Routes, routes};
 use crate::operations::config::{Refusals, amend};
-use crate::operations::dhcp::caught_up;
-use crate::operations::services::{change, here, log, restart, sentence, switch};
+use crate::operations::services::{change_settings, here, log, new_id, restart, switch};
 use crate::service::Api;
 use api::types::config::DnsConfig;
 use api::types::dns::{
@@ -23,12 +22,9 @@ use axum::extract::State;
 use gateway::companions::{DNS, Statistics, is_used, name_statistics};
 use gateway::settings::running;
 use serde::Serialize;
-use serde_json::Value;
 use std::sync::Arc;
 
 const SECTION: &str = "dns";
-/// Random octets in the id of a new item.
-const ID_OCTETS: usize = 8;
 
 fn config(state: &raft_store::State) -> DnsConfig {
     running(state).config.dns.clone()
@@ -41,8 +37,7 @@ async fn create_item<T: Serialize + Sync>(
     item: &T,
     caller: &Caller,
 ) -> Result<(String, Meta), ApiError> {
-    let random = api.secret_for(caller, kind)?;
-    let id = hex::encode(&random[..ID_OCTETS]);
+    let id = new_id(api, caller, kind)?;
     let put = Amendment::put(&[SECTION, kind, &id], item)?;
     let plan = |_: &raft_store::State| Ok(vec![put.clone()]);
     let meta = amend(api, &format!("{SECTION}.{kind}.{id} made"), caller, plan).await?;
@@ -82,9 +77,11 @@ async fn amend_item(
     amend(api, &format!("{SECTION}.{kind}.{id} changed"), caller, plan).await
 }
 
-async fn counted(api: &Api, is_running: bool) -> Result<Statistics, ApiError> {
-    let local = &api.member()?.local;
-    let counted = if is_running { name_statistics(local).await } else { None };
+/// What it has counted on this node; nothing while it does not run.
+async fn counted(api: &Api) -> Result<Statistics, ApiError> {
+    let member = api.member()?;
+    let is_running = member.companions.is_running(DNS.name);
+    let counted = if is_running { name_statistics(&member.local).await } else { None };
     Ok(counted.unwrap_or_default())
 }
 
@@ -118,7 +115,7 @@ pub async fn dns_status(
 ) -> Answer<DnsStatus> {
     let state = api.read(level).await?;
     let (dns, service) = (config(&state), here(&api, &DNS).await?);
-    let counted = counted(&api, service.running).await?;
+    let counted = counted(&api).await?;
     let status = DnsStatus {
         node: api.process.config.name.clone(),
         running: service.running,
@@ -148,9 +145,9 @@ pub async fn dns_stats(
     Read { level, .. }: Read<NoQuery>,
 ) -> Answer<DnsStats> {
     let state = api.read(level).await?;
-    let (dns, service) = (config(&state), here(&api, &DNS).await?);
+    let dns = config(&state);
     let Statistics { queries, hits, misses, entries, nxdomain, failed, limited } =
-        counted(&api, service.running).await?;
+        counted(&api).await?;
     let used = dns.blocklists.iter().filter(|(_, list)| is_used(&dns, list));
     let per_zone: Vec<_> = used
         .map(|(id, list)| {
@@ -206,13 +203,7 @@ pub async fn set_dns_config(
     State(api): State<Arc<Api>>,
     Body(request): Body<DnsSettings>,
 ) -> Result<Told<DnsSettings>, ApiError> {
-    let given = serde_json::to_value(&request).map_err(|e| ApiError::internal(e.to_string()))?;
-    let given = given.as_object().cloned().unwrap_or_default();
-    let values: Vec<(String, Value)> =
-        given.into_iter().map(|(key, value)| (format!("{SECTION}.{key}"), value)).collect();
-    let (warnings, meta) = change(&api, &values, &caller).await?;
-    let state = caught_up(&api, meta).await?;
-    let text = sentence("In force on every data node", &warnings);
+    let (text, state, meta) = change_settings(&api, &DNS, &request, &caller).await?;
     Ok(Told(text, DnsSettings::from(&config(&state)), meta))
 }
 

@@ -76,12 +76,12 @@ pub async fn show_general(
     read: Read<NoQuery>,
 ) -> Answer<GeneralSettings> {
     let Enveloped(view, meta) = show_config(State(api.clone()), read).await?;
-    let machine = machine_of(&api.process);
+    let hostname = host::hostname();
     let settings = GeneralSettings {
-        node: machine.node,
-        hostname: machine.hostname,
-        domain: machine.domain,
-        timezone: machine.timezone,
+        node: api.process.config.name.clone(),
+        domain: host::domain(&hostname),
+        hostname: hostname.split('.').next().unwrap_or_default().to_owned(),
+        timezone: host::timezone(),
         name: word(&view, "name"),
         location: word(&view, "location"),
         contact: word(&view, "contact"),
@@ -124,14 +124,8 @@ async fn change_machine(
         "timezone": before.timezone,
         "motd": motd.as_ref().map(|_| machine::motd()),
     }));
-    let journal = api.journal()?;
-    let note = journal.begin(&caller.into(), act).await;
-    let done = machine::change(node, change).await;
-    let outcome =
-        done.as_ref().err().map_or_else(|| "done".to_owned(), |e| format!("refused: {e}"));
     let after = json!({ "hostname": hostname, "timezone": timezone, "motd": motd });
-    journal.end(note, &outcome, after).await;
-    done
+    api.noted(&caller.into(), act, after, machine::change(node, change)).await
 }
 
 /// Changes the machine of this node first, then words of the section `system`: a machine that cannot be changed leaves

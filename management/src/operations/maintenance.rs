@@ -152,13 +152,8 @@ pub async fn promote_member(
     let store = &api.member()?.local.store;
     let name = name_of(&store.state(), id)?;
     let act = Act::new("member.promote", format!("member/{id}")).before(json!({ "name": name }));
-    let journal = api.journal()?;
-    let note = journal.begin(&(&caller).into(), act).await;
-    let done = store.promote(id).await.map_err(member_error);
-    let outcome =
-        done.as_ref().err().map_or_else(|| "done".to_owned(), |e| format!("refused: {e}"));
-    journal.end(note, &outcome, Value::Null).await;
-    done?;
+    let promoted = async { store.promote(id).await.map_err(member_error) };
+    api.noted(&(&caller).into(), act, Value::Null, promoted).await?;
     Ok(Enveloped(Promoted { id, name }, Meta::at(store.state().applied())))
 }
 
@@ -205,13 +200,8 @@ pub async fn move_leader(
     let name = |id: NodeId| name_of(&state, id).unwrap_or_else(|_| id.to_string());
     let from = raft.leader.map(name);
     let act = Act::new("cluster.leader", "cluster/leader").before(json!({ "leader": from }));
-    let journal = api.journal()?;
-    let note = journal.begin(&(&caller).into(), act).await;
-    let done = store.transfer_leader(to).await.map_err(transfer_error);
-    let outcome =
-        done.as_ref().err().map_or_else(|| "done".to_owned(), |e| format!("refused: {e}"));
-    journal.end(note, &outcome, json!({ "leader": name(to) })).await;
-    done?;
+    let moved = async { store.transfer_leader(to).await.map_err(transfer_error) };
+    api.noted(&(&caller).into(), act, json!({ "leader": name(to) }), moved).await?;
     Ok(Enveloped(LeaderMoved { from, to: name(to) }, Meta::at(store.state().applied())))
 }
 

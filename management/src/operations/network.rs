@@ -24,7 +24,7 @@ use dataplane::{DataplaneError, Overhead};
 use futures::StreamExt as _;
 use gateway::clock;
 use gateway::config::AccessConfig;
-use gateway::settings::settings;
+use gateway::settings::running;
 use model::{DownReason, GroupId, GroupService, Session, SessionId};
 use raft_store::{Command, Refusal};
 use serde_json::json;
@@ -89,7 +89,7 @@ pub async fn list_interfaces(
     let links = host::links().await.map_err(internal)?;
     let own = &api.process.config;
     let state = api.process.member.get().map(|member| member.local.store.state());
-    let set = state.and_then(|state| settings(&state).nodes.remove(&own.name));
+    let set = state.and_then(|state| running(&state).config.nodes.get(&own.name).cloned());
     let set = set.unwrap_or_default();
     let interfaces: Vec<_> = links.into_iter().map(|link| shown(link, own, &set)).collect();
     let node = own.name.clone();
@@ -345,7 +345,7 @@ pub async fn system_health(State(api): State<Arc<Api>>, _: Read<NoQuery>) -> Ans
         programmed: status.programmed.map(|r| r.0),
         unfit: status.unfit,
         serving: status.open.keys().filter_map(group).collect(),
-        timezone: settings(&state).system.timezone,
+        timezone: running(&state).config.system.timezone.clone(),
     };
     Ok(Enveloped(health, Meta::default()))
 }

@@ -6,6 +6,7 @@ use crate::http::extract::{Answer, Enveloped, NoQuery, Read, Told, check_limit};
 use crate::http::routes::{Routes, routes};
 use crate::moves::STATUS_TIMEOUT;
 use crate::operations::config::configuration;
+use crate::operations::dhcp::caught_up;
 use crate::service::Api;
 use api::ApiError;
 use api::types::Envelope;
@@ -18,9 +19,13 @@ use futures::future::join_all;
 use gateway::companions::{Daemon, has_companions};
 use gateway::peer::Request;
 use model::{Node, NodeRole};
+use serde::Serialize;
 use serde::de::DeserializeOwned;
-use serde_json::{Value, json};
+use serde_json::json;
 use std::sync::Arc;
+
+/// Random octets in the id of a new item.
+const ID_OCTETS: usize = 8;
 
 /// Asks every data node, this one included; what each answers, by name.
 async fn ask_all<T: DeserializeOwned>(
@@ -39,18 +44,38 @@ async fn ask_all<T: DeserializeOwned>(
 /// Changes settings of a daemon at once; also tells which nodes lack it.
 pub(super) async fn change(
     api: &Api,
-    values: &[(String, Value)],
+    values: &[SetRequest],
     caller: &Caller,
 ) -> Result<(Vec<String>, Meta), ApiError> {
-    let set =
-        |(path, value): &(String, Value)| SetRequest { path: path.clone(), value: value.clone() };
-    let values: Vec<_> = values.iter().map(set).collect();
-    let (done, meta) = configuration(api)?.change(&values, "", &caller.into()).await?;
+    let (done, meta) = configuration(api)?.change(values, "", &caller.into()).await?;
     Ok((done.warnings.into_iter().map(|warning| warning.message).collect(), meta))
 }
 
+/// Changes those settings of a daemon that a request has; also tells what was done, and the state that has them.
+pub(super) async fn change_settings<T: Serialize + Sync>(
+    api: &Api,
+    daemon: &Daemon,
+    request: &T,
+    caller: &Caller,
+) -> Result<(String, Arc<raft_store::State>, Meta), ApiError> {
+    let given = serde_json::to_value(request).map_err(|e| ApiError::internal(e.to_string()))?;
+    let given = given.as_object().cloned().unwrap_or_default();
+    let path = |key: &str| format!("{}.{key}", daemon.name);
+    let values: Vec<_> =
+        given.into_iter().map(|(key, value)| SetRequest { path: path(&key), value }).collect();
+    let (warnings, meta) = change(api, &values, caller).await?;
+    let state = caught_up(api, meta).await?;
+    Ok((sentence("In force on every data node", &warnings), state, meta))
+}
+
+/// An id for a new item in the settings of a daemon.
+pub(super) fn new_id(api: &Api, caller: &Caller, label: &str) -> Result<String, ApiError> {
+    let random = api.secret_for(caller, label)?;
+    Ok(hex::encode(&random[..ID_OCTETS]))
+}
+
 /// What was done, and where it does not work yet.
-pub(super) fn sentence(done: &str, warnings: &[String]) -> String {
+fn sentence(done: &str, warnings: &[String]) -> String {
     std::iter::once(done).chain(warnings.iter().map(String::as_str)).collect::<Vec<_>>().join("; ")
 }
 
@@ -61,7 +86,7 @@ pub(super) async fn switch(
     enabled: bool,
     caller: &Caller,
 ) -> Result<Told<ServiceSwitched>, ApiError> {
-    let value = (format!("{}.enabled", daemon.name), json!(enabled));
+    let value = SetRequest { path: format!("{}.enabled", daemon.name), value: json!(enabled) };
     let (warnings, meta) = change(api, &[value], caller).await?;
     let done = if enabled { "On for every data node" } else { "Off on every data node" };
     let text = sentence(done, &warnings);
@@ -99,16 +124,11 @@ pub(super) async fn restart(
     }
     journal.end(note, "done", json!({ "warnings": warnings })).await;
     if lacking > 0 && lacking == answers.len() {
-        return Err(not_installed(daemon));
+        return Err(daemon.not_installed());
     }
     let meta = Meta::at(api.member()?.local.store.state().applied());
     let text = sentence("Restarted", &warnings);
     Ok(Told(text, ServiceSwitched { name, enabled, warnings }, meta))
-}
-
-fn not_installed(daemon: &Daemon) -> ApiError {
-    let (program, package) = (daemon.tool.program.to_owned(), daemon.tool.package.to_owned());
-    ApiError::NotInstalled { program, package }
 }
 
 /// How a daemon is on this node; nothing is known of it where none runs.
@@ -121,7 +141,7 @@ pub(super) async fn log(api: &Api, daemon: &Daemon, query: ServiceLogQuery) -> A
     check_limit(query.lines, ServiceLogQuery::LINES_MAX)?;
     let member = api.member()?;
     if has_companions(&member.local) && !daemon.is_installed() {
-        return Err(not_installed(daemon));
+        return Err(daemon.not_installed());
     }
     let count = usize::try_from(query.lines.unwrap_or(ServiceLogQuery::LINES_DEFAULT));
     let search = query.search.unwrap_or_default().to_lowercase();

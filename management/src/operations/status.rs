@@ -20,7 +20,7 @@ use dataplane::Flow;
 use futures::future::join_all;
 use gateway::peer::Request;
 use gateway::recheck::RECHECK_TIMEOUT;
-use gateway::settings::settings;
+use gateway::settings;
 use model::{Node, NodeRole};
 use serde_json::json;
 use std::net::{IpAddr, Ipv4Addr};
@@ -74,7 +74,8 @@ fn connection(flow: &Flow) -> Connection {
 pub async fn node_status(State(api): State<Arc<Api>>, read: Read<NoQuery>) -> Answer<NodeOverview> {
     let carried = host::carried();
     let Enveloped(health, _) = system_health(State(api.clone()), read).await?;
-    let firewall = settings(&api.member()?.local.store.state()).firewall;
+    let running = settings::running(&api.member()?.local.store.state());
+    let firewall = &running.config.firewall;
     let overview = NodeOverview {
         pf_running: health.programmed.is_some() && health.unfit.is_none(),
         health,

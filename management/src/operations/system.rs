@@ -11,7 +11,7 @@ use axum::extract::State;
 use axum::http::header;
 use axum::response::{IntoResponse, Response};
 use gateway::clock;
-use gateway::settings::settings;
+use gateway::settings::running;
 use std::sync::Arc;
 
 /// What `prometheus-client` writes; its text ends with `# EOF`.
@@ -57,7 +57,7 @@ pub async fn health(State(api): State<Arc<Api>>) -> Enveloped<Health> {
         has_leader,
         uptime_s,
         sessions: u64::try_from(state.sessions().len()).unwrap_or(u64::MAX),
-        banner: settings(&state).system.banner,
+        banner: running(&state).config.system.banner.clone(),
         step: process.phase.step(),
         warnings: process.aifw_fault.borrow().iter().cloned().collect(),
     };

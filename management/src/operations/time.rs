@@ -5,8 +5,7 @@ use crate::config::{Amendment, meta_of_running};
 use crate::http::extract::{Answer, Body, Enveloped, Message, NoQuery, PathArg, Read, Told};
 use crate::http::routes::{Routes, routes};
 use crate::operations::config::{Refusals, amend};
-use crate::operations::dhcp::caught_up;
-use crate::operations::services::{change, here, log, restart, sentence, switch};
+use crate::operations::services::{change_settings, here, log, new_id, restart, switch};
 use crate::service::Api;
 use api::types::config::{TimeConfig, TimeSourceConfig};
 use api::types::ntp::{TimeSettings, TimeSource, TimeSourceList, TimeStatus};
@@ -17,12 +16,12 @@ use axum::extract::State;
 use axum::http::StatusCode;
 use gateway::companions::{Heard, TIME, sources, tracking};
 use gateway::settings::running;
-use serde_json::Value;
 use std::sync::Arc;
 
-const SOURCES: [&str; 2] = ["time", "sources"];
-/// Random octets in the id of a new source.
-const ID_OCTETS: usize = 8;
+/// Where a source is in the configuration.
+fn place(id: &str) -> [&str; 3] {
+    ["time", "sources", id]
+}
 
 fn config(state: &raft_store::State) -> TimeConfig {
     running(state).config.time.clone()
@@ -92,13 +91,7 @@ pub async fn set_time_config(
     State(api): State<Arc<Api>>,
     Body(request): Body<TimeSettings>,
 ) -> Result<Told<TimeSettings>, ApiError> {
-    let given = serde_json::to_value(&request).map_err(|e| ApiError::internal(e.to_string()))?;
-    let given = given.as_object().cloned().unwrap_or_default();
-    let values: Vec<(String, Value)> =
-        given.into_iter().map(|(key, value)| (format!("time.{key}"), value)).collect();
-    let (warnings, meta) = change(&api, &values, &caller).await?;
-    let state = caught_up(&api, meta).await?;
-    let text = sentence("In force on every data node", &warnings);
+    let (text, state, meta) = change_settings(&api, &TIME, &request, &caller).await?;
     Ok(Told(text, TimeSettings::from(&config(&state)), meta))
 }
 
@@ -213,7 +206,8 @@ pub async fn list_time_sources(
     Read { level, .. }: Read<NoQuery>,
 ) -> Answer<TimeSourceList> {
     let state = api.read(level).await?;
-    let heard = if here(&api, &TIME).await?.running { sources().await } else { Vec::new() };
+    let is_running = api.member()?.companions.is_running(TIME.name);
+    let heard = if is_running { sources().await } else { Vec::new() };
     let all = config(&state).sources;
     let sources: Vec<_> = all.iter().map(|(id, config)| shown(id, config, &heard)).collect();
     Ok(Enveloped(TimeSourceList { count: sources.len(), sources }, meta_of_running(&state)))
@@ -230,9 +224,8 @@ pub async fn create_time_source(
     State(api): State<Arc<Api>>,
     Body(request): Body<TimeSourceConfig>,
 ) -> Result<(StatusCode, Enveloped<TimeSource>), ApiError> {
-    let random = api.secret_for(&caller, "time-source")?;
-    let id = hex::encode(&random[..ID_OCTETS]);
-    let put = Amendment::put(&[SOURCES[0], SOURCES[1], &id], &request)?;
+    let id = new_id(&api, &caller, "time-source")?;
+    let put = Amendment::put(&place(&id), &request)?;
     let plan = |_: &raft_store::State| Ok(vec![put.clone()]);
     let meta = amend(&api, &format!("time source {}", request.address), &caller, plan).await?;
     Ok((StatusCode::CREATED, Enveloped(TimeSource::new(&id, &request), meta)))
@@ -274,7 +267,7 @@ pub async fn update_time_source(
     PathArg(id): PathArg<String>,
     Body(request): Body<TimeSourceConfig>,
 ) -> Answer<TimeSource> {
-    let edit = Amendment::put(&[SOURCES[0], SOURCES[1], &id], &request)?;
+    let edit = Amendment::put(&place(&id), &request)?;
     let meta = edit_source(&api, &id, edit, &caller).await?;
     Ok(Enveloped(TimeSource::new(&id, &request), meta))
 }
@@ -295,7 +288,7 @@ pub async fn delete_time_source(
     State(api): State<Arc<Api>>,
     PathArg(id): PathArg<String>,
 ) -> Answer<Deleted> {
-    let edit = Amendment::remove(&[SOURCES[0], SOURCES[1], &id]);
+    let edit = Amendment::remove(&place(&id));
     let meta = edit_source(&api, &id, edit, &caller).await?;
     Ok(Enveloped(Deleted { id }, meta))
 }

@@ -1,6 +1,7 @@
 //! One delivery: a signed POST.
 
 use super::store::{Hook, short};
+use crate::outbound::web_client;
 use api::types::event::SubscriberEvent;
 use hmac::{Hmac, Mac as _};
 use sha2::Sha256;
@@ -18,18 +19,7 @@ impl Poster {
     /// # Errors
     /// What the TLS set-up says.
     pub(super) fn new() -> Result<Self, reqwest::Error> {
-        // An error means that a provider is there already.
-        let _already_set = rustls::crypto::CryptoProvider::install_default(
-            rustls::crypto::ring::default_provider(),
-        );
-        let client = reqwest::Client::builder()
-            .timeout(POST_TIMEOUT)
-            .connect_timeout(CONNECT_TIMEOUT)
-            // The URL was chosen by an operator; where it points to is not the receiver's choice.
-            .redirect(reqwest::redirect::Policy::none())
-            .user_agent(concat!("tandem/", env!("CARGO_PKG_VERSION")))
-            .build()?;
-        Ok(Self(client))
+        web_client(POST_TIMEOUT, CONNECT_TIMEOUT).map(Self)
     }
 
     /// # Errors

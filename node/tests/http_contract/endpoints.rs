@@ -30,6 +30,7 @@ async fn sessions(https: &HttpsClient) {
         ("GET", &second_page, NONE, "/sessions/0/id", id(2)),
         ("GET", "subscribers?type=dhcp", NONE, "/sessions/0/id", id(1)),
         ("GET", "subscribers?username=user2@dev", NONE, "/sessions/0/id", id(2)),
+        ("GET", "subscribers?username=user2@dev&type=pppoe", NONE, "/sessions/0/id", id(2)),
         ("GET", &by_address, NONE, "/sessions/0/id", id(1)),
         ("GET", "subscribers?mac=02:00:00:00:00:03", NONE, "/sessions/0/id", id(3)),
         ("GET", "subscribers?mac=02%3A00%3A00%3A00%3A00%3A03", NONE, "/count", json!(1)),

@@ -13,6 +13,7 @@ mod users;
 
 use crate::ports::free;
 use crate::site::Site;
+use gateway::clock;
 use reqwest::header::HeaderMap;
 use serde_json::{Value, json};
 use std::time::Duration;
@@ -20,6 +21,16 @@ use tokio::net::TcpStream;
 
 /// A condition that does not hold by then fails the test.
 const PATIENCE: Duration = Duration::from_secs(30);
+
+/// Waits until `holds`, which only asking the node shows.
+async fn wait_for(what: &str, holds: impl AsyncFn() -> bool) {
+    let passes = async {
+        while !holds().await {
+            clock::until(Some(clock::now() + Duration::from_millis(20))).await;
+        }
+    };
+    tokio::time::timeout(PATIENCE, passes).await.expect(what);
+}
 
 /// A node whose second address is open, and the administrator's token of a login there.
 pub(crate) struct Firewall {
@@ -40,12 +51,8 @@ impl Firewall {
     pub(crate) async fn start() -> Self {
         let address = free(1);
         let site = Site::start(&[("api.aifw.address", json!(address.to_string()))]).await;
-        let opens = async {
-            while TcpStream::connect(address).await.is_err() {
-                tokio::time::sleep(Duration::from_millis(20)).await;
-            }
-        };
-        tokio::time::timeout(PATIENCE, opens).await.expect("the second address opens");
+        let opens = async || TcpStream::connect(address).await.is_ok();
+        wait_for("the second address opens", opens).await;
         let mut this = Self { site, url: format!("http://{address}"), token: String::new() };
         this.token = this.log_in("admin", "tandem-dev").await;
         this

@@ -32,6 +32,13 @@ fn families(node: &Node, username: &str) -> usize {
     state.documents(Collection::RefreshToken).filter(|(_, document)| is_own(document)).count()
 }
 
+/// Waits until somebody listens there.
+async fn listens(address: std::net::SocketAddr) {
+    while tokio::net::TcpStream::connect(address).await.is_err() {
+        tokio::time::sleep(std::time::Duration::from_millis(5)).await;
+    }
+}
+
 struct Node {
     daemon: Arc<Daemon>,
     api: Arc<Api>,
@@ -84,8 +91,8 @@ impl Node {
             let daemon = daemon.clone();
             tokio::spawn(async move { daemon.run().await.unwrap() })
         });
-        while serve && tokio::net::TcpStream::connect(args.listen).await.is_err() {
-            tokio::time::sleep(std::time::Duration::from_millis(5)).await;
+        if serve {
+            listens(args.listen).await;
         }
         dev::begin(&daemon, &args).await.unwrap();
         (Self::of(daemon, dir), serving)

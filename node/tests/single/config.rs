@@ -15,6 +15,11 @@ use management::operations::config::{
 use serde_json::{Value, json};
 use std::time::Duration;
 
+/// The tree that runs.
+pub(crate) async fn running(site: &Site) -> Value {
+    show_config(site.api(), fresh(NoQuery {})).await.unwrap().0.config
+}
+
 pub(crate) struct Node {
     pub(crate) site: Site,
 }
@@ -39,7 +44,7 @@ impl Node {
     }
 
     pub(crate) async fn running(&self) -> Value {
-        self.view().await.config
+        running(&self.site).await
     }
 
     pub(crate) async fn compare(&self) -> CompareResponse {

@@ -1,21 +1,18 @@
 //! Interfaces of a node, and VLAN devices, each changed in one step. A simulated node leaves the machine's kernel alone.
 
 use crate::call::{ann, fresh};
+use crate::config::running;
 use crate::site::Site;
 use api::ApiError;
 use api::types::config::{CommitRequest, SetRequest};
 use api::types::interface::{InterfaceRequest, NodeQuery, RoleRequest, Vlan, VlanRequest};
-use management::http::extract::{Body, NoQuery, OptionalBody, PathArg, Read};
-use management::operations::config::{commit_config, set_config, show_config};
+use management::http::extract::{Body, OptionalBody, PathArg, Read};
+use management::operations::config::{commit_config, set_config};
 use management::operations::interfaces::{
     interface_settings, list_interface_details, set_interface, set_interface_role,
 };
 use management::operations::vlans::{create_vlan, delete_vlan, list_vlan_table, update_vlan};
-use serde_json::{Value, json};
-
-async fn running(site: &Site) -> Value {
-    show_config(site.api(), fresh(NoQuery {})).await.unwrap().0.config
-}
+use serde_json::json;
 
 /// Of the node that is asked.
 fn here() -> Read<NodeQuery> {

@@ -1,6 +1,7 @@
 //! Reservations, pools and static routes, each changed in one step.
 
 use crate::call::{ann, fresh};
+use crate::config::running;
 use crate::site::Site;
 use api::ApiError;
 use api::types::config::{CommitRequest, SetRequest};
@@ -11,7 +12,7 @@ use api::types::network::PageQuery;
 use api::types::route::StaticRouteRequest;
 use management::caller::Caller;
 use management::http::extract::{Body, NoQuery, OptionalBody, PathArg};
-use management::operations::config::{commit_config, set_config, show_config};
+use management::operations::config::{commit_config, set_config};
 use management::operations::{dhcp, static_routes};
 use model::MacAddr;
 use serde_json::{Value, json};
@@ -29,10 +30,6 @@ fn reserve(address: Ipv4Addr, last: u8) -> DhcpReservationRequest {
         hostname: "nas".into(),
         description: String::new(),
     }
-}
-
-async fn running(site: &Site) -> Value {
-    show_config(site.api(), fresh(NoQuery {})).await.unwrap().0.config
 }
 
 async fn add_reservation(

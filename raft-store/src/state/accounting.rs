@@ -6,7 +6,7 @@
 
 use super::apply::Effects;
 use super::config::invalid;
-use super::{PastSession, State};
+use super::{PastSession, State, forget_oldest};
 use crate::command::{
     AccountingUpdate, ChangeTerms, LEVEL_CUSTOMERS, LEVEL_ENDS_LAST, LEVEL_HISTORY, Refusal, proto,
 };
@@ -185,10 +185,7 @@ impl State {
                 continue;
             }
             self.accounting.told.insert(*key, *usage);
-            if self.accounting.told.len() > TOLD_MAX {
-                let first = self.accounting.told.get_min().map(|(key, _)| *key);
-                first.map(|key| self.accounting.told.remove(&key));
-            }
+            forget_oldest(&mut self.accounting.told, TOLD_MAX);
             self.count_ended(&record, *usage, *day);
             self.past_sessions.count(record.session.account(), (key.at, key.session), *usage);
             if !record.session.is_accounted() {

@@ -1,5 +1,6 @@
 //! Who had which port block: for questions that come after the session has ended.
 
+use super::forget_oldest;
 use imbl::OrdMap;
 use model::{MacAddr, NatBlock, Session, SessionId, UnixMs};
 use std::net::Ipv4Addr;
@@ -51,11 +52,7 @@ pub(super) struct NatLog {
 impl NatLog {
     pub(super) fn add(&mut self, record: NatRecord) {
         self.records.insert((record.until, record.session), Arc::new(record));
-        while self.records.len() > NatRecord::KEPT
-            && let Some(oldest) = self.records.get_min().map(|(key, _)| *key)
-        {
-            self.records.remove(&oldest);
-        }
+        forget_oldest(&mut self.records, NatRecord::KEPT);
     }
 
     pub(super) fn iter(&self) -> impl Iterator<Item = &NatRecord> + '_ {

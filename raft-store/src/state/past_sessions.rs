@@ -5,6 +5,7 @@
 
 use super::State;
 use super::snapshot::SnapshotError;
+use super::usage::row_of;
 use crate::command::{CommandError, proto};
 use imbl::OrdMap;
 use model::{Attachment, DownReason, Session, SessionId, UnixMs, Usage};
@@ -88,11 +89,7 @@ pub(super) struct PastSessions {
 
 impl PastSessions {
     pub(super) fn add(&mut self, username: &str, new: PastSession) {
-        let known = self.customers.get_key_value(username);
-        let (name, mut sessions) = match known {
-            Some((name, sessions)) => (Arc::clone(name), sessions.to_vec()),
-            None => (Arc::from(username), Vec::new()),
-        };
+        let (name, mut sessions) = row_of(&self.customers, username);
         self.by_end.insert(new.end(), Arc::clone(&name));
         let at = sessions.partition_point(|past| past.end() < new.end());
         sessions.insert(at, new);
@@ -110,12 +107,13 @@ impl PastSessions {
             && let Some((end, name)) = self.by_end.get_min().cloned()
         {
             self.by_end.remove(&end);
-            let sessions = self.customers.get(&name).map(|all| &**all).unwrap_or_default();
-            let left = sessions.iter().filter(|past| past.end() != end);
-            let left: Arc<[PastSession]> = left.cloned().collect();
+            // The oldest of all is the first one of its customer.
+            let sessions = self.customers.get(&name);
+            let left = sessions.and_then(|all| all.get(1..)).unwrap_or_default();
             if left.is_empty() {
                 self.customers.remove(&name);
             } else {
+                let left = Arc::from(left);
                 self.customers.insert(name, left);
             }
         }

@@ -60,8 +60,8 @@ impl State {
         }
     }
 
-    /// The PPPoE sessions of a user in all groups, by age.
-    pub(super) fn sessions_called(&self, name: &str) -> impl Iterator<Item = &Arc<Session>> + '_ {
+    /// The same as [`State::sessions_of_user`], by what accounting calls the user.
+    pub fn sessions_called(&self, name: &str) -> impl Iterator<Item = &Arc<Session>> + '_ {
         let at = |id| (name.to_owned(), SessionId(id));
         self.by_name.range(at(0)..=at(u64::MAX)).filter_map(|(_, id)| self.sessions.get(id))
     }

@@ -3,8 +3,8 @@
 //! The entry that gives a group to a node makes the record, so that no node can die between the two. For how long nobody served the
 //! group, its new owner tells afterwards.
 
-use super::State;
 use super::snapshot::SnapshotError;
+use super::{State, forget_oldest};
 use crate::command::GapNote;
 use imbl::OrdMap;
 use model::{Epoch, FenceGap, GroupId, MoveReason, UnixMs};
@@ -45,11 +45,7 @@ impl Takeovers {
     /// Adds one; false when it was there.
     pub(super) fn add(&mut self, new: Takeover) -> bool {
         let is_new = self.0.insert((new.at, new.group, new.epoch), Arc::new(new)).is_none();
-        while self.0.len() > Takeover::KEPT
-            && let Some(oldest) = self.0.get_min().map(|(key, _)| *key)
-        {
-            self.0.remove(&oldest);
-        }
+        forget_oldest(&mut self.0, Takeover::KEPT);
         is_new
     }
 

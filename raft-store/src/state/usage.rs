@@ -75,13 +75,20 @@ pub(super) struct UsageBook {
     pub(super) marks: OrdMap<SessionId, UsageMark>,
 }
 
+/// What a map has of a user, to be changed: the name that the maps share, and a copy of the row.
+pub(super) fn row_of<T: Clone>(
+    users: &OrdMap<Arc<str>, Arc<[T]>>,
+    username: &str,
+) -> (Arc<str>, Vec<T>) {
+    match users.get_key_value(username) {
+        Some((name, row)) => (Arc::clone(name), row.to_vec()),
+        None => (Arc::from(username), Vec::new()),
+    }
+}
+
 impl UsageBook {
     fn add(&mut self, username: &str, new: &DayUsage) {
-        let known = self.users.get_key_value(username);
-        let (name, mut days) = match known {
-            Some((name, days)) => (Arc::clone(name), days.to_vec()),
-            None => (Arc::from(username), Vec::new()),
-        };
+        let (name, mut days) = row_of(&self.users, username);
         let last = days.last().map(|last| last.day);
         match days.binary_search_by_key(&new.day, |day| day.day) {
             Ok(at) => days[at].add(new),

@@ -1,5 +1,6 @@
 //! Versions of the configuration, its file, and windows in which changes must be confirmed.
 
+use super::rules::given;
 use super::{Answer, Bare, Data, Done, Json, read, refused, time};
 use crate::caller::Caller;
 use crate::http::extract::{Body, Enveloped, NoQuery, OptionalBody, Told};
@@ -48,7 +49,7 @@ impl From<HistoryEntry> for Version {
             rolled_back: entry.rolled_back,
             created_by: entry.created_by,
             created_at: time(entry.created_at),
-            comment: Some(entry.comment).filter(|comment| !comment.is_empty()),
+            comment: given(entry.comment),
             resource_count: entry.resource_count,
         }
     }

@@ -1,18 +1,17 @@
 //! Address translation: port forwards and outbound rules are one list.
 
 use super::rules::{
-    Ends, Order, Port, Ports, address, begins, given, ports, protocol, reorder, shown_address,
+    Ends, Order, Port, Ports, address, begins, change_item, given, ports, protocol, reorder,
+    shown_address,
 };
 use super::{Answer, Created, Data, Done, Json, Wrong, read, refused, time};
 use crate::caller::Caller;
 use crate::http::extract::{Body, Enveloped, NoQuery, PathArg};
 use crate::http::router::App;
-use crate::operations::config::configuration;
 use crate::operations::firewall::nat;
 use crate::service::Api;
 use api::types::firewall::{
-    FirewallConfig, NatItem, NatRedirectRequest, NatRequest, NatRuleConfig, NatType, RuleProtocol,
-    RuleStatus,
+    NatItem, NatRedirectRequest, NatRequest, NatRuleConfig, NatType, RuleProtocol, RuleStatus,
 };
 use axum::Router;
 use axum::extract::State;
@@ -163,16 +162,7 @@ async fn change(
     Json(form): Json<Form>,
 ) -> Answer<Data<Record>> {
     let request = form.request()?;
-    let edit = |firewall: &mut FirewallConfig| {
-        let before = firewall.nat.get(&id).cloned();
-        firewall.change_item::<NatRuleConfig>(&id, request.clone())?;
-        if let Some((before, rule)) = before.zip(firewall.nat.get_mut(&id)) {
-            keep_ports(before, rule);
-        }
-        firewall.item::<NatRuleConfig>(&id)
-    };
-    let what = format!("NAT rule {id} changed");
-    let (rule, _) = configuration(&api)?.change_firewall(&what, &(&caller).into(), edit).await?;
+    let rule = change_item::<NatRuleConfig>(&api, &caller, &id, request, keep_ports).await?;
     Ok(Data(rule.into()))
 }
 

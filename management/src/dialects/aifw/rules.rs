@@ -33,6 +33,26 @@ pub(super) struct Order {
     rule_ids: Vec<String>,
 }
 
+/// Changes an item by its form. `keep` puts back what a form loses that only switches the item on or off.
+pub(super) async fn change_item<I: Item>(
+    api: &Api,
+    caller: &Caller,
+    id: &str,
+    request: I::Request,
+    keep: fn(I, &mut I),
+) -> Result<I::View, ApiError> {
+    let edit = |firewall: &mut FirewallConfig| {
+        let before = I::all(firewall).get(id).cloned();
+        firewall.change_item::<I>(id, request.clone())?;
+        if let Some((before, item)) = before.zip(I::all_mut(firewall).get_mut(id)) {
+            keep(before, item);
+        }
+        firewall.item::<I>(id)
+    };
+    let what = format!("{} {id} changed", I::WHAT);
+    Ok(configuration(api)?.change_firewall(&what, &caller.into(), edit).await?.0)
+}
+
 /// The order of all when `some` change places among themselves: a page of the interface has only its own.
 fn whole_order(all: impl Iterator<Item = String>, some: &[String]) -> Vec<String> {
     let mut places = some.iter();
@@ -261,16 +281,7 @@ async fn change(
     Json(form): Json<Form>,
 ) -> Answer<Data<Record>> {
     let request = form.request()?;
-    let edit = |firewall: &mut FirewallConfig| {
-        let before = firewall.rules.get(&id).cloned();
-        firewall.change_item::<RuleConfig>(&id, request.clone())?;
-        if let Some((before, rule)) = before.zip(firewall.rules.get_mut(&id)) {
-            keep_ranges(before, rule);
-        }
-        firewall.item::<RuleConfig>(&id)
-    };
-    let what = format!("rule {id} changed");
-    let (rule, _) = configuration(&api)?.change_firewall(&what, &(&caller).into(), edit).await?;
+    let rule = change_item::<RuleConfig>(&api, &caller, &id, request, keep_ranges).await?;
     Ok(Data(rule.into()))
 }
 

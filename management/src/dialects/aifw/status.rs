@@ -27,7 +27,7 @@ const CONNECTIONS_MAX: usize = 10_000;
 #[derive(Clone, Serialize)]
 pub(super) struct Status {
     pf_running: bool,
-    pub(super) pf_states: u64,
+    pf_states: u64,
     pf_rules: usize,
     aifw_rules: usize,
     aifw_active_rules: usize,

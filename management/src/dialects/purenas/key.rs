@@ -9,7 +9,7 @@ use api::types::config::PurenasConfig;
 use axum::extract::FromRequestParts;
 use axum::http::Method;
 use axum::http::request::Parts;
-use gateway::settings::settings;
+use gateway::settings::running;
 use ipnet::IpNet;
 use model::Secret;
 use std::net::IpAddr;
@@ -32,10 +32,10 @@ impl FromRequestParts<App> for Keyed {
             return Err(Refusal::Request(ONLY_GET));
         }
         let member = app.api.process.member.get().ok_or(Refusal::Request(UNAUTHORIZED))?;
-        let config = settings(&member.local.store.state()).api.purenas;
+        let running = running(&member.local.store.state());
         let nothing = Secret::new("");
         let given = parts.extensions.get::<QueryCredential>().map_or(&nothing, |given| &given.0);
-        check(&config, given, peer(parts)).map_err(Refusal::Request)?;
+        check(&running.config.api.purenas, given, peer(parts)).map_err(Refusal::Request)?;
         Ok(Self(dialect_caller(parts, CALLER.to_owned())))
     }
 }

@@ -9,7 +9,7 @@ use crate::http::routes::{Routes, routes};
 use crate::operations::config::{Refusals, amend};
 use crate::operations::services::change;
 use crate::service::Api;
-use api::types::config::{BlocklistConfig, DnsConfig, is_domain};
+use api::types::config::{BlocklistConfig, DnsConfig, SetRequest, is_domain};
 use api::types::dns::{
     Blocklist, BlocklistList, BlocklistOutcome, BlocklistOutcomes, BlocklistsEnabled, DnsPattern,
     DnsPatternList, DnsPatternRequest,
@@ -217,7 +217,8 @@ pub async fn set_blocking(
     State(api): State<Arc<Api>>,
     Body(wanted): Body<BlocklistsEnabled>,
 ) -> Answer<BlocklistsEnabled> {
-    let value = (format!("{SECTION}.blocklists_enabled"), json!(wanted.enabled));
+    let path = format!("{SECTION}.blocklists_enabled");
+    let value = SetRequest { path, value: json!(wanted.enabled) };
     let (_, meta) = change(&api, &[value], &caller).await?;
     Ok(Enveloped(wanted, meta))
 }

@@ -4,7 +4,7 @@ use super::end_all;
 use crate::audit::Act;
 use crate::caller::{Caller, Meta};
 use crate::customers;
-use crate::errors::refused;
+use crate::errors::{internal, refused};
 use crate::http::extract::{Answer, Enveloped, Read};
 use crate::http::routes::{Routes, routes};
 use crate::service::Api;
@@ -101,7 +101,7 @@ pub async fn import_users(
 ) -> Answer<ImportReport> {
     // A large file takes a while: others must not wait for it.
     let file = tokio::task::spawn_blocking(move || CustomerFile::read(&octets)).await;
-    let file = file.map_err(|error| ApiError::internal(error.to_string()))??;
+    let file = file.map_err(internal)??;
     let state = api.read(ReadLevel::Linearizable).await?;
     let planner = Arc::clone(&state);
     let plan = scan(move || plan(&planner, file)).await??;

@@ -17,7 +17,7 @@ use gateway::access::Refused;
 use gateway::counters::Traffic;
 use gateway::peer;
 use gateway::radius::usage;
-use gateway::settings::{scan, settings};
+use gateway::settings::{running, scan};
 use model::{NodeRole, UnixMs};
 use raft_store::DayUsage;
 use std::collections::BTreeMap;
@@ -174,7 +174,7 @@ pub async fn subscriber_usage(
     let state = api.read(level).await?;
     let member = api.member()?;
     let now = member.local.store.now();
-    let today = local_day(&settings(&state).system.timezone, now);
+    let today = local_day(&running(&state).config.system.timezone, now);
     let from = day("from", query.from.as_deref())?.unwrap_or(0);
     let to = day("to", query.to.as_deref())?.unwrap_or(u32::MAX);
     if from > to {

@@ -1,21 +1,11 @@
 //! The address itself: what opens and closes it, and who may ask there.
 
-use super::{Firewall, PATIENCE};
+use super::{Firewall, wait_for};
 use crate::aifw::{ROWS, filled};
 use crate::ports::free;
 use futures::future::join_all;
 use serde_json::{Value, json};
-use std::time::Duration;
 use tokio::net::{TcpListener, TcpStream};
-
-async fn wait_for(what: &str, holds: impl AsyncFn() -> bool) {
-    let passes = async {
-        while !holds().await {
-            tokio::time::sleep(Duration::from_millis(20)).await;
-        }
-    };
-    tokio::time::timeout(PATIENCE, passes).await.expect(what);
-}
 
 #[tokio::test(flavor = "multi_thread")]
 async fn it_moves_and_closes_with_the_configuration_and_says_when_it_cannot_open() {

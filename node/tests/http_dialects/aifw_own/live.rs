@@ -1,9 +1,8 @@
 //! The socket behind the dashboard, and the stream behind the banner.
 
-use super::{Firewall, PATIENCE, assert_fields};
+use super::{Firewall, PATIENCE, assert_fields, wait_for};
 use futures::StreamExt as _;
 use serde_json::{Value, json};
-use std::time::Duration;
 use tokio::net::TcpStream;
 use tokio_tungstenite::{WebSocketStream, client_async};
 
@@ -24,12 +23,8 @@ async fn frame(socket: &mut WebSocketStream<TcpStream>) -> Value {
 #[tokio::test(flavor = "multi_thread")]
 async fn the_dashboard_gets_earlier_updates_and_one_every_second() {
     let firewall = Firewall::start().await;
-    let long_enough = async {
-        while firewall.get("about").await["memory"]["metrics_history_count"].as_u64() < Some(3) {
-            tokio::time::sleep(Duration::from_millis(100)).await;
-        }
-    };
-    tokio::time::timeout(PATIENCE, long_enough).await.expect("seconds are recorded");
+    let recorded = async || firewall.get("about").await["memory"]["metrics_history_count"].as_u64();
+    wait_for("seconds are recorded", async || recorded().await >= Some(3)).await;
     let mut socket = connect(&firewall).await;
     let history = frame(&mut socket).await;
     assert_eq!(history["type"], "history");

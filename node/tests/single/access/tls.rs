@@ -39,9 +39,7 @@ async fn a_node_shows_a_changed_certificate_to_new_connections_and_keeps_the_old
     let daemon = Daemon::prepare(config).await.unwrap();
     let serving = tokio::spawn(daemon.clone().run());
     dev::begin(&daemon, &args).await.unwrap();
-    while tokio::net::TcpStream::connect(args.listen).await.is_err() {
-        tokio::task::yield_now().await;
-    }
+    listens(args.listen).await;
 
     let url = format!("https://{}", args.listen);
     let login = LoginRequest { username: "admin".into(), password: Secret::new(PASSWORD) };
