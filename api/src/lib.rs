@@ -14,6 +14,7 @@ pub use client::{
 pub use error::ApiError;
 pub use permission::{
     BuiltinRole, Permission, PermissionSet, UnknownPermission, builtin_role, builtin_roles,
+    support_role,
 };
 pub use read::{OctetStream, ReadLevel, octets_of};
 pub use table::safe_cell;

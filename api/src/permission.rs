@@ -300,6 +300,19 @@ pub fn builtin_roles() -> [BuiltinRole; 4] {
     ]
 }
 
+/// The role of a support desk. Unlike those above it gives way to a role that somebody makes under its name, as operators have done.
+#[must_use]
+pub fn support_role() -> BuiltinRole {
+    use Permission as P;
+    let may =
+        [P::DashboardView, P::ClusterRead, P::SubscribersRead, P::SubscribersWrite, P::PolicyRead];
+    BuiltinRole {
+        name: "support",
+        description: "Finds subscribers, disconnects them and changes their rates",
+        permissions: may.into_iter().collect(),
+    }
+}
+
 /// The built-in role of that name.
 #[must_use]
 pub fn builtin_role(name: &str) -> Option<BuiltinRole> {

@@ -58,6 +58,7 @@ pub use init::{
 pub use instant::{parse_timestamp, timestamp};
 pub use subscriber::{
     AuthorisationInfo, Disconnected, Ipv6Info, NatBlockInfo, RateChanged, RateRequest, SessionType,
-    SubscriberDetail, SubscriberList, SubscriberQuery, SubscriberSummary, SubscriberTotals,
+    SubscriberDetail, SubscriberList, SubscriberOrder, SubscriberQuery, SubscriberSummary,
+    SubscriberTotals,
 };
 pub use system::{Health, HealthStatus, Version};

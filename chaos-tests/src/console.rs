@@ -2,6 +2,7 @@
 //! dies, a configuration goes back. Then what has to hold for every page.
 
 mod browser;
+mod line;
 mod pages;
 
 use crate::access::checks::{Checks, until};
@@ -74,10 +75,16 @@ async fn scenario(checks: &mut Checks, args: &ConsoleArgs) -> Result<()> {
     site.log_in().await.context("login")?;
     let found = site.finds_caller().await;
     checks.note("support", "a subscriber is found by half its name", found);
+    checks.note("support", "its line has traffic and echoes", site.sees_line().await);
     checks.note("support", "its rate is changed", site.changes_rate().await);
     checks.note("support", "it is disconnected", site.disconnects().await);
     let seen = site.sees_takeover(owner).await;
     checks.note("cluster", "a takeover is seen while the node that served the page dies", seen);
+    checks.note(
+        "cluster",
+        "the node that died has the line's day again",
+        site.has_day(owner).await,
+    );
     checks.note("engineer", "a configuration goes back", site.rolls_back().await);
     site.tour(checks).await
 }
@@ -92,7 +99,8 @@ async fn raise(quiet: bool) -> Result<Lab> {
     lab.subscribers.probe(false);
     lab.subscribers.dial(STRANGER);
     let rule = json!({"action": "block", "dst_addr": "192.0.2.1", "label": odd("label")});
-    let good = [("system.name", json!(odd("site"))), ("firewall.rules.first", rule)];
+    let echoes = ("pppoe.lcp_echo_interval", json!(2));
+    let good = [("system.name", json!(odd("site"))), ("firewall.rules.first", rule), echoes];
     commit(&lab, "good", good).await?;
     commit(&lab, "bad", [("system.location", json!("nowhere"))]).await?;
     Ok(lab)

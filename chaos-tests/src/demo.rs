@@ -1,12 +1,14 @@
 //! The main job, in a minute: subscribers dial in, the owner dies, nobody redials.
 
+mod door;
+
 use crate::counters::Watch;
 use crate::lab::cluster::{GROUP, Profile, Settings};
 
 use crate::lab::faults::Fault;
 use crate::lab::probe::{Losses, Percentiles};
 use crate::lab::subscribers::Plan;
-use crate::lab::topology::Topology;
+use crate::lab::topology::{Topology, mgmt};
 use crate::scenario::{DATA_NODES, Lab, Measured, cluster_table};
 use anyhow::{Result, ensure};
 use serde_json::json;
@@ -140,7 +142,13 @@ pub async fn keep(lab: Lab) -> Result<bool> {
          -d '{{\"username\":\"{user}\",\"password\":\"{password}\"}}'\n"
     );
     if std::io::stdin().is_terminal() {
-        println!("Ctrl-C takes it down");
+        let address = door::open(lab.cluster.nodes())?;
+        println!(
+            "the console is at https://{address}/, for {user} with the password {password}; its drawing moves when the owner dies:\n\n\
+             kill -9 $(ip netns pids tdm-{})\n\n\
+             Ctrl-C takes the lab down",
+            lab.cluster.owner().await?
+        );
         let mut terminate = signal(SignalKind::terminate())?;
         tokio::select! {
             interrupted = tokio::signal::ctrl_c() => interrupted?,
@@ -148,6 +156,10 @@ pub async fn keep(lab: Lab) -> Result<bool> {
         }
         return Ok(false);
     }
+    println!(
+        "the console is at https://{}:8443/, for {user} with the password {password}, and for a browser behind `{ops}`",
+        mgmt(0)
+    );
     println!("cargo xtask lab clean takes it down; the simulated subscribers end now");
     let Lab { watcher, subscribers, cluster } = lab;
     drop(watcher);

@@ -140,6 +140,8 @@ pub async fn run(args: PolicyArgs) -> Result<()> {
     let leaked = run.take_over().await?;
     run.checks(true).await;
     run.row("nothing dropped passed in the takeover", true, leaked);
+    let counted = run.count_hits().await;
+    run.row("rules tell what they have matched", true, counted);
     let lifted = run.lift().await;
     run.row("lifted at the new owner", true, lifted);
     let shut = run.shut_everything().await;

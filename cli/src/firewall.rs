@@ -2,7 +2,7 @@ use crate::error::CliError;
 use crate::format::{maybe, yes};
 use crate::global::Global;
 use crate::output;
-use api::types::firewall::{Alias, NatItem, Rule, RuleStatus, Schedule};
+use api::types::firewall::{Alias, NatItem, Rule, RuleHitList, RuleStatus, Schedule};
 use clap::Subcommand;
 use serde_json::{Value, to_value};
 
@@ -17,6 +17,14 @@ pub(crate) enum FirewallCommand {
     ///
     /// Example: bngctl firewall nat
     Nat,
+    /// How many packets each rule has matched, on all data nodes together.
+    ///
+    /// Example: bngctl firewall hits
+    Hits {
+        /// Of the rules of address translation, not of filter rules.
+        #[arg(long)]
+        nat: bool,
+    },
     /// Named addresses, networks and ports.
     ///
     /// Example: bngctl firewall aliases
@@ -35,6 +43,13 @@ pub(crate) async fn run(global: &Global, command: FirewallCommand) -> Result<(),
         }
         FirewallCommand::Nat => {
             output::answer(json, &client.nat_rules().await?, |list| nat_table(&list.nat))
+        }
+        FirewallCommand::Hits { nat } => {
+            let answer = client.hits(if nat { "nat" } else { "rules" }).await?;
+            for node in &answer.data.silent {
+                output::remark(format!("{node} did not answer: its packets are missing"));
+            }
+            output::answer(json, &answer, hit_table)
         }
         FirewallCommand::Aliases => {
             output::answer(json, &client.aliases().await?, |list| alias_table(&list.aliases))
@@ -116,6 +131,14 @@ fn nat_table(rules: &[NatItem]) -> String {
             end(target, r.redirect.port.as_ref()),
             r.label.clone(),
         ]);
+    }
+    output::rows(&table)
+}
+
+fn hit_table(list: &RuleHitList) -> String {
+    let mut table = output::table(&["ID", "PACKETS", "OCTETS"]);
+    for (id, hit) in &list.hits {
+        table.add_row([id.clone(), hit.packets.to_string(), hit.bytes.to_string()]);
     }
     output::rows(&table)
 }

@@ -18,6 +18,12 @@ pub(crate) fn rate(bps: u64) -> String {
     bps.to_string()
 }
 
+/// Bits per second that were measured, in two digits or so: `0`, `64k`, `1.5M`.
+pub(crate) fn pace(bps: u64) -> String {
+    let step = 10_u64.pow(bps.checked_ilog10().unwrap_or(0).saturating_sub(1));
+    if bps == 0 { "0".to_owned() } else { rate(bps.saturating_add(step / 2) / step * step) }
+}
+
 /// Octets, as people write them.
 pub(crate) fn octets(count: u64) -> String {
     for (unit, name) in

@@ -1,11 +1,13 @@
 mod past;
 
 use crate::error::CliError;
-use crate::format::{maybe, octets, rate, time};
+use crate::format::{maybe, octets, pace, rate, time};
 use crate::global::Global;
 use crate::output;
 use api::model::{GroupService, MacAddr, SessionId, parse_rate};
-use api::types::{RateRequest, SubscriberDetail, SubscriberQuery, SubscriberSummary};
+use api::types::{
+    RateRequest, SubscriberDetail, SubscriberOrder, SubscriberQuery, SubscriberSummary,
+};
 use api::{Client, ReadLevel};
 use clap::{Args, Subcommand, ValueEnum};
 use past::{DisturbanceArgs, PastArgs};
@@ -34,6 +36,8 @@ pub(crate) enum Order {
     Down,
     /// Octets from the subscriber, most first.
     Up,
+    /// What they carry just now, both ways together, most first.
+    Rate,
     /// Newest first.
     Since,
     /// By user.
@@ -85,7 +89,7 @@ pub(crate) enum SessionCommand {
     ///   bngctl session list --type pppoe --limit 20
     ///   bngctl session list alice
     ///   bngctl session list 203.0.113.17:40123
-    ///   bngctl session list --sort down --limit 10
+    ///   bngctl session list --sort rate --limit 10
     ///   bngctl session list --all --json
     #[command(verbatim_doc_comment)]
     List(ListArgs),
@@ -112,6 +116,15 @@ pub(crate) enum SessionCommand {
     ///   bngctl session past --since '2026-12-24 18:00 Europe/Berlin'
     #[command(verbatim_doc_comment)]
     Past(PastArgs),
+    /// The last 24 hours of a customer's line, five minutes at a time: traffic, the time of
+    /// echoes, and their loss.
+    ///
+    /// Example: bngctl session line alice@example.net
+    Line {
+        /// Its name in accounting, or the MAC address of a DHCP client.
+        #[arg(value_name = "USER")]
+        username: String,
+    },
     /// Ports and VLANs where many sessions were lost together, and how many are back.
     ///
     /// Example: bngctl session disturbances
@@ -162,6 +175,7 @@ pub(crate) async fn run(global: &Global, command: SessionCommand) -> Result<(), 
             output::answer(global.json, &answer, show)
         }
         SessionCommand::Past(args) => past::past(global, args).await,
+        SessionCommand::Line { username } => past::line(global, &username).await,
         SessionCommand::Disturbances(args) => past::disturbances(global, args.since).await,
         SessionCommand::Disconnect { id } => {
             let id = resolve(&client, &id, ReadLevel::Linearizable).await?;
@@ -229,6 +243,8 @@ async fn sorted(
     match order {
         Order::Down => all.sort_by_key(|s| Reverse(s.bytes_out)),
         Order::Up => all.sort_by_key(|s| Reverse(s.bytes_in)),
+        // The node has ordered them.
+        Order::Rate => {}
         Order::Since => all.sort_by_key(|s| Reverse(s.started_at)),
         Order::User => all.sort_by(|a, b| a.username.cmp(&b.username)),
     }
@@ -257,6 +273,7 @@ async fn list(global: &Global, args: ListArgs) -> Result<(), CliError> {
         },
         mac: args.mac,
         search: args.search,
+        order: (args.sort == Some(Order::Rate)).then_some(SubscriberOrder::Rate),
     };
     if let Some(order) = args.sort {
         return sorted(global, query, order, level(args.local)).await;
@@ -300,6 +317,8 @@ fn table(sessions: &[SubscriberSummary], goes_on: bool) -> String {
         "SINCE",
         "RECEIVED",
         "SENT",
+        "DOWN NOW",
+        "UP NOW",
     ]);
     table.continued(goes_on);
     for s in sessions {
@@ -317,6 +336,8 @@ fn table(sessions: &[SubscriberSummary], goes_on: bool) -> String {
             time(s.started_at),
             octets(s.bytes_out),
             octets(s.bytes_in),
+            pace(s.bps_out),
+            pace(s.bps_in),
         ]);
     }
     output::rows(&table)

@@ -131,8 +131,8 @@ async fn page(user: &User, wanted: &Wanted, forms: Forms) -> Result<Page, Refuse
         Frame::of(user, "/access", "Access"),
         user.get::<IpoeSubscriberList>("/api/v1/policy/subscribers"),
         user.get::<BanList>("/api/v1/policy/bans"),
-        rules::list(user, Kind::Rules),
-        rules::list(user, Kind::Nat),
+        rules::counted(user, Kind::Rules),
+        rules::counted(user, Kind::Nat),
         drops::drops(user),
     );
     // Whoever may see no list at all is told so.

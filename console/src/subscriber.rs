@@ -3,6 +3,7 @@
 //! It goes by the name, as in tickets: a session ends with each call of the router, and the page stays.
 
 mod actions;
+mod day;
 mod deeds;
 mod facts;
 pub(crate) mod known;
@@ -11,6 +12,7 @@ mod standing;
 mod watched;
 
 use crate::ask::{Console, Refused, User};
+use crate::chart::Curve;
 use crate::form::{Forms, Sent};
 use crate::frame::{Frame, html};
 use crate::live::Now;
@@ -65,6 +67,7 @@ struct Page {
     known: Known,
     present: Now,
     strip: Strip,
+    curves: Vec<Curve>,
     contract: Vec<Fact>,
     days: Vec<UsageDay>,
     /// None for a role that may not see what others did.
@@ -98,7 +101,9 @@ async fn page(user: &User, name: &str, asked: &Asked, forms: Forms) -> Result<Pa
         Known::of(user, name, asked.session, true)
     );
     let known = known?;
-    let (days, audit) = tokio::join!(
+    let now_s = frame.clock.now.as_secs();
+    let (curves, days, audit) = tokio::join!(
+        day::day(user, known.account(), (now_s.saturating_sub(past::DAY_S), now_s)),
         days(user, known.account()),
         user.get::<AuditList>("/api/v1/auth/audit?limit=1000"),
     );
@@ -116,6 +121,7 @@ async fn page(user: &User, name: &str, asked: &Asked, forms: Forms) -> Result<Pa
         frame,
         known,
         present,
+        curves,
         days,
         ticket,
         forms,

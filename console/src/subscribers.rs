@@ -48,6 +48,9 @@ struct Asked {
     /// `pppoe`, `dhcp`, or empty for all.
     #[serde(default)]
     kind: String,
+    /// `rate`, or empty for the order in which they came.
+    #[serde(default)]
+    order: String,
     /// The last one of the page before.
     after: Option<SessionId>,
 }
@@ -55,9 +58,12 @@ struct Asked {
 /// Ways to come in, to choose from.
 const KINDS: &[(&str, &str)] = &[("", "All"), ("pppoe", "PPPoE"), ("dhcp", "DHCP")];
 
+const ORDERS: &[(&str, &str)] = &[("", "Oldest session"), ("rate", "Highest rate now")];
+
 impl Asked {
     fn form(&self) -> Sent {
-        [("search", self.search.clone()), ("kind", self.kind.clone())].into()
+        let Self { search, kind, order, .. } = self.clone();
+        [("search", search), ("kind", kind), ("order", order)].into()
     }
 
     /// The same in a link of this console.
@@ -68,7 +74,8 @@ impl Asked {
     /// The same in a question to the API.
     fn query(&self) -> String {
         let after = self.after.map(|after| after.to_string()).unwrap_or_default();
-        given([("search", self.search.trim()), ("type", &self.kind), ("after", &after)])
+        let (search, kind, order) = (self.search.trim(), &self.kind, &self.order);
+        given([("search", search), ("type", kind), ("order", order), ("after", &after)])
     }
 }
 

@@ -4,9 +4,11 @@
 //! and what is dropped there never comes here. `fixed` lines stand first in each chain and keep the node itself
 //! out of the rules.
 
+mod hits;
 mod load;
 mod table;
 
+pub use hits::{Hits, RuleHits};
 pub(crate) use load::Loaded;
 pub(crate) use table::Table;
 

@@ -65,7 +65,7 @@ pub use conntrack::Flow;
 pub use devices::check_interfaces;
 pub use error::DataplaneError;
 pub use fast::Forwarding;
-pub use firewall::{FirewallText, firewall_text};
+pub use firewall::{FirewallText, Hits, RuleHits, firewall_text};
 pub use flows::tracked_flows;
 pub use follow::{LinkEvents, LinkNews};
 pub use interface::{Bond, Interfaces, InterfacesSet, Joins, Link};
@@ -286,6 +286,17 @@ impl Dataplane {
         match &self.inner {
             Inner::Kernel(k) => k.check_firewall(firewall, cluster).await,
             Inner::Simulated(_) => Ok(()),
+        }
+    }
+
+    /// Asks the kernel what each rule of the operators has matched.
+    ///
+    /// # Errors
+    /// [`DataplaneError::Tool`] with the words of nftables.
+    pub async fn rule_hits(&self) -> Result<RuleHits, DataplaneError> {
+        match &self.inner {
+            Inner::Kernel(k) if k.is_tracked() => k.nft.firewall_hits().await,
+            Inner::Kernel(_) | Inner::Simulated(_) => Ok(RuleHits::default()),
         }
     }
 

@@ -1,6 +1,7 @@
 use crate::abi::{MARK_PIECES, MARK_SIGN_FLOW, MARK_SIGN_MASK};
 use crate::config::{Config, GroupConfig, Ipv6Route, Strangers};
 use crate::error::DataplaneError;
+use crate::firewall::RuleHits;
 use crate::tool::NFT;
 use model::{GroupId, NatPool};
 use std::collections::{BTreeMap, BTreeSet};
@@ -110,6 +111,12 @@ impl Nft {
     pub(crate) async fn firewall(&self) -> Result<Listed, DataplaneError> {
         let listed = NFT.run(&["-s", "list", "table", "inet", &self.firewall_table()], "").await;
         listed.map(|text| Listed::read(&text))
+    }
+
+    /// Reads its counters.
+    pub(crate) async fn firewall_hits(&self) -> Result<RuleHits, DataplaneError> {
+        let listed = NFT.run(&["-t", "list", "table", "inet", &self.firewall_table()], "").await;
+        listed.map(|text| RuleHits::read(&text))
     }
 
     /// Reads one chain of it.

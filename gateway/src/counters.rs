@@ -14,6 +14,7 @@ pub mod last;
 pub mod outbox;
 
 use crate::clock;
+use crate::lines::Lines;
 use crate::peer::counts::{Ack, Frame, RECORDS_MAX, Record};
 use crate::peer::{Local, Request};
 use api::ReadLevel;
@@ -94,12 +95,14 @@ pub struct Traffic {
     telling: Mutex<BTreeSet<GroupId>>,
     /// What ended sessions had carried, for accounting.
     last: LastCounts,
+    /// Who makes rates and curves of each report.
+    lines: Arc<Lines>,
 }
 
 impl Traffic {
     /// Starts with what the kernel brings along from a former process.
     #[must_use]
-    pub fn start(local: Local, last: LastCounts) -> Arc<Self> {
+    pub fn start(local: Local, last: LastCounts, lines: Arc<Lines>) -> Arc<Self> {
         let state = local.store.state();
         let mut book = Book::new(local.me, rand::random());
         for group in state.groups() {
@@ -118,6 +121,7 @@ impl Traffic {
             held: watch::Sender::default(),
             telling: Mutex::default(),
             last,
+            lines,
         });
         tokio::spawn(this.clone().follow());
         if this.local.dataplane.is_some() {
@@ -151,6 +155,7 @@ impl Traffic {
     fn catch_up(self: &Arc<Self>) {
         let state = self.local.store.state();
         self.book().lost_track(state.as_ref(), &self.plane);
+        self.lines.history().keep_only(|id| state.session(id).is_some());
         for group in state.groups() {
             if let Some(owner) = group.owner {
                 let fresh = false; // Others may have been told of it long ago, and this node by them.
@@ -166,6 +171,7 @@ impl Traffic {
                 Change::SessionDown { session, .. } => {
                     self.last.note(session.id, self.known(session.id), false);
                     self.book().forget(session.id);
+                    self.lines.history().ended(session.id);
                 }
                 Change::OwnerChanged { group, owner, epoch, .. } => {
                     let next = Ownership { owner: *owner, epoch: *epoch };
@@ -360,8 +366,9 @@ impl Traffic {
         let values = |group: GroupId| {
             let sessions: Vec<SessionId> = state.sessions_of(group).map(|s| s.id).collect();
             // Others need the book as well.
-            let parts = sessions.chunks(BOOK_PART);
-            parts.flat_map(|part| self.book().all(part, &kernel)).collect()
+            let parts = sessions.chunks(BOOK_PART).map(|part| self.book().all(part, &kernel));
+            self.lines.report(group, []);
+            parts.inspect(|part| self.lines.report(group, part.iter().copied())).flatten().collect()
         };
         let all = open.iter().map(|(group, epoch)| (*group, (*epoch, values(*group)))).collect();
         let revision = open.keys().map(|group| self.knows(&state, *group)).max();
@@ -425,8 +432,14 @@ impl Traffic {
             .map_err(|_| format!("revision {} has not come here yet", frame.revision))?
             .map_err(|e| e.to_string())?;
         // The state is read under the lock: a session that ends after that is forgotten after that.
-        let mut book = self.book();
-        book.on_frame(from, frame, self.local.store.state().as_ref(), &self.plane)
+        let ack = {
+            let mut book = self.book();
+            book.on_frame(from, frame, self.local.store.state().as_ref(), &self.plane)?
+        };
+        if matches!(ack, Ack::Kept { .. }) {
+            self.lines.report(frame.group, frame.records.iter().map(|record| record.read()));
+        }
+        Ok(ack)
     }
 
     /// What this node can say of a session by itself: the owner what it has counted, others what they were told.

@@ -17,6 +17,7 @@ mod fixtures;
 pub mod foreign_groups;
 mod give_up;
 pub mod lease;
+pub mod lines;
 pub mod links;
 pub mod mappings;
 pub mod member;

@@ -1,5 +1,6 @@
 //! A node that belongs to a cluster: its store, its lease, and everything that follows the log.
 
+mod answers;
 mod waiting;
 
 use crate::access::{Access, EventCounters, Ports, follow_tags};
@@ -14,17 +15,16 @@ use crate::fitness::Fitness;
 use crate::foreign_groups;
 use crate::give_up;
 use crate::lease;
+use crate::lines::Lines;
 use crate::links;
 use crate::mappings::{self, Mappings};
 use crate::mend;
 use crate::network;
 use crate::ownership::{self, Manager};
-use crate::peer::counts::Record;
 use crate::peer::{self, Local};
 use crate::programmer::Programmer;
 use crate::radius::Radius;
-use crate::recheck::{RECHECK_TIMEOUT, Recheck};
-use crate::serving::Serving;
+use crate::recheck::Recheck;
 use crate::strangers::{self, Strangers};
 use crate::supervisor;
 use crate::timekeeper;
@@ -33,7 +33,7 @@ use dataplane::{Dataplane, DataplaneError, Interfaces, Link, PacketSocket};
 use futures::future::BoxFuture;
 use model::{GroupId, NodeId, PortId, Revision, Tick};
 use quorum_lease::Timing;
-use raft_store::{ClusterCa, Identity, RaftTiming, State, Store, StoreConfig};
+use raft_store::{ClusterCa, Identity, RaftTiming, Store, StoreConfig};
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::path::Path;
@@ -41,7 +41,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 use tokio::sync::watch;
 use tokio::task::AbortHandle;
-use tracing::{error, info};
+use tracing::error;
 
 /// How often a data plane is tried again that did not open.
 const REOPEN_EVERY: Duration = Duration::from_secs(10);
@@ -96,6 +96,8 @@ pub struct Member {
     pub counters: Arc<EventCounters>,
     /// Packet counters of sessions.
     pub traffic: Arc<Traffic>,
+    /// Their present rates, and the last day of each line.
+    pub lines: Arc<Lines>,
     /// RADIUS servers of subscribers.
     pub radius: Arc<Radius>,
     /// Differences between kernel and state that were repaired.
@@ -221,7 +223,9 @@ impl Member {
         let counters = Arc::new(EventCounters::default());
         let ca = ca.map_or_else(OnceLock::new, OnceLock::from);
         let last = LastCounts::default();
-        let traffic = Traffic::start(local.clone(), last.clone());
+        let noted = counters.clone();
+        let lines = Lines::start(local.clone(), move || noted.take_echoes());
+        let traffic = Traffic::start(local.clone(), last.clone(), lines.clone());
         let radius = Radius::start(local.clone(), traffic.clone(), last.clone(), counters.clone());
         let member = Arc::new(Self {
             local: local.clone(),
@@ -230,6 +234,7 @@ impl Member {
             ca,
             counters,
             traffic,
+            lines,
             radius,
             drift,
             waiting: Arc::default(),
@@ -238,8 +243,8 @@ impl Member {
             mappings: Arc::default(),
             companions: Companions::start(&local),
         });
-        answer_requests(&member, above);
-        spawn_common(&local, manager.clone());
+        answers::answer_requests(&member, above);
+        spawn_common(&local, manager);
         if let (Some(plane), Some(sockets)) = (plane, sockets) {
             tokio::spawn(mend::keep(plane.clone(), drift_tx.clone()));
             let programmer = Programmer {
@@ -253,13 +258,7 @@ impl Member {
                 last,
             };
             supervisor::keep(programmer.run());
-            local.lease.run_beside(ownership::follow(local.clone()));
-            supervisor::keep(peer::watch_carrier(local.clone()));
-            keep_links(&local, &member.recheck, &sockets);
-            supervisor::keep(drain::watch(local.clone(), manager.clone()));
-            spawn_beside(&member);
-            supervisor::keep(give_up::watch(local, manager));
-            supervisor::keep(serve_groups(member.clone(), sockets));
+            spawn_serving(&member, sockets);
         }
         Ok(member)
     }
@@ -297,6 +296,18 @@ async fn open_packets(
     }
     let plane = open_dataplane(config, cfg).await?;
     Ok(Some((Arc::new(plane), open_sockets(cfg)?)))
+}
+
+/// Starts what a data node needs to own groups and serve them.
+fn spawn_serving(member: &Arc<Member>, sockets: GroupSockets) {
+    let Member { local, manager, .. } = &**member;
+    local.lease.run_beside(ownership::follow(local.clone()));
+    supervisor::keep(peer::watch_carrier(local.clone()));
+    keep_links(local, &member.recheck, &sockets);
+    supervisor::keep(drain::watch(local.clone(), manager.clone()));
+    spawn_beside(member);
+    supervisor::keep(give_up::watch(local.clone(), manager.clone()));
+    supervisor::keep(serve_groups(member.clone(), sockets));
 }
 
 /// Starts what a data node does beside serving its groups.
@@ -441,104 +452,5 @@ async fn serve_groups(member: Arc<Member>, sockets: GroupSockets) {
         if applied.changed().await.is_err() {
             return;
         }
-    }
-}
-
-fn answer_requests(member: &Arc<Member>, above: Above) {
-    let weak = Arc::downgrade(member);
-    member.local.store.on_request(Arc::new(
-        move |from: NodeId, _kind: String, payload: Vec<u8>| {
-            let (member, above) = (weak.upgrade(), above.clone());
-            Box::pin(async move {
-                let member = member.ok_or_else(|| "the node is stopping".to_owned())?;
-                let request = serde_json::from_slice(&payload).map_err(|e| e.to_string())?;
-                member.answer(from, request, &above).await
-            })
-        },
-    ));
-}
-
-impl Member {
-    /// The state once it has everything up to a revision.
-    ///
-    /// # Errors
-    /// That the node is stopping.
-    pub async fn state_at(&self, revision: Revision) -> Result<Arc<State>, String> {
-        let mut applied = self.local.store.applied();
-        // The caller stops waiting before this could last.
-        applied.wait_for(|at| *at >= revision).await.map_err(|e| e.to_string())?;
-        Ok(self.local.store.state())
-    }
-
-    async fn answer(
-        self: Arc<Self>,
-        from: NodeId,
-        request: peer::Request,
-        above: &Above,
-    ) -> Result<Vec<u8>, String> {
-        let encoded = match request {
-            peer::Request::Candidate { group, revision } => {
-                serde_json::to_vec(&self.local.candidate(group, revision).await)
-            }
-            peer::Request::Failover { group, to, reason } => {
-                info!(%from, %group, ?to, "planned switch asked for");
-                let switched = self.manager.switch(group, to, reason).await;
-                let switched = switched.map_err(|e| e.to_string())?;
-                serde_json::to_vec(&switched)
-            }
-            peer::Request::DryRun { .. }
-            | peer::Request::TryChanges { .. }
-            | peer::Request::Interfaces
-            | peer::Request::Return => return above(self, from, request).await,
-            peer::Request::Counters(frame) => {
-                serde_json::to_vec(&self.traffic.on_frame(from, &frame).await?)
-            }
-            peer::Request::Traffic { session } => {
-                let total = self.traffic.confirmed(session).await?;
-                serde_json::to_vec(&Record::new(session, total))
-            }
-            peer::Request::Serving { session } => {
-                serde_json::to_vec(&Serving::here(&self.local, session))
-            }
-            peer::Request::LastCounts { sessions } => {
-                serde_json::to_vec(&self.radius.last_counts(&sessions))
-            }
-            peer::Request::Refused => serde_json::to_vec(&self.counters.refused.list()),
-            peer::Request::Radius => serde_json::to_vec(&self.radius.status()),
-            peer::Request::Waiting { group } => serde_json::to_vec(&self.waiting_here(group)?),
-            peer::Request::WaitingTold(told) => {
-                tell::on_told(&self.local, &self.waiting, &told);
-                serde_json::to_vec(&())
-            }
-            peer::Request::Mappings(told) => {
-                serde_json::to_vec(&self.mappings.on_told(&self.local, &told)?)
-            }
-            peer::Request::Recheck => serde_json::to_vec(&self.compare_kernel().await?),
-            peer::Request::Services => serde_json::to_vec(&self.companions.list().await),
-            peer::Request::RestartService { name } => {
-                serde_json::to_vec(&self.companions.restart(&name))
-            }
-            peer::Request::Status => serde_json::to_vec(&self.local.status()),
-            peer::Request::Authority => {
-                let ca = self.ca.get().ok_or("this node does not hold the cluster's authority")?;
-                serde_json::to_vec(&(ca.cert_pem.clone(), ca.key_pem.expose().to_owned()))
-            }
-        };
-        encoded.map_err(|e| e.to_string())
-    }
-
-    /// Compares this node's kernel with the replicated state, now.
-    ///
-    /// # Errors
-    /// Why the kernel does not hold it.
-    pub async fn compare_kernel(&self) -> Result<(), String> {
-        if self.local.programmed.is_none() {
-            return Err("it has no packet side".to_owned());
-        }
-        if self.recheck.ask(RECHECK_TIMEOUT).await {
-            return Ok(());
-        }
-        let why = self.local.fitness.refusal();
-        Err(why.unwrap_or_else(|| format!("not done within {} s", RECHECK_TIMEOUT.as_secs())))
     }
 }

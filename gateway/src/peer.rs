@@ -85,6 +85,23 @@ pub enum Request {
         /// The sessions.
         sessions: Vec<SessionId>,
     },
+    /// From the owner of a group: what has become of the echoes that it sent.
+    Echoes {
+        /// Since it told last.
+        echoes: Vec<counts::Echo>,
+    },
+    /// What do you know of this customer's line? Answered with a [`crate::lines::Day`] or `null`.
+    Line {
+        /// What accounting calls it.
+        name: String,
+    },
+    /// The same of the next customers. Answered with pairs of name and day; with none after the last.
+    Lines {
+        /// The last name so far.
+        after: String,
+    },
+    /// How many packets has each of the operators' rules decided in your kernel? Answered with [`dataplane::RuleHits`].
+    Hits,
     /// Whom have you refused? Answered with a list of [`crate::access::Refused`].
     Refused,
     /// Which RADIUS servers answer you? Answered with a list of [`api::types::radius::RadiusServerStatus`].

@@ -4,12 +4,11 @@ mod find;
 
 use api::types::{
     self, AuthorisationInfo, ClusterStatus, GroupNodeStatus, GroupStatus, Ipv6Info, NatBlockInfo,
-    NodeStatus, RaftState, SessionCounts, SessionType, SubscriberDetail, SubscriberQuery,
-    SubscriberSummary, SubscriberTotals,
+    NodeStatus, RaftState, SessionCounts, SessionType, SubscriberDetail, SubscriberOrder,
+    SubscriberQuery, SubscriberSummary, SubscriberTotals,
 };
 use dataplane::Counters;
 use find::Wanted;
-use gateway::counters::Traffic;
 use gateway::member::Member;
 use gateway::peer::Status;
 use gateway::serving::Serving;
@@ -18,6 +17,7 @@ use model::{
     SessionIpv6, SessionKind,
 };
 use raft_store::{Role, State};
+use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -25,7 +25,7 @@ type Statuses = BTreeMap<NodeId, Status>;
 
 pub(crate) fn subscribers(
     state: &State,
-    traffic: &Traffic,
+    member: &Member,
     query: &SubscriberQuery,
 ) -> Vec<SubscriberSummary> {
     let wanted = query.search.as_deref().map(Wanted::read);
@@ -44,10 +44,23 @@ pub(crate) fn subscribers(
             (Some(_), Some(_)) => by_ipv4.filter(|s| by_ipv6.is_some_and(|other| other.id == s.id)),
             _ => by_ipv4.or(by_ipv6),
         };
-        return one.filter(fits).map(|s| summary(state, traffic, s)).into_iter().collect();
+        return one.filter(fits).map(|s| summary(state, member, s)).into_iter().collect();
     }
     let summaries = |found: &mut dyn Iterator<Item = &Arc<Session>>| {
-        found.filter(fits).take(limit).map(|s| summary(state, traffic, s)).collect()
+        let found = found.filter(fits);
+        let mut first: Vec<_> = match query.order {
+            None => found.take(limit).collect(),
+            Some(SubscriberOrder::Rate) => {
+                let mut all: Vec<_> = found.collect();
+                all.sort_by_cached_key(|s| {
+                    let [down, up] = member.lines.rate(s.id);
+                    Reverse(down.saturating_add(up))
+                });
+                all
+            }
+        };
+        first.truncate(limit);
+        first.into_iter().map(|s| summary(state, member, s)).collect()
     };
     if let (Some(name), Some(GroupService::Pppoe)) = (&query.username, query.service) {
         // Mostly both know the same sessions.
@@ -88,8 +101,8 @@ pub(crate) fn state_name(s: &Session) -> &'static str {
     }
 }
 
-fn summary(state: &State, traffic: &Traffic, s: &Session) -> SubscriberSummary {
-    let carried = traffic.known(s.id);
+fn summary(state: &State, member: &Member, s: &Session) -> SubscriberSummary {
+    let (carried, [bps_out, bps_in]) = (member.traffic.known(s.id), member.lines.rate(s.id));
     SubscriberSummary {
         id: s.id,
         session_type: SessionType::from(&s.kind),
@@ -104,6 +117,8 @@ fn summary(state: &State, traffic: &Traffic, s: &Session) -> SubscriberSummary {
         started_at: s.started_at.as_secs(),
         bytes_in: carried.bytes_up,
         bytes_out: carried.bytes_down,
+        bps_in,
+        bps_out,
     }
 }
 

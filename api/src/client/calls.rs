@@ -4,8 +4,8 @@ use crate::types::{
     AdmitRequest, AdmitResponse, ChallengeAnswer, ClusterStatus, Disconnected, FailoverRequest,
     FailoverResponse, GroupList, GroupStatus, Health, InitRequest, InitResponse, JoinRequest,
     JoinResponse, JoinToken, JoinTokenRequest, LoginAnswer, LoginRequest, MemberList, RateChanged,
-    RateRequest, RefreshRequest, RemovedMember, SubscriberDetail, SubscriberList, SubscriberQuery,
-    SubscriberTotals, TokenAnswer, TotpLoginRequest, Version,
+    RateRequest, RefreshRequest, RemovedMember, SubscriberDetail, SubscriberList, SubscriberOrder,
+    SubscriberQuery, SubscriberTotals, TokenAnswer, TotpLoginRequest, Version,
 };
 use model::{NodeId, Secret, SessionId};
 use reqwest::Method;
@@ -13,7 +13,7 @@ use serde::de::DeserializeOwned;
 
 /// `?…` of a list of sessions.
 fn list_query(query: &SubscriberQuery, level: ReadLevel) -> Option<String> {
-    let SubscriberQuery { service, limit, after, username, ip, ipv6, mac, search } = query;
+    let SubscriberQuery { service, limit, after, username, ip, ipv6, mac, search, order } = query;
     let level = match level {
         ReadLevel::Linearizable => None,
         ReadLevel::Local => Some("local".to_owned()),
@@ -27,6 +27,7 @@ fn list_query(query: &SubscriberQuery, level: ReadLevel) -> Option<String> {
         ("ipv6", ipv6.map(|ip| ip.to_string())),
         ("mac", mac.map(|mac| mac.to_string())),
         ("search", search.clone()),
+        ("order", order.map(|SubscriberOrder::Rate| "rate".to_owned())),
         ("consistency", level),
     ])
 }

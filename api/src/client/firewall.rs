@@ -1,6 +1,6 @@
 use super::{Answer, Call, Client, ClientError};
 use crate::types::firewall::{
-    AliasList, NatItem, NatList, NatRequest, Rule, RuleList, RuleRequest, ScheduleList,
+    AliasList, NatItem, NatList, NatRequest, Rule, RuleHitList, RuleList, RuleRequest, ScheduleList,
 };
 use reqwest::Method;
 use serde::de::DeserializeOwned;
@@ -16,6 +16,11 @@ impl Client {
     /// `GET /api/v1/rules`.
     pub async fn rules(&self) -> Result<Answer<RuleList>, ClientError> {
         self.list("rules").await
+    }
+
+    /// `GET /api/v1/rules/hits`, or with `nat` as kind the same of translations.
+    pub async fn hits(&self, kind: &str) -> Result<Answer<RuleHitList>, ClientError> {
+        self.enveloped(Call::new(Method::GET, &["api", "v1", kind, "hits"])).await
     }
 
     /// `GET /api/v1/nat`.

@@ -1,6 +1,8 @@
 use super::{Answer, Call, Client, ClientError, query_of};
+use crate::ReadLevel;
 use crate::types::past::{
-    DisturbanceList, DisturbanceQuery, PastList, PastQuery, TakeoverList, TakeoverQuery,
+    DisturbanceList, DisturbanceQuery, LineHistory, PastList, PastQuery, TakeoverList,
+    TakeoverQuery,
 };
 use reqwest::Method;
 
@@ -17,6 +19,17 @@ impl Client {
             ("after", query.after.clone()),
         ]);
         self.enveloped(call).await
+    }
+
+    /// `GET /api/v1/subscribers/line`.
+    pub async fn line(
+        &self,
+        username: &str,
+        level: ReadLevel,
+    ) -> Result<Answer<LineHistory>, ClientError> {
+        let mut call = Call::new(Method::GET, &["api", "v1", "subscribers", "line"]);
+        call.query = query_of(&[("username", Some(username.to_owned()))]);
+        self.enveloped(call.level(level)).await
     }
 
     /// `GET /api/v1/subscribers/disturbances`.

@@ -415,3 +415,21 @@ pub struct RenderedRules {
     /// How many.
     pub count: usize,
 }
+
+/// What a rule has matched on all data nodes together.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct RuleHit {
+    /// Packets. Of a flow that passes, a rule sees the first one.
+    pub packets: u64,
+    /// Their octets.
+    pub bytes: u64,
+}
+
+/// What the rules of one kind have matched. A node counts from when it was last told a rule or those near it.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct RuleHitList {
+    /// By id; a rule that is in no kernel, as one that is off, is absent.
+    pub hits: BTreeMap<String, RuleHit>,
+    /// Data nodes that did not answer, whose packets are missing.
+    pub silent: Vec<String>,
+}

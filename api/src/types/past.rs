@@ -167,3 +167,36 @@ pub struct TakeoverList {
     /// How many.
     pub count: usize,
 }
+
+/// Whose line.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, IntoParams)]
+#[into_params(parameter_in = Query)]
+#[serde(deny_unknown_fields)]
+pub struct LineQuery {
+    /// The customer: its name in accounting, or the hardware address of an IPoE host in any spelling.
+    pub username: String,
+}
+
+/// Some minutes of a line. Rates and times are off by 5 % at most.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct LineStep {
+    /// When they begin, in seconds since 1970.
+    pub at: u64,
+    /// Mean bits per second from the subscriber.
+    pub bps_in: u64,
+    /// Mean bits per second towards it.
+    pub bps_out: u64,
+    /// Mean time of the LCP echoes that were answered, in milliseconds.
+    pub echo_ms: Option<u64>,
+    /// Of a hundred echoes so many were not answered; null when none was sent, as with IPoE.
+    pub echoes_lost_percent: Option<u8>,
+}
+
+/// The last 24 hours of a customer's line, through all its sessions.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct LineHistory {
+    /// Seconds of each step.
+    pub step_s: u64,
+    /// Oldest first; those without traffic and echoes are left out. The last one may still run.
+    pub steps: Vec<LineStep>,
+}

@@ -85,6 +85,18 @@ pub struct SubscriberQuery {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[param(example = "203.0.113.17:40123")]
     pub search: Option<String>,
+    /// `rate` lists those that carry most just now, both ways together, and has no next page.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[param(value_type = Option<String>, example = "rate")]
+    pub order: Option<SubscriberOrder>,
+}
+
+/// Another order of sessions than that of their ids.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum SubscriberOrder {
+    /// By present rate, the highest first.
+    Rate,
 }
 
 impl SubscriberQuery {
@@ -138,6 +150,12 @@ pub struct SubscriberSummary {
     /// Octets towards the subscriber, likewise.
     #[serde(default)]
     pub bytes_out: u64,
+    /// Bits per second from the subscriber within the last seconds.
+    #[serde(default)]
+    pub bps_in: u64,
+    /// Bits per second towards it, likewise.
+    #[serde(default)]
+    pub bps_out: u64,
 }
 
 /// A page of sessions in order of their ids.

@@ -40,6 +40,19 @@ impl Run {
         self.allow(LEO, true).await
     }
 
+    /// Each rule has had packets.
+    pub(super) async fn count_hits(&self) -> Result<()> {
+        eventually("all rules have matched", PATIENCE, || async {
+            for (kind, rules) in [("rules", 3), ("nat", 1)] {
+                let hits = self.cluster.ask(async |c| c.hits(kind).await).await?.hits;
+                let hit = hits.values().filter(|hit| hit.packets > 0 && hit.bytes > hit.packets);
+                ensure!(hit.count() == rules, "{hits:?}");
+            }
+            Ok(())
+        })
+        .await
+    }
+
     /// A rule against everything, and one for the nodes themselves: the cluster goes on, with the same owner and for
     /// longer than a lease.
     pub(super) async fn shut_everything(&self) -> Result<()> {

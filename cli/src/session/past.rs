@@ -1,10 +1,11 @@
-//! Sessions that have ended, and where many were lost.
+//! Sessions that have ended, the last day of a line, and where many were lost.
 
 use crate::error::CliError;
-use crate::format::{hours, maybe, octets, parse_time, time};
+use crate::format::{hours, maybe, octets, pace, parse_time, time};
 use crate::global::Global;
 use crate::output;
-use api::types::past::{Disturbance, DisturbanceQuery, PastQuery, PastSession};
+use api::ReadLevel;
+use api::types::past::{Disturbance, DisturbanceQuery, LineStep, PastQuery, PastSession};
 use clap::Args;
 
 #[derive(Args)]
@@ -44,6 +45,25 @@ pub(super) async fn past(global: &Global, args: PastArgs) -> Result<(), CliError
 pub(super) async fn disturbances(global: &Global, since: Option<u64>) -> Result<(), CliError> {
     let answer = global.client()?.disturbances(&DisturbanceQuery { since }).await?;
     output::answer(global.json, &answer, |list| places(&list.disturbances))
+}
+
+pub(super) async fn line(global: &Global, username: &str) -> Result<(), CliError> {
+    let answer = global.client()?.line(username, ReadLevel::default()).await?;
+    output::answer(global.json, &answer, |history| steps(&history.steps))
+}
+
+fn steps(steps: &[LineStep]) -> String {
+    let mut table = output::table(&["FROM", "DOWN", "UP", "ECHO", "ECHOES LOST"]);
+    for step in steps {
+        table.add_row([
+            time(step.at),
+            pace(step.bps_out),
+            pace(step.bps_in),
+            maybe(step.echo_ms.map(|ms| format!("{ms} ms"))),
+            maybe(step.echoes_lost_percent.map(|percent| format!("{percent} %"))),
+        ]);
+    }
+    output::rows(&table)
 }
 
 fn table(sessions: &[PastSession]) -> String {

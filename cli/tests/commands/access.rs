@@ -53,6 +53,19 @@ ID  NAME  OWNER  ALLOWS  EXPIRES  LAST SEEN
     same(&site.ok(&["key", "revoke", id]), &format!("key {id} revoked"));
 
     assert!(site.ok(&["role", "list"]).contains("engineer"));
+    // A role of the operator's own takes the place of the one for support desks.
+    let support = || {
+        let roles = site.ok(&["role", "list", "--json"]);
+        let roles: serde_json::Value = serde_json::from_str(&roles).unwrap();
+        let all = roles["data"]["roles"].as_array().unwrap().iter();
+        let all = all.filter(|role| role["name"] == "support");
+        all.map(|role| role["permissions"].to_string()).collect::<Vec<_>>().concat()
+    };
+    assert!(support().contains("subscribers:write"));
+    site.ok(&["role", "add", "support", "--allow", "dns:read"]);
+    assert_eq!(support(), r#"["dns:read"]"#);
+    site.ok(&["role", "remove", "support"]);
+    assert!(support().contains("subscribers:write"));
     assert!(site.ok(&["role", "permissions"]).contains("ha:manage\n"));
     let made = site.ok(&["role", "add", "noc", "--allow", "dns:read"]);
     same(&made, "role noc allows dns:read");

@@ -23,7 +23,7 @@ const BEFORE: [&str; 2] = ["cluster add", "cluster join"];
 
 /// Name and arguments of each command, in an order in which all succeed. `DIR` is a folder of its own, `ID` and `VERSION` are what the
 /// command before has answered.
-const COMMANDS: [(&str, &str); 110] = [
+const COMMANDS: [(&str, &str); 112] = [
     ("login", "--username ann --password correct\u{a0}horse"),
     ("version", ""),
     ("top", "--once"),
@@ -62,6 +62,7 @@ const COMMANDS: [(&str, &str); 110] = [
     ("session rate", "user0@dev --down 5M --up 5M"),
     ("session disconnect", "user0@dev"),
     ("session past", "user0@dev"),
+    ("session line", "user0@dev"),
     ("session disturbances", ""),
     ("subscriber list", ""),
     ("subscriber show", "u1"),
@@ -113,6 +114,7 @@ const COMMANDS: [(&str, &str); 110] = [
     ("dns logs", ""),
     ("firewall rules", ""),
     ("firewall nat", ""),
+    ("firewall hits", "--nat"),
     ("firewall aliases", ""),
     ("firewall schedules", ""),
     ("config set", "system.name south"),

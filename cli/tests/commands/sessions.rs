@@ -4,11 +4,11 @@ use crate::site::{Site, alike, same};
 use serde_json::Value;
 
 const SESSIONS: &str = "
-ID  TYPE  USER  ADDRESS  MAC  INTERFACE  GROUP  DOWN  UP  STATE  SINCE  RECEIVED  SENT
-*  PPPoE  user0@dev  100.64.0.2  02:00:00:00:00:00  port1.100  south  100M  20M  active  *  0 B  0 B
-*  DHCP  02:00:00:00:00:01  10.64.0.2  02:00:00:00:00:01  port1.100  south  unlimited  unlimited  active  *  0 B  0 B
-*  PPPoE  user2@dev  100.64.0.3  02:00:00:00:00:02  port1.100  south  100M  20M  active  *  0 B  0 B
-*  DHCP  02:00:00:00:00:03  10.64.0.3  02:00:00:00:00:03  port1.100  south  unlimited  unlimited  active  *  0 B  0 B";
+ID  TYPE  USER  ADDRESS  MAC  INTERFACE  GROUP  DOWN  UP  STATE  SINCE  RECEIVED  SENT  DOWN NOW  UP NOW
+*  PPPoE  user0@dev  100.64.0.2  02:00:00:00:00:00  port1.100  south  100M  20M  active  *  0 B  0 B  0  0
+*  DHCP  02:00:00:00:00:01  10.64.0.2  02:00:00:00:00:01  port1.100  south  unlimited  unlimited  active  *  0 B  0 B  0  0
+*  PPPoE  user2@dev  100.64.0.3  02:00:00:00:00:02  port1.100  south  100M  20M  active  *  0 B  0 B  0  0
+*  DHCP  02:00:00:00:00:03  10.64.0.3  02:00:00:00:00:03  port1.100  south  unlimited  unlimited  active  *  0 B  0 B  0  0";
 
 const SESSION: &str = "
 id  *

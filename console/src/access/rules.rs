@@ -7,8 +7,8 @@ use crate::frame::{Frame, again, go_to, html};
 use crate::text::encoded;
 use api::Permission;
 use api::types::firewall::{
-    IpVersion, NatItem, NatList, NatType, Rule, RuleAction, RuleDirection, RuleList, RuleOrder,
-    RuleProtocol, RuleStatus, ScheduleList,
+    IpVersion, NatItem, NatList, NatType, Rule, RuleAction, RuleDirection, RuleHitList, RuleList,
+    RuleOrder, RuleProtocol, RuleStatus, ScheduleList,
 };
 use askama::Template;
 use axum::extract::Path;
@@ -59,6 +59,8 @@ pub(super) struct Line {
     pub(super) is_on: bool,
     /// Beside the state: a schedule, a log.
     pub(super) also: String,
+    /// Packets that it has matched; `None` when no node counts any.
+    pub(super) hits: Option<u64>,
 }
 
 /// The name of a value, as the API writes it.
@@ -128,6 +130,7 @@ impl From<Rule> for Line {
             class,
             is_on: rule.status == RuleStatus::Active,
             also: also.join(", "),
+            hits: None,
             id: rule.id,
             label: rule.label,
         }
@@ -154,6 +157,7 @@ impl From<NatItem> for Line {
             class: "",
             is_on: rule.status == RuleStatus::Active,
             also: String::new(),
+            hits: None,
             id: rule.id,
             label: rule.label,
         }
@@ -161,7 +165,7 @@ impl From<NatItem> for Line {
 }
 
 /// All rules of a kind, in the order of their evaluation.
-pub(super) async fn list(user: &User, kind: Kind) -> Result<Vec<Line>, Refused> {
+async fn list(user: &User, kind: Kind) -> Result<Vec<Line>, Refused> {
     let path = kind.api();
     Ok(match kind {
         Kind::Rules => {
@@ -169,6 +173,17 @@ pub(super) async fn list(user: &User, kind: Kind) -> Result<Vec<Line>, Refused> 
         }
         Kind::Nat => user.get::<NatList>(&path).await?.nat.into_iter().map(Into::into).collect(),
     })
+}
+
+/// The same with what each has matched.
+pub(super) async fn counted(user: &User, kind: Kind) -> Result<Vec<Line>, Refused> {
+    let path = format!("{}/hits", kind.api());
+    let (lines, counted) = tokio::join!(list(user, kind), user.get::<RuleHitList>(&path));
+    let (mut lines, counted) = (lines?, counted.unwrap_or_default());
+    for line in &mut lines {
+        line.hits = counted.hits.get(&line.id).map(|hit| hit.packets);
+    }
+    Ok(lines)
 }
 
 type Choices = &'static [(&'static str, &'static str)];

@@ -4,6 +4,7 @@ use super::login::{LoginId, LoginOutcome, LoginRequest};
 use super::pppoe::PppoeAccess;
 use super::refused::RefusedList;
 use super::statics::StaticAccess;
+use crate::peer::counts::Echo;
 use crate::proposer::OpOutcome;
 use crate::waiting::WaitingList;
 use dataplane::UnknownSource;
@@ -103,6 +104,8 @@ pub struct EventCounters {
     counts: Mutex<BTreeMap<(&'static str, &'static str), u64>>,
     /// Subscribers that got no session.
     pub refused: RefusedList,
+    /// Echoes that have ended, until they are told.
+    echoes: Mutex<Vec<Echo>>,
 }
 
 impl EventCounters {
@@ -110,6 +113,21 @@ impl EventCounters {
     pub fn add(&self, name: &'static str, label: &'static str) {
         let mut counts = self.counts.lock().unwrap_or_else(PoisonError::into_inner);
         *counts.entry((name, label)).or_default() += 1;
+    }
+
+    pub(super) fn echoed(&self, echo: Echo) {
+        /// More than all sessions send between two reports.
+        const ECHOES_MAX: usize = 200_000;
+        let mut echoes = self.echoes.lock().unwrap_or_else(PoisonError::into_inner);
+        if echoes.len() < ECHOES_MAX {
+            echoes.push(echo);
+        }
+    }
+
+    /// The echoes that have ended since the last call.
+    #[must_use]
+    pub fn take_echoes(&self) -> Vec<Echo> {
+        std::mem::take(&mut self.echoes.lock().unwrap_or_else(PoisonError::into_inner))
     }
 
     /// All counts.

@@ -6,6 +6,7 @@ use super::engine::{Output, Outside, Pending, Wire};
 use super::exhausted::Exhausted;
 use super::login::{Login, LoginChecker, tell_unfit};
 use super::pppoe_session::{addresses, is_pppoe, sid_of};
+use crate::peer::counts::Echo;
 use crate::proposer::OpOutcome;
 use crate::settings::settings;
 use ether::{Frame, ethertype};
@@ -314,6 +315,9 @@ impl PppoeAccess {
         let Some(link) = self.links.get_mut(&sid) else { return };
         let before = link.ppp.dropped().count;
         let actions = link.ppp.step(event, now, &self.ppp_cfg);
+        if let Some((session, echo)) = link.session.zip(link.ppp.take_echo()) {
+            self.outside.counters.echoed(Echo(session, echo.answered_ms));
+        }
         let dropped = link.ppp.dropped();
         if let Some(why) = dropped.last.filter(|_| dropped.count != before) {
             self.count("ppp_drop", why.label());

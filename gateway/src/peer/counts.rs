@@ -68,3 +68,7 @@ pub enum Ack {
         epoch: Epoch,
     },
 }
+
+/// An LCP echo of a session, and after how many milliseconds it was answered, if at all.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Echo(pub SessionId, pub Option<u32>);

@@ -1,6 +1,7 @@
 //! Rules, translations, aliases and schedules one by one, in the words of AiFw. Each change runs at once; what is
 //! to run together is edited as `firewall` of the configuration.
 
+pub mod hits;
 pub mod named;
 pub mod nat;
 
@@ -271,5 +272,5 @@ pub(crate) fn routes() -> Routes {
         show_block_logging,
         set_block_logging,
     ];
-    rules.merge(nat::routes()).merge(named::routes())
+    rules.merge(nat::routes()).merge(named::routes()).merge(hits::routes())
 }

@@ -28,7 +28,7 @@ use std::sync::Arc;
 const ID_OCTETS: usize = 8;
 
 /// Asks every data node, this one included; what each answers, by name.
-async fn ask_all<T: DeserializeOwned>(
+pub(super) async fn ask_all<T: DeserializeOwned>(
     api: &Api,
     request: &Request,
 ) -> Result<Vec<(String, Option<T>)>, ApiError> {

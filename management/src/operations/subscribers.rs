@@ -2,7 +2,7 @@
 
 mod past;
 
-pub use past::{disturbances, past_sessions};
+pub use past::{disturbances, line_history, past_sessions};
 
 use crate::audit::{Act, Write, WriteError};
 use crate::caller::{Caller, Meta};
@@ -77,14 +77,17 @@ pub async fn list_subscribers(
     let limit = query.limit();
     let state = api.read(level).await?;
     let meta = Meta::at(state.applied());
-    let traffic = api.member()?.traffic.clone();
+    let (member, is_paged) = (api.member()?.clone(), query.order.is_none());
+    if !is_paged && query.after.is_some() {
+        return Err(ApiError::invalid("after", "cannot go with order: that list has one page"));
+    }
     let is_long = query.username.is_some() || query.mac.is_some() || query.search.is_some();
-    let sessions = if is_long {
-        scan(move || view::subscribers(&state, &traffic, &query)).await?
+    let sessions = if is_long || !is_paged {
+        scan(move || view::subscribers(&state, &member, &query)).await?
     } else {
-        view::subscribers(&state, &traffic, &query)
+        view::subscribers(&state, &member, &query)
     };
-    let full = u32::try_from(sessions.len()).is_ok_and(|n| n >= limit);
+    let full = is_paged && u32::try_from(sessions.len()).is_ok_and(|n| n >= limit);
     let next = sessions.last().filter(|_| full).map(|s| s.id);
     Ok(Enveloped(SubscriberList { count: sessions.len(), sessions, next }, meta))
 }

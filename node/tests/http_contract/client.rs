@@ -80,6 +80,7 @@ async fn a_node_that_is_trusted_is_asked_with_all_that_calls_say() {
     assert!(all.body.starts_with(r#"{"status":"ok","data":{"sessions":["#), "{}", all.body);
     let sessions = all.data.sessions;
     let mut query = SubscriberQuery {
+        order: None,
         service: Some(GroupService::Dhcp),
         limit: Some(5),
         after: Some(sessions[1].id),

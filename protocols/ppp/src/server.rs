@@ -3,7 +3,7 @@
 use crate::auth::{Authenticator, short_text};
 use crate::automaton::{Automaton, Output};
 use crate::config::{AuthProtocol, Policy, Seed, ServerConfig};
-use crate::echo::{Beat, Keepalive};
+use crate::echo::{Beat, Echoed, Keepalive};
 use crate::error::{Dropped, WireError};
 use crate::fsm::State;
 use crate::ipcp;
@@ -215,6 +215,11 @@ impl Server {
         self.keepalive.as_ref().is_some_and(|keepalive| keepalive.deadline() <= now)
     }
 
+    /// What has become of an echo, if the last event has ended one.
+    pub fn take_echo(&mut self) -> Option<Echoed> {
+        self.keepalive.as_mut()?.take_ended()
+    }
+
     /// Whether the subscriber may send: from `Up` until the link starts to end.
     #[must_use]
     pub fn is_up(&self) -> bool {
@@ -388,7 +393,7 @@ impl Server {
                 Ok(Some(reply)) => run.send(reply),
                 Ok(None) => {
                     if let Some(keepalive) = &mut self.keepalive {
-                        keepalive.answered();
+                        keepalive.replied(packet.id, run.now);
                     }
                 }
                 Err(error) => self.dropped.note(error),

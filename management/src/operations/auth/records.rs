@@ -2,7 +2,7 @@
 
 use crate::caller::{Hold, Identity};
 use api::types::AuthSettings;
-use api::{PermissionSet, builtin_role};
+use api::{BuiltinRole, PermissionSet, builtin_role, support_role};
 pub(super) use gateway::settings::document::{delete, put, read};
 use model::{ApiUser, Collection, Revision, UnixMs};
 use raft_store::{DocumentOp, Expect, State};
@@ -107,7 +107,14 @@ pub(super) fn role_permissions(state: &State, name: &str) -> Option<PermissionSe
         let document = state.document(Collection::Role, name)?;
         read::<RoleDoc>(document).map(|role| role.permissions())
     };
-    builtin_role(name).map(|role| role.permissions).or_else(made)
+    built_in(state, name).map(|role| role.permissions).or_else(made)
+}
+
+/// The role of that name, if it is there without being made.
+pub(super) fn built_in(state: &State, name: &str) -> Option<BuiltinRole> {
+    let is_meant =
+        |role: &BuiltinRole| role.name == name && state.document(Collection::Role, name).is_none();
+    builtin_role(name).or_else(|| Some(support_role()).filter(is_meant))
 }
 
 /// Whether the settings ask this user for a second factor that it does not have.

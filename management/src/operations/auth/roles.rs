@@ -12,7 +12,9 @@ use api::types::{
     Deleted, Envelope, ErrorBody, PermissionInfo, PermissionList, RoleCreate, RoleInfo, RoleList,
     RoleUpdate,
 };
-use api::{ApiError, Permission, PermissionSet, ReadLevel, builtin_role, builtin_roles};
+use api::{
+    ApiError, Permission, PermissionSet, ReadLevel, builtin_role, builtin_roles, support_role,
+};
 use axum::extract::State;
 use axum::http::StatusCode;
 use model::{Collection, Revision};
@@ -41,6 +43,11 @@ fn info(name: &str, role: &RoleDoc, revision: Revision) -> RoleInfo {
 }
 
 fn not_found(id: &str) -> ApiError {
+    if id == support_role().name {
+        return ApiError::conflict(format!(
+            "role {id} is built in; a new one of this name takes its place"
+        ));
+    }
     ApiError::not_found(format!("role {id}"))
 }
 
@@ -97,7 +104,8 @@ pub async fn list_roles(
     Read { level, .. }: Read<NoQuery>,
 ) -> Answer<RoleList> {
     let state = api.read(level).await?;
-    let builtin = builtin_roles().into_iter().map(|role| RoleInfo {
+    let support = records::built_in(&state, support_role().name);
+    let builtin = builtin_roles().into_iter().chain(support).map(|role| RoleInfo {
         id: role.name.to_owned(),
         name: role.name.to_owned(),
         description: role.description.to_owned(),

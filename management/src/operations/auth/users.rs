@@ -9,7 +9,7 @@ use crate::password::{self, Hasher};
 use crate::service::Api;
 use crate::version::Subject;
 use api::types::{Deleted, Envelope, ErrorBody, UserCreate, UserInfo, UserList, UserUpdate};
-use api::{ApiError, PermissionSet, ReadLevel, builtin_role};
+use api::{ApiError, PermissionSet, ReadLevel};
 use axum::extract::State;
 use axum::http::StatusCode;
 use model::{ApiRole, ApiUser, Collection, Secret};
@@ -67,7 +67,7 @@ fn role_to_give(
     let permissions = records::role_permissions(state, role)
         .ok_or_else(|| ApiError::invalid("role", format!("there is no role {role:?}")))?;
     within(caller, permissions, &format!("role {role}"))?;
-    let made = builtin_role(role).is_none();
+    let made = records::built_in(state, role).is_none();
     let key = role.to_owned();
     let collection = Collection::Role;
     Ok(made.then_some(DocumentOp::Check { collection, key, expect: Expect::Present }))

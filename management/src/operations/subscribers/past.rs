@@ -1,17 +1,19 @@
-//! Sessions that have ended, and places where many were lost together.
+//! Sessions that have ended, the last day of a line, and places where many were lost together.
 
 use crate::caller::Meta;
 use crate::http::extract::{Answer, Enveloped, Read, check_limit};
 use crate::http::routes::{Routes, routes};
 use crate::service::Api;
 use crate::view;
-use api::ApiError;
 use api::types::Envelope;
 use api::types::local_user::customer_name;
 use api::types::past::{
-    Disturbance, DisturbanceList, DisturbanceQuery, PastList, PastQuery, PastSession,
+    Disturbance, DisturbanceList, DisturbanceQuery, LineHistory, LineQuery, LineStep, PastList,
+    PastQuery, PastSession,
 };
+use api::{ApiError, ReadLevel};
 use axum::extract::State;
+use gateway::lines::{STEP_S, Step};
 use gateway::settings::scan;
 use model::{Attachment, DownReason, Line, SessionId, UnixMs, Vlans};
 use std::cmp::Reverse;
@@ -96,6 +98,33 @@ pub async fn past_sessions(
     Ok(Enveloped(list, Meta::at(state.applied())))
 }
 
+/// Show the last 24 hours of a line
+///
+/// Traffic, the time of echoes and their loss, five minutes at a time. Every node keeps them in its memory, so a takeover loses nothing; they
+/// begin anew when all nodes stop at once.
+#[utoipa::path(
+    get, path = "/api/v1/subscribers/line", tag = "subscribers", params(LineQuery),
+    responses((status = 200, description = "Empty for a name that nobody knows", body = Envelope<LineHistory>)),
+    security(("jwt" = ["subscribers:read"])),
+)]
+pub async fn line_history(
+    State(api): State<Arc<Api>>,
+    Read { level, query }: Read<LineQuery>,
+) -> Answer<LineHistory> {
+    let member = api.member()?;
+    let name = customer_name(&query.username);
+    let shown = |Step { at_s, bps: [bps_out, bps_in], echo_ms, lost_percent }| LineStep {
+        at: at_s,
+        bps_in,
+        bps_out,
+        echo_ms,
+        echoes_lost_percent: lost_percent,
+    };
+    let steps = member.lines.steps(&name, level == ReadLevel::Local).await;
+    let history = LineHistory { step_s: STEP_S, steps: steps.into_iter().map(shown).collect() };
+    Ok(Enveloped(history, Meta::at(member.local.store.state().applied())))
+}
+
 /// Whether the subscriber was lost, and nobody has ended the session. One that dials anew before its old session has timed out was lost, too.
 fn is_lost(reason: DownReason) -> bool {
     match reason {
@@ -172,7 +201,7 @@ pub async fn disturbances(
 }
 
 pub(super) fn routes() -> Routes {
-    routes![past_sessions, disturbances]
+    routes![past_sessions, line_history, disturbances]
 }
 
 #[cfg(test)]
