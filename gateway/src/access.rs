@@ -192,6 +192,12 @@ impl Drop for Access {
     }
 }
 
+/// Frees an engine, which has a link for each session, when nobody waits for the processor.
+async fn retire(engine: Engine) {
+    clock::until(Some(clock::now() + clock::AFTER_MOVE)).await;
+    tokio::task::spawn_blocking(move || drop(engine));
+}
+
 impl Access {
     /// Starts the readers of all ports.
     #[must_use]
@@ -342,7 +348,7 @@ impl Access {
                 break;
             }
         }
-        self.end(epoch, &group.name, in_flight);
+        self.end(epoch, &group.name, in_flight, engine);
     }
 
     fn engine(&mut self, group: &Group, state: &State) -> Engine {
@@ -359,7 +365,8 @@ impl Access {
     }
 
     /// Says that they are not any more, unless only the settings are others.
-    fn end(&mut self, epoch: Epoch, group: &str, in_flight: InFlight) {
+    fn end(&mut self, epoch: Epoch, group: &str, in_flight: InFlight, engine: Engine) {
+        tokio::spawn(retire(engine));
         self.left = (epoch, in_flight);
         if !self.local.lease.status().borrow().open.contains_key(&self.group) {
             self.served = None;

@@ -6,6 +6,9 @@ use model::{Tick, UnixMs};
 use std::path::Path;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
+/// How long work waits after a change of owner that grows with the number of sessions: it takes a core for a moment, and subscribers' packets are
+/// finding their new way just then.
+pub(crate) const AFTER_MOVE: Duration = Duration::from_millis(50);
 /// How far a file may come from the future: clocks are set by small steps.
 const FUTURE_MAX_S: u64 = 60;
 

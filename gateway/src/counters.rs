@@ -13,7 +13,7 @@ pub mod book;
 pub mod last;
 pub mod outbox;
 
-use crate::clock;
+use crate::clock::{self, AFTER_MOVE};
 use crate::lines::Lines;
 use crate::peer::counts::{Ack, Frame, RECORDS_MAX, Record};
 use crate::peer::{Local, Request};
@@ -35,8 +35,6 @@ use tracing::{debug, info, warn};
 
 /// Time between two reports of an owner: what an unplanned takeover may lose.
 pub const INTERVAL: Duration = Duration::from_secs(3);
-/// How long the last counts of an ownership wait for what a move has to do at once.
-const AFTER_MOVE: Duration = Duration::from_millis(50);
 /// How long one frame may take.
 const FRAME_WITHIN: Duration = Duration::from_secs(1);
 /// How long a node that is told may wait for the log to bring what the sender knows.
@@ -211,7 +209,6 @@ impl Traffic {
     async fn part(self: Arc<Self>, group: GroupId) {
         loop {
             self.shut(group).await;
-            // Subscribers' packets are finding their new way just now, and this takes a core for a moment.
             clock::until(Some(clock::now() + AFTER_MOVE)).await;
             let this = self.clone();
             let parting = beside(move || {
@@ -302,7 +299,7 @@ impl Traffic {
         self.local.store.state().nodes().map(|n| n.id).filter(|n| *n != me).collect()
     }
 
-    /// Reports what this node counts, at once when it becomes an owner and every [`INTERVAL`] after.
+    /// Reports what this node counts, just after it has become an owner and every [`INTERVAL`] after.
     async fn report(self: Arc<Self>) {
         let mut lease = self.local.lease.status();
         let mut outbox = Outbox::default();
@@ -319,6 +316,10 @@ impl Traffic {
                     if std::mem::replace(&mut open, now.clone()) == now || now.is_empty() {
                         continue;
                     }
+                    let (this, counted) = (self.clone(), open.clone());
+                    beside(move || counted.iter().all(|(group, epoch)| this.counts(*group, *epoch))).await;
+                    due = clock::now() + AFTER_MOVE;
+                    continue;
                 }
                 Some(ended) = passes.join_next(), if !passes.is_empty() => {
                     match ended {
