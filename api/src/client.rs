@@ -12,6 +12,7 @@ mod policy;
 mod radius;
 mod services;
 mod tls;
+mod vpn;
 
 pub use events::EventFollower;
 pub use operations::BackupDownload;

@@ -9,6 +9,7 @@ pub mod clock;
 mod cluster;
 pub mod config;
 pub mod customer_file;
+pub mod ddns;
 pub mod dhcp;
 pub mod dns;
 mod envelope;
@@ -33,6 +34,7 @@ pub mod service;
 pub mod status;
 mod subscriber;
 mod system;
+pub mod vpn;
 pub mod webhook;
 pub mod zone;
 

@@ -21,6 +21,7 @@ use crate::session::SessionCommand;
 use crate::subscriber::SubscriberCommand;
 use crate::top::TopArgs;
 use crate::user::UserCommand;
+use crate::vpn::VpnCommand;
 use crate::webhook::WebhookCommand;
 use clap::{Parser, Subcommand};
 use std::path::PathBuf;
@@ -122,6 +123,9 @@ pub(crate) enum Command {
     /// The name service of subscribers; its settings are `dns` of the configuration.
     #[command(subcommand)]
     Dns(DnsCommand),
+    /// Tunnels of WireGuard; their settings are `vpn` of the configuration.
+    #[command(subcommand)]
+    Vpn(VpnCommand),
     /// What happens to subscribers.
     #[command(subcommand)]
     Events(EventsCommand),

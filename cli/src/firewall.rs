@@ -1,10 +1,13 @@
 use crate::error::CliError;
-use crate::format::{maybe, yes};
+use crate::format::{maybe, time, yes};
 use crate::global::Global;
 use crate::output;
-use api::types::firewall::{Alias, NatItem, Rule, RuleHitList, RuleStatus, Schedule};
+use api::types::firewall::{
+    Alias, LoggedPacket, LoggedQuery, NatItem, Rule, RuleHitList, RuleStatus, Schedule,
+};
 use clap::Subcommand;
 use serde_json::{Value, to_value};
+use std::net::IpAddr;
 
 #[derive(Subcommand)]
 pub(crate) enum FirewallCommand {
@@ -24,6 +27,21 @@ pub(crate) enum FirewallCommand {
         /// Of the rules of address translation, not of filter rules.
         #[arg(long)]
         nat: bool,
+    },
+    /// Packets that rules have logged on all data nodes, the newest first.
+    ///
+    /// Example: bngctl firewall log --limit 20
+    Log {
+        /// At most so many, 1 to 1000.
+        #[arg(long, default_value_t = LoggedQuery::LIMIT_DEFAULT)]
+        limit: u32,
+    },
+    /// The country of an address, as rules about `country:XX` see it.
+    ///
+    /// Example: bngctl firewall country 198.51.100.7
+    Country {
+        /// An IPv4 or IPv6 address.
+        address: IpAddr,
     },
     /// Named addresses, networks and ports.
     ///
@@ -50,6 +68,20 @@ pub(crate) async fn run(global: &Global, command: FirewallCommand) -> Result<(),
                 output::remark(format!("{node} did not answer: its packets are missing"));
             }
             output::answer(json, &answer, hit_table)
+        }
+        FirewallCommand::Log { limit } => {
+            output::answer(json, &client.logged_packets(limit).await?, |all| {
+                log_table(&all.packets)
+            })
+        }
+        FirewallCommand::Country { address } => {
+            output::answer(json, &client.country_of(address).await?, |found| {
+                let place = found.country.as_ref().zip(found.network.as_ref());
+                let place =
+                    place.map(|(country, network)| format!("{country}, as all of {network}"));
+                let place = place.unwrap_or_else(|| "no country".to_owned());
+                format!("{address} is in {place}, by a file of {}", time(found.built_at))
+            })
         }
         FirewallCommand::Aliases => {
             output::answer(json, &client.aliases().await?, |list| alias_table(&list.aliases))
@@ -139,6 +171,27 @@ fn hit_table(list: &RuleHitList) -> String {
     let mut table = output::table(&["ID", "PACKETS", "OCTETS"]);
     for (id, hit) in &list.hits {
         table.add_row([id.clone(), hit.packets.to_string(), hit.bytes.to_string()]);
+    }
+    output::rows(&table)
+}
+
+fn log_table(packets: &[LoggedPacket]) -> String {
+    let mut table =
+        output::table(&["TIME", "NODE", "RULE", "ACTION", "INTERFACE", "PROTOCOL", "FROM", "TO"]);
+    let end = |address: IpAddr, port: u16| {
+        end(&address.to_string(), (port != 0).then(|| port.to_string()).as_ref())
+    };
+    for p in packets {
+        table.add_row([
+            time(p.at_ms / 1000),
+            p.node.clone(),
+            p.rule.clone(),
+            p.action.clone(),
+            p.interface.clone(),
+            p.protocol.clone(),
+            end(p.src_addr, p.src_port),
+            end(p.dst_addr, p.dst_port),
+        ]);
     }
     output::rows(&table)
 }

@@ -30,6 +30,7 @@ mod subscriber;
 mod system;
 mod top;
 mod user;
+mod vpn;
 mod webhook;
 
 use args::{Cli, Command};
@@ -83,6 +84,7 @@ async fn run(cli: Cli) -> Result<(), CliError> {
         Command::Firewall(command) => firewall::run(&cli.global, command).await,
         Command::Config(command) => config::run(&cli.global, command).await,
         Command::Service(command) => service::run(&cli.global, command).await,
+        Command::Vpn(command) => vpn::run(&cli.global, command).await,
         Command::Time(command) => service::time(&cli.global, command).await,
         Command::Dns(command) => service::dns(&cli.global, command).await,
         Command::Events(command) => events::run(&cli.global, command).await,

@@ -32,6 +32,7 @@ pub(crate) const BEHIND_RULES: u32 = 0x02;
 // Marks of packets: two bits of sign over slot, class flag and index of a session.
 pub(crate) const MARK_SIGN_MASK: u32 = 0xc000_0000;
 pub(crate) const MARK_SIGN: u32 = 0x4000_0000;
+pub(crate) const MARK_SLOT_SHIFT: u32 = 24;
 /// Of packets from the core that were translated.
 pub(crate) const MARK_SIGN_FLOW: u32 = 0x8000_0000;
 /// Of those whose flow began at another node.

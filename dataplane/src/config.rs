@@ -330,6 +330,26 @@ impl Drift {
     }
 }
 
+/// What the node itself answers to others than its operators.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Services {
+    /// Ports of TCP and UDP that subscribers reach at their gateways.
+    pub ports: BTreeSet<u16>,
+    /// Where peers of tunnels come in.
+    pub tunnels: Option<Door>,
+}
+
+/// Where tunnels end.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Door {
+    /// The group whose owner has them.
+    pub group: GroupId,
+    /// The address that peers dial.
+    pub address: Ipv4Addr,
+    /// Their UDP ports: nothing else is reached there.
+    pub ports: BTreeSet<u16>,
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -3,6 +3,7 @@
 mod ballast;
 mod flow;
 mod former;
+pub(crate) mod log;
 mod wire;
 
 pub use flow::Flow;

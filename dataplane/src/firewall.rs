@@ -14,6 +14,7 @@ pub(crate) use table::Table;
 
 use crate::abi::{MARK_HEARD, MARK_SIGN, MARK_SIGN_FLOW, MARK_SIGN_MASK};
 use crate::config::{Config, GroupConfig};
+use crate::conntrack::log::{GROUP, PREFIX};
 use crate::guard;
 use ipnet::IpNet;
 use model::firewall::{
@@ -279,7 +280,9 @@ impl Site {
                 let which = format!("{place}{traffic}");
                 let blocks = rule.verdict != Verdict::Pass;
                 if rule.log || (blocks && firewall.log_blocked) {
-                    lines.push(format!("{which}{LOG_LIMIT} log prefix \"tandem {}: \"", rule.id));
+                    // Into the kernel's log, and to the daemon.
+                    let log = format!("log prefix \"{}{}{}\"", PREFIX.0, rule.id, PREFIX.1);
+                    lines.push(format!("{which}{LOG_LIMIT} {log} {log} group {GROUP}"));
                 }
                 let mut end = |which: &str, verdict: &str| {
                     lines.push(format!("{which}counter {verdict} comment \"{}\"", rule.id));

@@ -19,8 +19,8 @@ const FLOWS_MOST: u64 = 1 << 24;
 const PER_BUCKET: u64 = 4;
 
 /// Makes room for as many flows as the memory allows, and lets silent ones go in time. What an operator has set higher, or shorter,
-/// stays.
-pub(crate) fn make_room() {
+/// stays; but `exactly` so many of the configuration go before everything.
+pub(crate) fn make_room(exactly: Option<u32>) {
     change("nf_conntrack_tcp_timeout_established", ESTABLISHED_S, |now| now > ESTABLISHED_S);
     change("nf_conntrack_udp_timeout", UDP_S, |now| now < UDP_S);
     // Most of a connection goes past the stack, which sees it begin and end.
@@ -28,9 +28,9 @@ pub(crate) fn make_room() {
         change(setting, 1, |now| now == 0);
     }
     let memory = fs::read_to_string("/proc/meminfo").unwrap_or_default();
-    let flows = flows_for(&memory);
+    let flows = exactly.map_or_else(|| flows_for(&memory), u64::from);
     change("nf_conntrack_buckets", flows / PER_BUCKET, |now| now < flows / PER_BUCKET);
-    change("nf_conntrack_max", flows, |now| now < flows);
+    change("nf_conntrack_max", flows, |now| now < flows || (exactly.is_some() && now > flows));
 }
 
 /// How many flows a machine with this `/proc/meminfo` has room for.
@@ -45,7 +45,7 @@ fn change(name: &str, value: u64, is_worse: impl Fn(u64) -> bool) {
     let file = format!("{SETTINGS}/{name}");
     let Some(now) = read(name).filter(|now| is_worse(*now)) else { return };
     match fs::write(&file, value.to_string()) {
-        Ok(()) => info!(setting = name, from = now, to = value, "more room for flows"),
+        Ok(()) => info!(setting = name, from = now, to = value, "room for flows is changed"),
         // In a network namespace of its own the table is the machine's.
         Err(error) if error.kind() == io::ErrorKind::PermissionDenied => {
             debug!(setting = name, now, "not ours to change");

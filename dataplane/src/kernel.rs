@@ -3,7 +3,7 @@ mod slots;
 
 use crate::abi::{self, GroupValue, VmacKey};
 use crate::config::{
-    Config, Counters, Drift, GroupConfig, SessionChange, SessionEntry, Shaper, Strangers,
+    Config, Counters, Drift, GroupConfig, Services, SessionChange, SessionEntry, Shaper, Strangers,
 };
 use crate::conntrack::{self, Flow, Former};
 use crate::counts::Counts;
@@ -53,7 +53,7 @@ pub(crate) struct Kernel {
     pub(crate) groups: Mutex<BTreeMap<GroupId, GroupConfig>>,
     pub(crate) strangers: Mutex<Strangers>,
     /// Ports at which subscribers reach services of this node, at their gateways.
-    pub(crate) services: Mutex<BTreeSet<u16>>,
+    pub(crate) services: Mutex<Services>,
     pub(crate) links: Links,
     pub(crate) interfaces: Interfaces,
     /// What the programs are attached to.
@@ -95,7 +95,7 @@ impl Kernel {
         hook(&cfg, &mut programs, &links, (&there, &devices), &all)?;
         free_others(&devices, &there);
         let nft = Nft::new(&cfg);
-        let nobody = (&Strangers::default(), &BTreeSet::new());
+        let nobody = (&Strangers::default(), &Services::default(), None);
         nft.open(&cfg, &BTreeMap::new(), nobody, None).await?;
         let htb = open_shaper(&cfg).await?;
 

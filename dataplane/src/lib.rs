@@ -55,13 +55,15 @@ mod table;
 mod tc;
 mod tool;
 mod ways;
+pub mod wireguard;
 
 pub use clock::boottime_now;
 pub use config::{
-    AccessPort, Config, Counters, Drift, GroupConfig, Ipv6Route, Networks6, PoolRoute,
-    SessionChange, SessionEntry, Shaper, Strangers, XdpMode,
+    AccessPort, Config, Counters, Door, Drift, GroupConfig, Ipv6Route, Networks6, PoolRoute,
+    Services, SessionChange, SessionEntry, Shaper, Strangers, XdpMode,
 };
 pub use conntrack::Flow;
+pub use conntrack::log::{PacketLog, Seen};
 pub use devices::check_interfaces;
 pub use error::DataplaneError;
 pub use fast::Forwarding;
@@ -88,7 +90,6 @@ use model::firewall::{ClusterAccess, Firewall};
 use model::{Ban, GroupId, PortId, Session, SessionId, Tick, UnixMs};
 use mutex::lock;
 use simulated::Simulated;
-use std::collections::BTreeSet;
 
 /// The data plane of one node: a handle that may be shared between tasks.
 #[derive(Debug)]
@@ -267,9 +268,9 @@ impl Dataplane {
     ///
     /// # Errors
     /// [`DataplaneError`]; repeating the call completes what was left undone.
-    pub async fn set_services(&self, ports: &BTreeSet<u16>) -> Result<(), DataplaneError> {
+    pub async fn set_services(&self, services: &Services) -> Result<(), DataplaneError> {
         match &self.inner {
-            Inner::Kernel(k) => k.set_services(ports).await,
+            Inner::Kernel(k) => k.set_services(services).await,
             Inner::Simulated(_) => Ok(()),
         }
     }
@@ -295,7 +296,9 @@ impl Dataplane {
     /// [`DataplaneError::Tool`] with the words of nftables.
     pub async fn rule_hits(&self) -> Result<RuleHits, DataplaneError> {
         match &self.inner {
-            Inner::Kernel(k) if k.is_tracked() => k.nft.firewall_hits().await,
+            Inner::Kernel(k) if k.is_tracked() => {
+                Ok(RuleHits::read(&k.nft.counted_firewall().await?))
+            }
             Inner::Kernel(_) | Inner::Simulated(_) => Ok(RuleHits::default()),
         }
     }

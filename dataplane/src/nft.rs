@@ -1,8 +1,8 @@
-use crate::abi::{MARK_PIECES, MARK_SIGN_FLOW, MARK_SIGN_MASK};
-use crate::config::{Config, GroupConfig, Ipv6Route, Strangers};
+use crate::abi::{MARK_PIECES, MARK_SIGN, MARK_SIGN_FLOW, MARK_SIGN_MASK, MARK_SLOT_SHIFT};
+use crate::config::{Config, Door, GroupConfig, Ipv6Route, Services, Strangers};
 use crate::error::DataplaneError;
-use crate::firewall::RuleHits;
 use crate::tool::NFT;
+use crate::wireguard::MARK;
 use model::{GroupId, NatPool};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
@@ -58,6 +58,9 @@ impl Listed {
     }
 }
 
+/// What the rules depend on besides ports and groups; the last is the slot of the group that has the tunnels.
+pub(crate) type Around<'a> = (&'a Strangers, &'a Services, Option<u8>);
+
 /// The nftables table of one daemon: what subscribers may send to the node itself, who may reach them, MSS clamping, and no connection
 /// tracking unless operators' rules need it. Addresses are translated by the programs (`bpf/nat.h`): rules see those inside.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -83,11 +86,11 @@ impl Nft {
         &self,
         cfg: &Config,
         groups: &BTreeMap<GroupId, GroupConfig>,
-        (strangers, services): (&Strangers, &BTreeSet<u16>),
+        around: Around<'_>,
         firewall: Option<&Script>,
     ) -> Result<(), DataplaneError> {
         let tracked = firewall.is_some_and(|f| f.has_rules);
-        let mut script = self.rules(cfg, groups, (strangers, services), tracked);
+        let mut script = self.rules(cfg, groups, around, tracked);
         script += firewall.map_or("", |f| &f.text);
         self.run(&script).await
     }
@@ -113,10 +116,9 @@ impl Nft {
         listed.map(|text| Listed::read(&text))
     }
 
-    /// Reads its counters.
-    pub(crate) async fn firewall_hits(&self) -> Result<RuleHits, DataplaneError> {
-        let listed = NFT.run(&["-t", "list", "table", "inet", &self.firewall_table()], "").await;
-        listed.map(|text| RuleHits::read(&text))
+    /// Reads its rules with their counters.
+    pub(crate) async fn counted_firewall(&self) -> Result<String, DataplaneError> {
+        NFT.run(&["-t", "list", "table", "inet", &self.firewall_table()], "").await
     }
 
     /// Reads one chain of it.
@@ -136,16 +138,16 @@ impl Nft {
         NFT.run(&["-s", "-t", "list", "table", "inet", &self.table], "").await
     }
 
-    /// The rules of this table; `services` are ports that subscribers reach at their gateways, and `tracked` says that operators' rules need
+    /// The rules of this table; `tracked` says that operators' rules need
     /// to know the flows of all pools.
     pub(crate) fn rules(
         &self,
         cfg: &Config,
         groups: &BTreeMap<GroupId, GroupConfig>,
-        (strangers, services): (&Strangers, &BTreeSet<u16>),
+        around: Around<'_>,
         tracked: bool,
     ) -> String {
-        let t = &self.table;
+        let (t, (strangers, services, slot)) = (&self.table, around);
         let mut s = format!(
             "add table inet {t}\n\
              delete table inet {t}\n\
@@ -154,9 +156,12 @@ impl Nft {
              add chain inet {t} plain {{ type filter hook prerouting priority raw ; policy accept ; }}\n\
              add chain inet {t} forward {{ type filter hook forward priority mangle ; policy accept ; }}\n"
         );
-        from_access(&mut s, t, cfg, &service_rules(groups, services));
+        from_access(&mut s, t, cfg, &service_rules(groups, &services.ports));
         if !tracked {
-            answers(&mut s, t, services);
+            answers(&mut s, t, &services.ports);
+        }
+        if let Some(door) = &services.tunnels {
+            tunnels(&mut s, t, door, cfg.core.as_deref().zip(slot));
         }
         subscribers_stay_out(&mut s, t, cfg.core.as_deref(), groups, strangers);
         let pools = || groups.values().flat_map(|g| &g.pools);
@@ -219,6 +224,29 @@ fn service_rules(groups: &BTreeMap<GroupId, GroupConfig>, services: &BTreeSet<u1
 fn port_set(ports: &BTreeSet<u16>) -> String {
     let all: Vec<String> = ports.iter().map(ToString::to_string).collect();
     format!("{{ {} }}", all.join(", "))
+}
+
+/// Peers reach the ports of tunnels and nothing else. What they get comes from the address that they dial: they answer to where packets come from,
+/// and would stay with a node that has lost the group. It also passes the group's fence as a subscriber's packet does: handshakes of a device whose
+/// daemon has died would keep peers from making their own with the new owner.
+fn tunnels(s: &mut String, t: &str, door: &Door, core: Option<(&str, u8)>) {
+    let Door { address, ports, .. } = door;
+    let (there, ports) = (format!("add rule inet {t} input ip daddr {address}"), port_set(ports));
+    let _ = writeln!(
+        s,
+        "{there} udp dport {ports} accept\n\
+         {there} meta l4proto != icmp counter drop\n\
+         add chain inet {t} tunnels {{ type filter hook output priority raw ; policy accept ; }}\n\
+         add rule inet {t} tunnels meta mark {MARK:#x} meta l4proto udp ip saddr set {address}"
+    );
+    let Some((core, slot)) = core else { return };
+    // After operators' translations, which are for subscribers.
+    let fenced = MARK_SIGN | u32::from(slot) << MARK_SLOT_SHIFT;
+    let _ = writeln!(
+        s,
+        "add chain inet {t} fenced {{ type filter hook postrouting priority srcnat + 20 ; policy accept ; }}\n\
+         add rule inet {t} fenced meta mark {MARK:#x} oifname \"{core}\" meta mark set {fenced:#x}"
+    );
 }
 
 /// Questions come untracked, so answers must not be taken for new flows.
@@ -393,7 +421,8 @@ mod tests {
             ..Strangers::default()
         };
         let groups = BTreeMap::from([(group.id, group)]);
-        let rules = nft().rules(&config(), &groups, (&strangers, &BTreeSet::new()), false);
+        let rules =
+            nft().rules(&config(), &groups, (&strangers, &Services::default(), None), false);
         assert!(rules.contains(
             "forward ip saddr 10.1.0.0/16 tcp flags syn tcp option maxseg size set rt mtu"
         ));
@@ -414,8 +443,8 @@ mod tests {
             "forward ip6 daddr 2001:db8:100::/40 tcp flags syn tcp option maxseg size set 1432"
         ));
         assert!(!rules.contains("dport"), "no service is open to subscribers");
-        let (config, services) = (with_port(), BTreeSet::from([53, 123]));
-        let rules = nft().rules(&config, &groups, (&strangers, &services), false);
+        let (config, services) = (with_port(), Services { ports: [53, 123].into(), tunnels: None });
+        let rules = nft().rules(&config, &groups, (&strangers, &services, None), false);
         for rule in [
             "input iifname { \"acc0\" } ip daddr { 10.1.0.1 } meta l4proto { tcp, udp } th dport { 53, 123 } accept",
             "input iifname { \"acc0\" } ip6 daddr { 2001:db8:100::1 } meta l4proto { tcp, udp } th dport { 53, 123 } accept",
@@ -425,7 +454,7 @@ mod tests {
         }
         let place = |part: &str| rules.find(part).unwrap_or(usize::MAX);
         assert!(place("th dport") < place("\"acc0\" } counter drop"), "{rules}");
-        let rules = nft().rules(&config, &groups, (&strangers, &services), true);
+        let rules = nft().rules(&config, &groups, (&strangers, &services, None), true);
         assert!(!rules.contains("notrack"), "operators' rules know all flows");
     }
 

@@ -9,6 +9,7 @@ use crate::companions::Companions;
 use crate::config::{Config, DataplaneConfig, Profile};
 use crate::counters::Traffic;
 use crate::counters::last::LastCounts;
+use crate::countries;
 use crate::disk;
 use crate::drain;
 use crate::fitness::Fitness;
@@ -17,6 +18,7 @@ use crate::give_up;
 use crate::lease;
 use crate::lines::Lines;
 use crate::links;
+use crate::logged::Logged;
 use crate::mappings::{self, Mappings};
 use crate::mend;
 use crate::network;
@@ -28,6 +30,7 @@ use crate::recheck::Recheck;
 use crate::strangers::{self, Strangers};
 use crate::supervisor;
 use crate::timekeeper;
+use crate::tunnels::Tunnels;
 use crate::waiting::{WaitingList, tell};
 use dataplane::{Dataplane, DataplaneError, Interfaces, Link, PacketSocket};
 use futures::future::BoxFuture;
@@ -110,6 +113,10 @@ pub struct Member {
     pub recheck: Recheck,
     /// Ports of subscribers behind NAT, for the other data nodes.
     pub mappings: Arc<Mappings>,
+    /// Packets that rules have logged.
+    pub logged: Logged,
+    /// Tunnels that end here.
+    pub tunnels: Tunnels,
     /// Daemons of others that run beside this one.
     pub companions: Companions,
 }
@@ -241,6 +248,8 @@ impl Member {
             strangers: Strangers::default(),
             recheck: Recheck::default(),
             mappings: Arc::default(),
+            logged: Logged::default(),
+            tunnels: Tunnels::default(),
             companions: Companions::start(&local),
         });
         answers::answer_requests(&member, above);
@@ -317,6 +326,9 @@ fn spawn_beside(member: &Member) {
     tokio::spawn(member.mappings.clone().run(local()));
     tokio::spawn(mappings::full::watch(local()));
     tokio::spawn(foreign_groups::keep(local()));
+    tokio::spawn(countries::watch(local().store, member.recheck.clone()));
+    tokio::spawn(member.logged.clone().run(local()));
+    tokio::spawn(member.tunnels.clone().run(local()));
     tokio::spawn(strangers::watch(local(), member.strangers.clone()));
     tokio::spawn(ownership::tell_gaps(local()));
 }

@@ -102,6 +102,16 @@ pub enum Request {
     },
     /// How many packets has each of the operators' rules decided in your kernel? Answered with [`dataplane::RuleHits`].
     Hits,
+    /// Which packets have rules logged there? Answered with a list of [`api::types::firewall::LoggedPacket`], the newest first.
+    Logged {
+        /// At most so many.
+        limit: usize,
+    },
+    /// How is this tunnel? Answered with an [`api::types::vpn::TunnelStatus`], or `null` where it is not to be.
+    Tunnel {
+        /// Its device.
+        name: String,
+    },
     /// Whom have you refused? Answered with a list of [`crate::access::Refused`].
     Refused,
     /// Which RADIUS servers answer you? Answered with a list of [`api::types::radius::RadiusServerStatus`].

@@ -4,14 +4,16 @@ mod alias_members;
 
 use crate::clock;
 use crate::counters::last::LastCounts;
+use crate::countries;
 use crate::fitness::{Fault, Fitness};
 use crate::recheck::Recheck;
 use crate::settings::{RUNNING, cluster_access, running, settings, wanted_firewall};
+use crate::tunnels;
 use alias_members::AliasMembers;
 use api::types::zone::local;
 use dataplane::{
-    Counters, Dataplane, DataplaneError, Drift, GroupConfig, Ipv6Route, PoolRoute, SessionChange,
-    SessionEntry, Strangers,
+    Counters, Dataplane, DataplaneError, Drift, GroupConfig, Ipv6Route, PoolRoute, Services,
+    SessionChange, SessionEntry, Strangers,
 };
 use futures::FutureExt as _;
 use model::firewall::{ClusterAccess, Firewall};
@@ -76,7 +78,7 @@ pub trait Plane: Send + Sync + 'static {
     /// See [`Dataplane::set_services`].
     fn set_services(
         &self,
-        ports: &BTreeSet<u16>,
+        services: &Services,
     ) -> impl Future<Output = Result<(), DataplaneError>> + Send;
     /// See [`Dataplane::set_firewall`].
     fn set_firewall(
@@ -112,8 +114,8 @@ impl Plane for Dataplane {
         Self::counters(self, id)
     }
 
-    async fn set_services(&self, ports: &BTreeSet<u16>) -> Result<(), DataplaneError> {
-        Self::set_services(self, ports).await
+    async fn set_services(&self, services: &Services) -> Result<(), DataplaneError> {
+        Self::set_services(self, services).await
     }
 
     async fn set_firewall(
@@ -277,14 +279,19 @@ impl<P: Plane> Programmer<P> {
 
     /// Brings the operators' rules into the kernel as they are in force now, and opens the services of the node to subscribers.
     async fn set_firewall(&self, state: &State) -> Result<InForce, DataplaneError> {
-        self.dataplane.set_services(&running(state).config.served_ports()).await?;
-        let firewall = match wanted_firewall(state) {
+        let config = &running(state).config;
+        let services =
+            Services { ports: config.served_ports(), tunnels: tunnels::door(&config.vpn, state) };
+        self.dataplane.set_services(&services).await?;
+        let mut firewall = match wanted_firewall(state) {
             Ok(firewall) => firewall,
             Err(error) => {
                 error!(event = "TANDEM-FIREWALL-UNREADABLE", %error, "the firewall rules cannot be read; the kernel keeps those that it has");
                 return Ok(InForce::default());
             }
         };
+        let members = (!firewall.sets.is_empty()).then(|| AliasMembers::of(state));
+        countries::fill(&mut firewall, config.firewall.countries_file()).await;
         // Schedules are those of the place.
         let (now, zone) = (self.store.now(), settings(state).system.timezone);
         let here = local(&zone, now);
@@ -296,7 +303,6 @@ impl<P: Plane> Programmer<P> {
         let quarter_ms = QUARTER_MS - now.0 % QUARTER_MS;
         let wait_ms = wait_ms.map(|ms| if zone.is_empty() { ms } else { ms.min(quarter_ms) });
         let until = wait_ms.map(|ms| clock::now() + Duration::from_millis(ms));
-        let members = (!firewall.sets.is_empty()).then(|| AliasMembers::of(state));
         Ok(InForce { until, members })
     }
 

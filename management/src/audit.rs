@@ -354,6 +354,12 @@ impl Journal {
         state.node(self.me).map_or_else(|| self.me.to_string(), |node| node.name.clone())
     }
 
+    /// Writes documents that no caller has asked for, and so without a record.
+    pub(crate) async fn write(&self, ops: Vec<DocumentOp>) -> Result<(), ApiError> {
+        self.propose(Command::Documents(DocumentBatch { ops, also: Vec::new() }), None).await?;
+        Ok(())
+    }
+
     /// Proposes a command; without a client of its own each is one, and only retries inside the store
     /// repeat it.
     pub(crate) async fn propose(

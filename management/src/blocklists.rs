@@ -9,7 +9,7 @@ use gateway::companions::{is_used, names_key, names_of};
 use gateway::peer::Local;
 use gateway::settings::{document, running, scan};
 use model::Collection;
-use raft_store::{Command, DocKey, DocumentBatch, DocumentOp, Expect, State};
+use raft_store::{DocKey, DocumentOp, Expect, State};
 use serde::{Deserialize, Serialize};
 use sha2::{Digest as _, Sha256};
 use std::time::Duration;
@@ -98,14 +98,8 @@ async fn remove_others(local: &Local, state: &State, dns: &DnsConfig) {
         gone.map(|key| document::delete(Collection::Config, key, Expect::Any)).collect();
     if !ops.is_empty() {
         // The next look tries again.
-        let _ = write(local, ops).await;
+        let _ = Journal::new(local).write(ops).await;
     }
-}
-
-async fn write(local: &Local, ops: Vec<DocumentOp>) -> Result<(), ApiError> {
-    let command = Command::Documents(DocumentBatch { ops, also: Vec::new() });
-    Journal::new(local).propose(command, None).await?;
-    Ok(())
 }
 
 /// Fetches a list and gives its names to all nodes.
@@ -154,7 +148,7 @@ pub(crate) async fn refresh(
         value: names.into_bytes(),
         expect: Expect::Any,
     });
-    write(local, std::iter::once(state).chain(names).collect()).await?;
+    Journal::new(local).write(std::iter::once(state).chain(names).collect()).await?;
     Ok(new)
 }
 

@@ -24,6 +24,7 @@ mod stored;
 #[cfg(test)]
 mod tests;
 mod tree;
+mod tunnels;
 
 pub use amend::Amendment;
 pub use commit::{dry_run_changes, dry_run_here, first};

@@ -7,6 +7,7 @@ pub mod config;
 pub mod connections;
 pub mod counters;
 pub(crate) mod customers;
+mod ddns;
 mod dialects;
 pub mod errors;
 pub mod events;
@@ -49,6 +50,7 @@ pub fn start(member: &Member) {
     tokio::spawn(config::watch(member.local.clone()));
     tokio::spawn(webhook::run(member.local.clone()));
     tokio::spawn(blocklists::run(member.local.clone()));
+    ddns::start(&member.local);
 }
 
 #[expect(clippy::wildcard_enum_match_arm, reason = "the gateway answers all others itself")]

@@ -8,6 +8,7 @@ pub mod clock;
 pub mod cluster;
 pub mod config;
 pub mod confirm;
+pub mod ddns;
 pub mod dhcp;
 pub mod dns;
 pub mod events;
@@ -15,6 +16,7 @@ pub mod firewall;
 pub mod groups;
 pub mod history;
 pub mod interfaces;
+mod items;
 pub mod live;
 pub mod machine;
 pub mod maintenance;
@@ -30,6 +32,7 @@ pub mod system;
 pub mod time;
 pub mod users;
 pub mod vlans;
+pub mod vpn;
 
 use crate::http::routes::Routes;
 
@@ -63,6 +66,8 @@ pub(crate) fn ordinary() -> Routes {
         services::routes(),
         time::routes(),
         dns::routes(),
+        ddns::routes(),
+        vpn::routes(),
     ];
     all.into_iter().fold(Routes::default(), Routes::merge)
 }

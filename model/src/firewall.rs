@@ -14,6 +14,8 @@ use std::net::IpAddr;
 pub struct Firewall {
     /// Log what any rule blocks.
     pub log_blocked: bool,
+    /// The most flows that connection tracking takes; `None` is as many as the memory allows.
+    pub flows_max: Option<u32>,
     /// Sets that rules name.
     pub sets: BTreeMap<String, NamedSet>,
     /// The first that matches decides; what none matches passes.
@@ -27,6 +29,48 @@ impl Firewall {
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.rules.is_empty() && self.nat.is_empty()
+    }
+
+    /// The countries that rules name. Their sets are for each node to fill.
+    #[must_use]
+    pub fn countries(&self) -> BTreeSet<Country> {
+        let all = self.rules.iter().map(|r| &r.traffic).chain(self.nat.iter().map(|r| &r.traffic));
+        let country = |place: &Place| match &place.addresses {
+            Addresses::Set(name) => Country::read(name.strip_prefix(Country::SET)?),
+            Addresses::Any | Addresses::Network(_) | Addresses::Node => None,
+        };
+        all.flat_map(|traffic| [&traffic.source, &traffic.destination])
+            .filter_map(country)
+            .collect()
+    }
+}
+
+/// A country by its two letters of ISO 3166-1.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Country([char; 2]);
+
+impl Country {
+    /// What the name of its set begins with; no alias has a dot.
+    const SET: &str = "country.";
+
+    /// Reads two letters, large or small.
+    #[must_use]
+    pub fn read(text: &str) -> Option<Self> {
+        let letters: [u8; 2] = text.trim().as_bytes().try_into().ok()?;
+        let capitals = letters.map(|letter| char::from(letter.to_ascii_uppercase()));
+        letters.iter().all(u8::is_ascii_alphabetic).then_some(Self(capitals))
+    }
+
+    /// The name of the set with its networks.
+    #[must_use]
+    pub fn set(self) -> String {
+        format!("{}{self}", Self::SET)
+    }
+}
+
+impl std::fmt::Display for Country {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "{}{}", self.0[0], self.0[1])
     }
 }
 

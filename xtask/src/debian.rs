@@ -71,7 +71,16 @@ pub(crate) const BROWSER: Set =
 /// What runs beside `bngd`. Debian's chrony is the time service of the machine from then on.
 pub(crate) const COMPANIONS: Set = Set {
     reason: "to test the services beside bngd",
-    packages: &["chrony", "unbound", "dns-root-data", "bind9-dnsutils", "udhcpc"],
+    packages: &[
+        "chrony",
+        "unbound",
+        "dns-root-data",
+        "bind9-dnsutils",
+        "udhcpc",
+        "knot",
+        "wireguard-tools",
+        "wireguard-go",
+    ],
 };
 
 /// A RADIUS server that is not ours, and its client.
@@ -81,7 +90,7 @@ pub(crate) const RADIUS: Set = Set {
 };
 
 /// Debian starts these packages' services at once and with every boot; the lab needs only the programs.
-const SERVICES: [&str; 4] = ["freeradius", "isc-dhcp-relay", "kea-dhcp4-server", "unbound"];
+const SERVICES: [&str; 5] = ["freeradius", "isc-dhcp-relay", "kea-dhcp4-server", "knot", "unbound"];
 /// The routing daemons, whose BGP sessions the lab has between nodes and core. Debian does not start `bgpd` by itself.
 pub(crate) const ROUTING: Set = Set { reason: "to test with FRR", packages: &["frr"] };
 

@@ -1,10 +1,12 @@
-use super::{Answer, Call, Client, ClientError};
+use super::{Answer, Call, Client, ClientError, query_of};
 use crate::types::firewall::{
-    AliasList, NatItem, NatList, NatRequest, Rule, RuleHitList, RuleList, RuleRequest, ScheduleList,
+    AliasList, CountryLookup, LoggedList, NatItem, NatList, NatRequest, Rule, RuleHitList,
+    RuleList, RuleRequest, ScheduleList,
 };
 use reqwest::Method;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
+use std::net::IpAddr;
 
 /// The packet filter. Every method fails with [`ClientError`] as described there.
 #[allow(clippy::missing_errors_doc, reason = "said once, above")]
@@ -21,6 +23,19 @@ impl Client {
     /// `GET /api/v1/rules/hits`, or with `nat` as kind the same of translations.
     pub async fn hits(&self, kind: &str) -> Result<Answer<RuleHitList>, ClientError> {
         self.enveloped(Call::new(Method::GET, &["api", "v1", kind, "hits"])).await
+    }
+
+    /// `GET /api/v1/blocked`.
+    pub async fn logged_packets(&self, limit: u32) -> Result<Answer<LoggedList>, ClientError> {
+        let mut call = Call::new(Method::GET, &["api", "v1", "blocked"]);
+        call.query = query_of(&[("limit", Some(limit.to_string()))]);
+        self.enveloped(call).await
+    }
+
+    /// `GET /api/v1/geoip/lookup/{ip}`.
+    pub async fn country_of(&self, ip: IpAddr) -> Result<Answer<CountryLookup>, ClientError> {
+        let ip = ip.to_string();
+        self.enveloped(Call::new(Method::GET, &["api", "v1", "geoip", "lookup", &ip])).await
     }
 
     /// `GET /api/v1/nat`.

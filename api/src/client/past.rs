@@ -28,8 +28,9 @@ impl Client {
         level: ReadLevel,
     ) -> Result<Answer<LineHistory>, ClientError> {
         let mut call = Call::new(Method::GET, &["api", "v1", "subscribers", "line"]);
-        call.query = query_of(&[("username", Some(username.to_owned()))]);
-        self.enveloped(call.level(level)).await
+        let local = (level == ReadLevel::Local).then(|| "local".to_owned());
+        call.query = query_of(&[("username", Some(username.to_owned())), ("consistency", local)]);
+        self.enveloped(call).await
     }
 
     /// `GET /api/v1/subscribers/disturbances`.

@@ -2,6 +2,7 @@
 
 mod change;
 mod check;
+mod ddns;
 mod dns;
 mod ipv6;
 mod node;
@@ -15,6 +16,7 @@ mod reservation;
 mod route;
 mod typed;
 mod understood;
+mod vpn;
 
 pub use change::{
     ArchiveEntry, ArchiveList, CommitRequest, CommitResponse, CompareResponse, ConfigChange,
@@ -23,6 +25,7 @@ pub use change::{
 };
 
 pub use check::rate_text;
+pub use ddns::{DdnsConfig, DdnsRecordConfig, DdnsSource, DdnsTypes, TsigAlgorithm, is_within};
 pub use dns::{
     BlockAction, BlocklistConfig, BlocklistFormat, DnsAclAction, DnsAclConfig, DnsConfig,
     DnsDomainConfig, DnsHostConfig, DnsRecordType, Upstream, is_domain,
@@ -43,6 +46,7 @@ pub use relay::RelayConfig;
 pub use reservation::ReservationConfig;
 pub use route::{RouteConfig, route_key};
 pub use typed::{Explanation, explain, paths, typed};
+pub use vpn::{PeerConfig, TunnelConfig, VpnConfig, wireguard_key};
 
 use crate::types::FieldError;
 use crate::types::firewall::FirewallConfig;
@@ -103,6 +107,12 @@ pub struct Configuration {
     /// Names: what subscribers ask at their gateway.
     #[serde(skip_serializing_if = "is_default")]
     pub dns: DnsConfig,
+    /// Names that the cluster keeps up to date in a name server of yours.
+    #[serde(skip_serializing_if = "is_default")]
+    pub ddns: DdnsConfig,
+    /// Tunnels that end at the gateway.
+    #[serde(skip_serializing_if = "is_default")]
+    pub vpn: VpnConfig,
 }
 
 pub(crate) fn is_default<T: Default + PartialEq>(value: &T) -> bool {

@@ -295,3 +295,26 @@ pub struct NameServers {
     /// How many.
     pub count: usize,
 }
+
+/// A question for a name that is blocked.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct DnsBlocked {
+    /// When it was noticed, in milliseconds since 1970.
+    pub ts: u64,
+    /// The name.
+    pub qname: String,
+    /// What the client was told: `nxdomain`, `nodata`, `drop` or `redirect`.
+    pub action: String,
+    /// The blocked domain that has it.
+    pub zone: String,
+}
+
+/// A frame of the stream of the name service.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
+#[serde(tag = "type", content = "data", rename_all = "snake_case")]
+pub enum DnsFrame {
+    /// Every second.
+    Stats(DnsStats),
+    /// With `dns.log_blocked`.
+    Block(DnsBlocked),
+}

@@ -1,13 +1,19 @@
 //! The packet filter as it stands in the configuration: rules, address translation, aliases, schedules.
 
+mod country;
 mod named;
 mod nat;
+mod observed;
 mod plan;
 mod resource;
 mod rule;
 
+pub use country::{CountryAction, CountryLookup, CountryRule, CountryRuleList, CountryRuleRequest};
 pub use named::{Alias, AliasRequest, Schedule, ScheduleRequest};
 pub use nat::{NatItem, NatRedirect, NatRedirectRequest, NatRequest};
+pub use observed::{
+    LoggedList, LoggedPacket, LoggedQuery, RuleHit, RuleHitList, StateTable, StateTableRequest,
+};
 pub use resource::{Item, RuleOrder, RuleStatus, item_id};
 pub use rule::{Rule, RuleMatch, RuleMatchRequest, RuleRequest, StateOptions, StateTracking};
 
@@ -25,6 +31,14 @@ pub struct FirewallConfig {
     /// Log what any rule blocks, not only what rules with `log` match.
     #[serde(skip_serializing_if = "super::config::is_default")]
     pub block_logging: bool,
+    /// The most connections that the kernel of a data node keeps track of for rules; when absent, as many as an eighth of its memory holds.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(minimum = 1000, maximum = 16_777_216)]
+    pub max_states: Option<u32>,
+    /// The file on each data node that says where addresses are, in MaxMind's format; `/var/lib/GeoIP/GeoLite2-Country.mmdb` when absent.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(pattern = "^/", max_length = 255)]
+    pub countries_file: Option<String>,
     /// Filter rules by id, evaluated by `priority` and then by id; the first that matches decides.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub rules: BTreeMap<String, RuleConfig>,
@@ -83,7 +97,7 @@ pub struct RuleConfig {
     /// What the packet carries.
     #[serde(default, skip_serializing_if = "super::config::is_default")]
     pub protocol: RuleProtocol,
-    /// `any`, an address, a network, or an alias.
+    /// `any`, an address, a network, an alias, or a country such as `country:NZ`.
     #[serde(default = "any", skip_serializing_if = "is_any")]
     #[schema(example = "100.64.0.0/10", max_length = 63)]
     pub src_addr: String,
@@ -414,22 +428,4 @@ pub struct RenderedRules {
     pub lines: Vec<String>,
     /// How many.
     pub count: usize,
-}
-
-/// What a rule has matched on all data nodes together.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-pub struct RuleHit {
-    /// Packets. Of a flow that passes, a rule sees the first one.
-    pub packets: u64,
-    /// Their octets.
-    pub bytes: u64,
-}
-
-/// What the rules of one kind have matched. A node counts from when it was last told a rule or those near it.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-pub struct RuleHitList {
-    /// By id; a rule that is in no kernel, as one that is off, is absent.
-    pub hits: BTreeMap<String, RuleHit>,
-    /// Data nodes that did not answer, whose packets are missing.
-    pub silent: Vec<String>,
 }

@@ -265,7 +265,7 @@ fn command(program: Program, ns: &str, dir: &Path) -> Command {
         Program::Udhcpc => {
             let mut command = inside(ns);
             command.args(["udhcpc", "-f", "-i", "acc", "-t", "5", "-T", "1", "-s"]);
-            command.arg(dir.join("script"));
+            command.arg(dir.join("script")).args(["-x", "hostname:Kitchen_Box"]);
             command
         }
         Program::Dhcpcd | Program::Dhcpcd6 => {

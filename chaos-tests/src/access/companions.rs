@@ -1,5 +1,10 @@
 //! The services beside `bngd`, as a subscriber's machine finds them at its gateway: before a takeover, after it, and after the way
-//! back; and what becomes of one that dies, and of settings that it would not start with.
+//! back; and what becomes of one that dies, and of settings that it would not start with. Likewise names in a zone, tunnels and countries.
+
+mod countries;
+mod stream;
+mod tunnel;
+mod zone;
 
 use super::checks::Checks;
 use super::clients::{Program, RealClient, inside, is_installed};
@@ -27,11 +32,14 @@ const PATIENCE: Duration = Duration::from_secs(20);
 /// Users that the Debian package makes.
 const USERS: [&str; 2] = ["tandem-time", "tandem-dns"];
 /// Programs, and the packages that have them.
-const NEEDED: [(&str, &str); 4] = [
+const NEEDED: [(&str, &str); 7] = [
     ("chronyd", "chrony"),
     ("unbound", "unbound"),
     ("dig", "bind9-dnsutils"),
     ("udhcpc", "udhcpc"),
+    ("knotd", "knot"),
+    ("wg-quick", "wireguard-tools"),
+    ("wireguard-go", "wireguard-go"),
 ];
 /// A name of the gateway's own, and its address.
 const PORTAL: (&str, &str) = ("portal.isp.example", "192.0.2.80");
@@ -85,7 +93,7 @@ pub async fn run(args: CompanionsArgs) -> Result<()> {
 async fn scenario(checks: &mut Checks, quiet: bool) -> Result<()> {
     USERS.into_iter().try_for_each(add_user)?;
     let step = spinner(quiet, "cluster: starting 2 data nodes and a witness");
-    let settings = Settings::plain(1, LEASE_S, "policer")?;
+    let settings = Settings { own_tunnels: true, ..Settings::plain(1, LEASE_S, "policer")? };
     let cluster = Cluster::start(Topology { nodes: DATA_NODES + 1 }, settings).await?;
     step.finish_with_message("cluster: 2 data nodes and a witness");
     let client = RealClient::start(cluster.topology(), Program::Udhcpc)?;
@@ -100,16 +108,23 @@ async fn scenario(checks: &mut Checks, quiet: bool) -> Result<()> {
     site.check_running(checks, "switched on").await;
     site.check_answers(checks, "before the takeover").await;
     site.check_blocked(checks).await;
+    checks.note("dns", "a blocked name is told live", site.sees_block().await);
+    let zone = site.check_zone(checks).await?;
+    let peer = site.check_tunnel(checks).await?;
 
     let owner = site.cluster.owner().await?;
     Fault::Kill.strike(&mut site.cluster, owner).await?;
     site.check_answers(checks, "after the takeover").await;
     site.check_blocked_still(checks);
+    checks.note("vpn", "the peer goes on after the takeover", peer.is_answered().await);
+    site.check_zone_still(checks, &zone).await;
     Fault::Kill.heal(&mut site.cluster, owner)?;
     site.cluster.wait("whole again", PATIENCE, |s| site.cluster.is_ready(s)).await?;
     site.check_running(checks, "after the restart of a node").await;
     site.cluster.planned().await?;
     site.check_answers(checks, "after the way back").await;
+    site.check_tunnel_ends(checks, peer).await;
+    site.check_countries(checks).await;
 
     site.check_deaths(checks).await;
     site.check_off(checks).await;
@@ -189,6 +204,7 @@ impl Site {
         let dns = json!({
             "enabled": true,
             "dnssec": false,
+            "log_blocked": true,
             "hosts": { "portal": { "hostname": "portal", "domain": "isp.example", "value": PORTAL.1 } },
             "blocklists": { "lab": list },
             "whitelist": { listed(0): "" },

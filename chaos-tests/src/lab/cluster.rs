@@ -107,6 +107,8 @@ pub struct Settings {
     pub frr_socket: Option<fn(usize) -> PathBuf>,
     /// What the file of each data node has at its end: more access ports.
     pub more_access: &'static str,
+    /// Whether each daemon has a `/run/wireguard` of its own, as on a machine: `wireguard-go` has its sockets there.
+    pub own_tunnels: bool,
     /// What the cluster starts with besides two plain pools and the users.
     pub adjust: fn(&mut InitRequest),
 }
@@ -129,6 +131,7 @@ impl Settings {
             own_clocks: false,
             frr_socket: None,
             more_access: "",
+            own_tunnels: false,
             adjust: |_| {},
         })
     }
@@ -272,8 +275,12 @@ impl Cluster {
         if self.settings.own_clocks {
             wall::preload(&mut command, &dir.join("clock"))?;
         }
+        command.arg(format!("--net=/run/netns/{}", node_ns(node.0)));
+        if self.settings.own_tunnels {
+            let script = "mount --mkdir -t tmpfs tmpfs /run/wireguard && exec \"$@\"";
+            command.args(["unshare", "--mount", "sh", "-c", script, "sh"]);
+        }
         let child = command
-            .arg(format!("--net=/run/netns/{}", node_ns(node.0)))
             .arg(&self.settings.bngd)
             .arg("--config")
             .arg(dir.join("bngd.toml"))

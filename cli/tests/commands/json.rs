@@ -5,13 +5,14 @@ use crate::customers::batch;
 use crate::site::Site;
 use serde_json::Value;
 
-/// Commands that print a script, or want a time server, or a node that is damaged, new or refused for days.
-const NOT_HERE: [&str; 9] = [
+/// Commands that print a script, or want a time server or a file of countries, or a node that is damaged, new or refused for days.
+const NOT_HERE: [&str; 10] = [
     "completions",
     "help",
     "cluster init",
     "cluster recover",
     "cluster restore",
+    "firewall country",
     "node rejoin",
     "time restart",
     "time start",
@@ -23,7 +24,7 @@ const BEFORE: [&str; 2] = ["cluster add", "cluster join"];
 
 /// Name and arguments of each command, in an order in which all succeed. `DIR` is a folder of its own, `ID` and `VERSION` are what the
 /// command before has answered.
-const COMMANDS: [(&str, &str); 112] = [
+const COMMANDS: [(&str, &str); 123] = [
     ("login", "--username ann --password correct\u{a0}horse"),
     ("version", ""),
     ("top", "--once"),
@@ -114,9 +115,20 @@ const COMMANDS: [(&str, &str); 112] = [
     ("dns logs", ""),
     ("firewall rules", ""),
     ("firewall nat", ""),
+    ("firewall log", ""),
     ("firewall hits", "--nat"),
     ("firewall aliases", ""),
     ("firewall schedules", ""),
+    ("config set", "vpn.address 203.0.113.250"),
+    ("config commit", ""),
+    ("vpn add", "10.10.0.1/24"),
+    ("vpn list", ""),
+    ("vpn status", "wg0"),
+    ("vpn peers", "wg0"),
+    ("vpn allow", "wg0 laptop"),
+    ("vpn file", "wg0 ID"),
+    ("vpn allow", "wg0 phone"),
+    ("vpn revoke", "wg0 ID"),
     ("config set", "system.name south"),
     ("config compare", ""),
     ("config commit", ""),

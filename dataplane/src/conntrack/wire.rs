@@ -106,6 +106,13 @@ pub(crate) fn insert(
     message(CT_NEW, NLM_F_REQUEST | NLM_F_CREATE, sequence, (IPV4, &flow.concat()))
 }
 
+/// A request about the resource of this number, such as a group of logged packets.
+pub(super) fn about(kind: u16, resource: u16, attributes: &[u8]) -> Vec<u8> {
+    let mut m = message(kind, NLM_F_REQUEST, 0, (ALL, attributes));
+    m[HEADER_OCTETS + 2..][..2].copy_from_slice(&resource.to_be_bytes());
+    m
+}
+
 fn message(kind: u16, flags: u16, sequence: u32, (family, attributes): (u8, &[u8])) -> Vec<u8> {
     let len = HEADER_OCTETS + GENERIC_OCTETS + attributes.len();
     let mut m = Vec::with_capacity(len);

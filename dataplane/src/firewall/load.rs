@@ -2,7 +2,7 @@
 
 use super::table::TableChange;
 use super::{FirewallText, Site, Table, table, text};
-use crate::config::{Drift, Strangers};
+use crate::config::{Drift, Services, Strangers};
 use crate::error::DataplaneError;
 use crate::flows;
 use crate::kernel::Kernel;
@@ -11,7 +11,6 @@ use crate::nat::Forwards;
 use crate::nft::{Listed, Script};
 use model::UnixMs;
 use model::firewall::{ClusterAccess, Firewall};
-use std::collections::BTreeSet;
 use tracing::info;
 
 /// The rules as the kernel was told them.
@@ -51,7 +50,10 @@ impl Kernel {
         let new = self.table_of(&wanted);
         let written = {
             let mut loaded = lock(&self.firewall);
-            loaded.wanted = Some(wanted);
+            let before = loaded.wanted.replace(wanted).and_then(|was| was.firewall.flows_max);
+            if before != firewall.flows_max {
+                flows::make_room(firewall.flows_max);
+            }
             // Writing it anew would set its counters back.
             if loaded.written.as_ref().is_some_and(|written| written.table == new) {
                 return Ok(());
@@ -114,10 +116,11 @@ impl Kernel {
         at: UnixMs,
     ) -> FirewallText {
         let mut all = text(firewall, &self.site(cluster), at);
+        let (services, slot) = self.services_now();
         let rules = self.nft.rules(
             &self.cfg,
             &lock(&self.groups),
-            (&lock(&self.strangers), &lock(&self.services)),
+            (&lock(&self.strangers), &services, slot),
             !firewall.is_empty(),
         );
         let rule = |line: &str| {
@@ -126,6 +129,13 @@ impl Kernel {
         };
         all.fixed.extend(rules.lines().filter_map(rule));
         all
+    }
+
+    /// The services, and the slot of the group that has the tunnels.
+    fn services_now(&self) -> (Services, Option<u8>) {
+        let services = lock(&self.services).clone();
+        let slot = services.tunnels.as_ref().and_then(|door| self.slot(door.group).ok());
+        (services, slot)
     }
 
     fn site(&self, cluster: &ClusterAccess) -> Site {
@@ -145,12 +155,12 @@ impl Kernel {
         self.write_rules().await
     }
 
-    pub(crate) async fn set_services(&self, ports: &BTreeSet<u16>) -> Result<(), DataplaneError> {
+    pub(crate) async fn set_services(&self, services: &Services) -> Result<(), DataplaneError> {
         let _working = self.work.lock().await;
-        if *lock(&self.services) == *ports {
+        if *lock(&self.services) == *services {
             return Ok(());
         }
-        lock(&self.services).clone_from(ports);
+        lock(&self.services).clone_from(services);
         self.write_rules().await
     }
 
@@ -167,19 +177,21 @@ impl Kernel {
     /// Writes the rules of both tables in one transaction.
     pub(crate) async fn write_rules(&self) -> Result<(), DataplaneError> {
         let (groups, strangers) = (lock(&self.groups).clone(), lock(&self.strangers).clone());
-        let services = lock(&self.services).clone();
+        let (services, slot) = self.services_now();
         let table = lock(&self.firewall).wanted.as_ref().map(|wanted| self.table_of(wanted));
         let script = table.as_ref().map(|table| Script {
             text: table.whole(&self.nft.firewall_table()),
             has_rules: table.exists(),
         });
         if script.as_ref().is_some_and(|script| script.has_rules) {
-            flows::make_room();
+            flows::make_room(
+                lock(&self.firewall).wanted.as_ref().and_then(|w| w.firewall.flows_max),
+            );
             self.open_fast().await?;
         }
         self.put_forwards()?;
         (lock(&self.firewall).written, lock(&self.firewall).own) = (None, None);
-        self.nft.open(&self.cfg, &groups, (&strangers, &services), script.as_ref()).await?;
+        self.nft.open(&self.cfg, &groups, (&strangers, &services, slot), script.as_ref()).await?;
         let own = self.nft.own_rules().await?;
         lock(&self.firewall).own = Some(own);
         if let Some(table) = table {

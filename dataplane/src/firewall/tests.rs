@@ -144,7 +144,7 @@ fn a_rule_becomes_as_many_lines_as_nftables_needs() {
             "logged",
             FilterRule { log: true, ..drop(any()) },
             &[
-                "forward limit rate 10/second burst 20 packets log prefix \"tandem r: \"",
+                "forward limit rate 10/second burst 20 packets log prefix \"tandem r: \" log prefix \"tandem r: \" group 182",
                 "forward counter drop",
             ],
         ),
@@ -201,6 +201,7 @@ fn whole() -> Firewall {
     let named = |id: &str, rule| FilterRule { id: id.into(), ..rule };
     let ip = |text: &str| text.parse().unwrap();
     Firewall {
+        flows_max: None,
         log_blocked: true,
         sets: sets(),
         rules: vec![

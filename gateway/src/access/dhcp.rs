@@ -44,6 +44,7 @@ pub(super) struct DhcpAccess {
     extras: BTreeMap<String, Arc<Extras>>,
     /// Lease time of new clients that cannot be asked to renew.
     first_lease_s: Option<u32>,
+    is_stopped: bool,
     host_logins: HostLogins,
     exhausted: Exhausted,
     /// Hosts that have come by IPv6 and whose sessions are on their way through the log.
@@ -131,6 +132,7 @@ impl DhcpAccess {
             addresses: addresses.collect(),
             extras: extras.collect(),
             first_lease_s: set.first_lease_s,
+            is_stopped: set.stopped,
             host_logins,
             exhausted: Exhausted::default(),
             coming: BTreeSet::new(),
@@ -169,6 +171,9 @@ impl DhcpAccess {
         state: &State,
         now: Tick,
     ) {
+        if self.is_stopped {
+            return self.counters.add("dhcp_drop", "stopped");
+        }
         let host = Attachment { mac: Origin::of(udp.payload).chaddr, ..from };
         let from_host = (&host, &AgentIds::default());
         if self.host_logins.checker.keeps_out(&host.mac.to_string(), from_host, state) {

@@ -101,6 +101,7 @@ fn text(dns: &DnsConfig, site: &Site, places: &Places) -> String {
         format!("  cache-min-ttl: {}", dns.cache_min_ttl),
         format!("  prefetch: {}", yes(dns.prefetch)),
         format!("  log-queries: {}", yes(dns.log_queries)),
+        format!("  log-local-actions: {}", yes(dns.log_blocked)),
         format!("  ip-ratelimit: {}", dns.client_rate_limit),
     ];
     if dns.dnssec {

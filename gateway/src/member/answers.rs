@@ -80,6 +80,10 @@ impl Member {
                 let plane = self.local.dataplane.as_ref().ok_or("it has no packet side")?;
                 serde_json::to_vec(&plane.rule_hits().await.map_err(|e| e.to_string())?)
             }
+            peer::Request::Logged { limit } => serde_json::to_vec(&self.logged.newest(limit)),
+            peer::Request::Tunnel { name } => {
+                serde_json::to_vec(&self.tunnels.status(&name, &self.local).await)
+            }
             peer::Request::Refused => serde_json::to_vec(&self.counters.refused.list()),
             peer::Request::Radius => serde_json::to_vec(&self.radius.status()),
             peer::Request::Waiting { group } => serde_json::to_vec(&self.waiting_here(group)?),

@@ -41,7 +41,7 @@ impl Plane for Stubborn {
         None
     }
 
-    async fn set_services(&self, _: &BTreeSet<u16>) -> Result<(), DataplaneError> {
+    async fn set_services(&self, _: &Services) -> Result<(), DataplaneError> {
         Ok(())
     }
 

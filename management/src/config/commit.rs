@@ -10,6 +10,7 @@ use super::news::News;
 use super::store::{self, ConfigStore};
 use super::stored::{self, CANDIDATE, CONFIRM, Confirm, candidate, running_tree, unchanged_since};
 use super::tree::{self, Tree};
+use super::tunnels::refused_tunnels;
 use crate::audit::{Act, Who, Write};
 use crate::caller::Meta;
 use crate::version::Subject;
@@ -81,6 +82,7 @@ async fn refused_here(local: &Local, state: &State, compiled: &Compiled) -> Vec<
     let mut errors = refused_by_kernel(local, state, compiled).await;
     errors.extend(refused_interfaces(local, state, &compiled.config).await);
     errors.extend(refused_by_companions(local, state, &compiled.config).await);
+    errors.extend(refused_tunnels(local, state, &compiled.config.vpn).await);
     errors
 }
 

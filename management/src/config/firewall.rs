@@ -9,10 +9,12 @@ use crate::caller::Meta;
 use api::ApiError;
 use api::types::FieldError;
 use api::types::firewall::FirewallConfig;
+use gateway::countries;
 use gateway::peer::Local;
 use gateway::settings;
 use gateway::settings::RUNNING;
 use gateway::settings::cluster_access;
+use model::firewall::Firewall;
 use raft_store::State;
 use serde::Serialize;
 use std::collections::BTreeMap;
@@ -26,16 +28,33 @@ pub(super) async fn refused_by_kernel(
 ) -> Vec<FieldError> {
     let Some(plane) = &local.dataplane else { return Vec::new() };
     // The kernel has taken them before.
-    if compiled.config.firewall == settings::running(state).config.firewall {
+    let (wanted, running) = (&compiled.config.firewall, settings::running(state));
+    if *wanted == running.config.firewall {
         return Vec::new();
     }
+    let is_same_file = wanted.countries_file == running.config.firewall.countries_file;
+    let new = if is_same_file { &compiled.new_firewall } else { wanted };
     // What is wrong with the words was told before, and rules are taken or refused one by one.
-    let Some(firewall) = compiled.new_firewall.plan().ok().filter(|firewall| !firewall.is_empty())
-    else {
+    let Some(firewall) = new.plan().ok().filter(|firewall| !firewall.is_empty()) else {
         return Vec::new();
     };
-    let checked = plane.check_firewall(&firewall, &cluster_access(state)).await;
-    checked.err().map(|error| FieldError::new("firewall", error.to_string())).into_iter().collect()
+    let checked = async {
+        known_countries(&firewall, wanted.countries_file()).await?;
+        plane.check_firewall(&firewall, &cluster_access(state)).await.map_err(|e| e.to_string())
+    };
+    checked.await.err().map(|why| FieldError::new("firewall", why)).into_iter().collect()
+}
+
+/// Refuses rules about a country of which this node knows no address.
+async fn known_countries(firewall: &Firewall, file: &str) -> Result<(), String> {
+    for country in firewall.countries() {
+        if !countries::open(file).await?.knows(country) {
+            return Err(format!(
+                "{file} has no address in {country}: is that its code in ISO 3166?"
+            ));
+        }
+    }
+    Ok(())
 }
 
 /// The places where two packet filters differ.
@@ -43,6 +62,11 @@ fn amendments(before: &FirewallConfig, after: &FirewallConfig) -> Result<Vec<Ame
     let mut all = Vec::new();
     if before.block_logging != after.block_logging {
         all.push(Amendment::put(&["firewall", "block_logging"], &after.block_logging)?);
+    }
+    if before.max_states != after.max_states {
+        let keys = ["firewall", "max_states"];
+        let put = |most| Amendment::put(&keys, &most);
+        all.push(after.max_states.map_or_else(|| Ok(Amendment::remove(&keys)), put)?);
     }
     items("rules", &before.rules, &after.rules, &mut all)?;
     items("nat", &before.nat, &after.nat, &mut all)?;

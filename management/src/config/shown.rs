@@ -91,7 +91,15 @@ fn settings(config: &Configuration, before: &Shown) -> Result<Tree> {
 
 /// A copy without what there may be most of.
 fn without_rules(config: &Configuration) -> Configuration {
-    let FirewallConfig { block_logging, rules: _, nat, aliases, schedules } = &config.firewall;
+    let FirewallConfig {
+        block_logging,
+        max_states,
+        countries_file,
+        rules: _,
+        nat,
+        aliases,
+        schedules,
+    } = &config.firewall;
     Configuration {
         system: config.system.clone(),
         groups: BTreeMap::new(),
@@ -106,8 +114,12 @@ fn without_rules(config: &Configuration) -> Configuration {
         archive: config.archive.clone(),
         time: config.time.clone(),
         dns: config.dns.clone(),
+        ddns: config.ddns.clone(),
+        vpn: config.vpn.clone(),
         firewall: FirewallConfig {
             block_logging: *block_logging,
+            max_states: *max_states,
+            countries_file: countries_file.clone(),
             rules: BTreeMap::new(),
             nat: nat.clone(),
             aliases: aliases.clone(),

@@ -3,7 +3,10 @@
 
 mod access;
 mod aliases;
+mod blocked;
 mod config;
+mod countries;
+mod ddns;
 mod dhcp;
 mod dns;
 mod forms;
@@ -18,6 +21,7 @@ mod status;
 mod system;
 mod users;
 mod vlans;
+mod vpn;
 
 use crate::dialects::declined_but;
 use crate::http::extract::{Body, Read};
@@ -170,7 +174,10 @@ pub(crate) fn router(app: App) -> Router {
     let served = [
         access::routes(),
         aliases::routes(),
+        blocked::routes(),
         config::routes(),
+        countries::routes(),
+        ddns::routes(),
         dhcp::routes(),
         dns::routes(),
         interfaces::routes(),
@@ -184,6 +191,7 @@ pub(crate) fn router(app: App) -> Router {
         system::routes(),
         users::routes(),
         vlans::routes(),
+        vpn::routes(),
     ];
     let routes = served.into_iter().fold(declined_but(&ANSWERED).router, Router::merge);
     // `*` would leave out `Authorization` (Fetch Standard, CORS-preflight fetch).

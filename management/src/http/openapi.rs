@@ -46,6 +46,8 @@ const REPLICATED: [&str; 9] = [
         (name = "firewall", description = "Filter rules, address translation, aliases, schedules"),
         (name = "time", description = "The time service of all data nodes"),
         (name = "dns", description = "The name service of all data nodes"),
+        (name = "ddns", description = "Names that the cluster keeps up to date in a name server"),
+        (name = "vpn", description = "Tunnels of WireGuard that end at the gateway"),
         (name = "cluster", description = "Members, init, join"),
         (name = "groups", description = "Redundancy groups: who owns what"),
         (name = "system", description = "This node"),

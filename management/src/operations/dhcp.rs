@@ -3,6 +3,7 @@
 mod leases;
 mod options;
 mod reservations;
+pub mod service;
 mod subnets;
 
 pub use leases::{end_lease, list_leases};
@@ -29,7 +30,7 @@ use axum::extract::State;
 use axum::http::header;
 use axum::response::IntoResponse;
 use gateway::clock;
-use gateway::settings::settings;
+use gateway::settings::{running, settings};
 use model::{Group, GroupService, Pool, Revision, Session, SessionKind};
 use serde::Serialize;
 use std::sync::Arc;
@@ -166,7 +167,9 @@ pub async fn dhcp_status(
     let leases = state.sessions().filter(has_lease).count();
     let pool_stats: Vec<_> = pools(&state).map(|pool| stats(&state, pool)).collect();
     let status = DhcpStatus {
-        running: state.groups().any(serves) && serving.all(|g| g.owner.is_some()),
+        running: !running(&state).config.dhcp.stopped
+            && state.groups().any(serves)
+            && serving.all(|g| g.owner.is_some()),
         version: env!("CARGO_PKG_VERSION").to_owned(),
         uptime: clock::now().since(api.process.started).as_secs(),
         total_subnets: pool_stats.len(),
@@ -312,5 +315,9 @@ pub(crate) fn routes() -> Routes {
         set_dhcp_config,
         apply_dhcp,
     ];
-    general.merge(subnets::routes()).merge(reservations::routes()).merge(leases::routes())
+    general
+        .merge(subnets::routes())
+        .merge(reservations::routes())
+        .merge(leases::routes())
+        .merge(service::routes())
 }

@@ -2,14 +2,15 @@
 
 pub mod blocklists;
 pub mod records;
+pub(crate) mod stream;
 
 use crate::caller::{Caller, Meta};
-use crate::config::{Amendment, meta_of_running};
+use crate::config::meta_of_running;
 use crate::host::name_servers;
 use crate::http::extract::{Answer, Body, Enveloped, Message, NoQuery, Read, Told};
 use crate::http::routes::{Routes, routes};
-use crate::operations::config::{Refusals, amend};
-use crate::operations::services::{change_settings, here, log, new_id, restart, switch};
+use crate::operations::config::Refusals;
+use crate::operations::services::{change_settings, here, log, restart, switch};
 use crate::service::Api;
 use api::types::config::DnsConfig;
 use api::types::dns::{
@@ -21,60 +22,12 @@ use api::{ApiError, ReadLevel};
 use axum::extract::State;
 use gateway::companions::{DNS, Statistics, is_used, name_statistics};
 use gateway::settings::running;
-use serde::Serialize;
 use std::sync::Arc;
 
 const SECTION: &str = "dns";
 
 fn config(state: &raft_store::State) -> DnsConfig {
     running(state).config.dns.clone()
-}
-
-/// Adds an item under an id of its own.
-async fn create_item<T: Serialize + Sync>(
-    api: &Api,
-    kind: &str,
-    item: &T,
-    caller: &Caller,
-) -> Result<(String, Meta), ApiError> {
-    let id = new_id(api, caller, kind)?;
-    let put = Amendment::put(&[SECTION, kind, &id], item)?;
-    let plan = |_: &raft_store::State| Ok(vec![put.clone()]);
-    let meta = amend(api, &format!("{SECTION}.{kind}.{id} made"), caller, plan).await?;
-    Ok((id, meta))
-}
-
-/// Puts an item in the place of one that is there.
-async fn edit_item<T: Serialize + Sync>(
-    api: &Api,
-    kind: &str,
-    id: &str,
-    item: &T,
-    caller: &Caller,
-) -> Result<Meta, ApiError> {
-    amend_item(api, kind, id, Amendment::put(&[SECTION, kind, id], item)?, caller).await
-}
-
-async fn remove_item(api: &Api, kind: &str, id: &str, caller: &Caller) -> Result<Meta, ApiError> {
-    amend_item(api, kind, id, Amendment::remove(&[SECTION, kind, id]), caller).await
-}
-
-async fn amend_item(
-    api: &Api,
-    kind: &str,
-    id: &str,
-    edit: Amendment,
-    caller: &Caller,
-) -> Result<Meta, ApiError> {
-    let plan = |state: &raft_store::State| {
-        let dns = serde_json::to_value(config(state));
-        let dns = dns.map_err(|error| ApiError::internal(error.to_string()))?;
-        if dns.get(kind).and_then(|items| items.get(id)).is_none() {
-            return Err(ApiError::not_found(format!("{SECTION}.{kind}.{id}")));
-        }
-        Ok(vec![edit.clone()])
-    };
-    amend(api, &format!("{SECTION}.{kind}.{id} changed"), caller, plan).await
 }
 
 /// What it has counted on this node; nothing while it does not run.
@@ -203,7 +156,7 @@ pub async fn set_dns_config(
     State(api): State<Arc<Api>>,
     Body(request): Body<DnsSettings>,
 ) -> Result<Told<DnsSettings>, ApiError> {
-    let (text, state, meta) = change_settings(&api, &DNS, &request, &caller).await?;
+    let (text, state, meta) = change_settings(&api, DNS.name, &request, &caller).await?;
     Ok(Told(text, DnsSettings::from(&config(&state)), meta))
 }
 
@@ -307,5 +260,5 @@ pub(crate) fn routes() -> Routes {
         stop_dns,
         dns_log,
     ];
-    service.merge(records::routes()).merge(blocklists::routes())
+    service.merge(records::routes()).merge(blocklists::routes()).merge(stream::routes())
 }

@@ -1,9 +1,10 @@
 //! Rules, translations, aliases and schedules one by one, in the words of AiFw. Each change runs at once; what is
 //! to run together is edited as `firewall` of the configuration.
 
-pub mod hits;
+pub mod countries;
 pub mod named;
 pub mod nat;
+pub mod observed;
 
 use crate::caller::{Caller, Meta, Reply};
 use crate::config::meta_of_running;
@@ -59,9 +60,14 @@ async fn rendered(api: &Api, level: ReadLevel) -> Reply<FirewallText> {
     Ok((text, Meta::at(state.applied())))
 }
 
-/// Makes an item, under an id that no other has; under the same one for the same `Idempotency-Key` of the same user.
+/// An id that no other item has; the same one for the same `Idempotency-Key` of the same user.
+fn new_id(api: &Api, caller: &Caller) -> Result<String, ApiError> {
+    Ok(item_id(api.now(), &api.secret_for(caller, "firewall-id")?))
+}
+
+/// Makes an item.
 async fn create<I: Item>(api: &Api, caller: &Caller, request: I::Request) -> Answer<I::View> {
-    let id = item_id(api.now(), &api.secret_for(caller, "firewall-id")?);
+    let id = new_id(api, caller)?;
     let what = format!("{} made", I::WHAT);
     let edit = |firewall: &mut FirewallConfig| firewall.add_item::<I>(&id, request.clone());
     let (made, meta) = configuration(api)?.change_firewall(&what, &caller.into(), edit).await?;
@@ -272,5 +278,6 @@ pub(crate) fn routes() -> Routes {
         show_block_logging,
         set_block_logging,
     ];
-    rules.merge(nat::routes()).merge(named::routes()).merge(hits::routes())
+    let more = [nat::routes(), named::routes(), countries::routes(), observed::routes()];
+    more.into_iter().fold(rules, Routes::merge)
 }

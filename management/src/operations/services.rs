@@ -24,9 +24,6 @@ use serde::de::DeserializeOwned;
 use serde_json::json;
 use std::sync::Arc;
 
-/// Random octets in the id of a new item.
-const ID_OCTETS: usize = 8;
-
 /// Asks every data node, this one included; what each answers, by name.
 pub(super) async fn ask_all<T: DeserializeOwned>(
     api: &Api,
@@ -51,27 +48,21 @@ pub(super) async fn change(
     Ok((done.warnings.into_iter().map(|warning| warning.message).collect(), meta))
 }
 
-/// Changes those settings of a daemon that a request has; also tells what was done, and the state that has them.
+/// Changes those settings of a section that a request has; also tells what was done, and the state that has them.
 pub(super) async fn change_settings<T: Serialize + Sync>(
     api: &Api,
-    daemon: &Daemon,
+    section: &str,
     request: &T,
     caller: &Caller,
 ) -> Result<(String, Arc<raft_store::State>, Meta), ApiError> {
     let given = serde_json::to_value(request).map_err(|e| ApiError::internal(e.to_string()))?;
     let given = given.as_object().cloned().unwrap_or_default();
-    let path = |key: &str| format!("{}.{key}", daemon.name);
+    let path = |key: &str| format!("{section}.{key}");
     let values: Vec<_> =
         given.into_iter().map(|(key, value)| SetRequest { path: path(&key), value }).collect();
     let (warnings, meta) = change(api, &values, caller).await?;
     let state = caught_up(api, meta).await?;
     Ok((sentence("In force on every data node", &warnings), state, meta))
-}
-
-/// An id for a new item in the settings of a daemon.
-pub(super) fn new_id(api: &Api, caller: &Caller, label: &str) -> Result<String, ApiError> {
-    let random = api.secret_for(caller, label)?;
-    Ok(hex::encode(&random[..ID_OCTETS]))
 }
 
 /// What was done, and where it does not work yet.

@@ -1,11 +1,12 @@
 //! The time service: chrony on every data node.
 
-use crate::caller::{Caller, Meta};
-use crate::config::{Amendment, meta_of_running};
+use crate::caller::Caller;
+use crate::config::meta_of_running;
 use crate::http::extract::{Answer, Body, Enveloped, Message, NoQuery, PathArg, Read, Told};
 use crate::http::routes::{Routes, routes};
-use crate::operations::config::{Refusals, amend};
-use crate::operations::services::{change_settings, here, log, new_id, restart, switch};
+use crate::operations::config::Refusals;
+use crate::operations::items::Items;
+use crate::operations::services::{change_settings, here, log, restart, switch};
 use crate::service::Api;
 use api::types::config::{TimeConfig, TimeSourceConfig};
 use api::types::ntp::{TimeSettings, TimeSource, TimeSourceList, TimeStatus};
@@ -18,10 +19,8 @@ use gateway::companions::{Heard, TIME, sources, tracking};
 use gateway::settings::running;
 use std::sync::Arc;
 
-/// Where a source is in the configuration.
-fn place(id: &str) -> [&str; 3] {
-    ["time", "sources", id]
-}
+const SOURCES: Items<TimeSourceConfig> =
+    Items { at: ["time", "sources"], of: |all| &all.time.sources };
 
 fn config(state: &raft_store::State) -> TimeConfig {
     running(state).config.time.clone()
@@ -91,7 +90,7 @@ pub async fn set_time_config(
     State(api): State<Arc<Api>>,
     Body(request): Body<TimeSettings>,
 ) -> Result<Told<TimeSettings>, ApiError> {
-    let (text, state, meta) = change_settings(&api, &TIME, &request, &caller).await?;
+    let (text, state, meta) = change_settings(&api, TIME.name, &request, &caller).await?;
     Ok(Told(text, TimeSettings::from(&config(&state)), meta))
 }
 
@@ -224,27 +223,8 @@ pub async fn create_time_source(
     State(api): State<Arc<Api>>,
     Body(request): Body<TimeSourceConfig>,
 ) -> Result<(StatusCode, Enveloped<TimeSource>), ApiError> {
-    let id = new_id(&api, &caller, "time-source")?;
-    let put = Amendment::put(&place(&id), &request)?;
-    let plan = |_: &raft_store::State| Ok(vec![put.clone()]);
-    let meta = amend(&api, &format!("time source {}", request.address), &caller, plan).await?;
+    let (id, meta) = SOURCES.add(&api, &request, &caller).await?;
     Ok((StatusCode::CREATED, Enveloped(TimeSource::new(&id, &request), meta)))
-}
-
-/// Changes a source that is there.
-async fn edit_source(
-    api: &Api,
-    id: &str,
-    edit: Amendment,
-    caller: &Caller,
-) -> Result<Meta, ApiError> {
-    let plan = |state: &raft_store::State| {
-        if !config(state).sources.contains_key(id) {
-            return Err(ApiError::not_found(format!("time source {id}")));
-        }
-        Ok(vec![edit.clone()])
-    };
-    amend(api, &format!("time source {id}"), caller, plan).await
 }
 
 /// Change a server that the nodes ask for the time
@@ -267,8 +247,7 @@ pub async fn update_time_source(
     PathArg(id): PathArg<String>,
     Body(request): Body<TimeSourceConfig>,
 ) -> Answer<TimeSource> {
-    let edit = Amendment::put(&place(&id), &request)?;
-    let meta = edit_source(&api, &id, edit, &caller).await?;
+    let meta = SOURCES.replace(&api, &id, &request, &caller).await?;
     Ok(Enveloped(TimeSource::new(&id, &request), meta))
 }
 
@@ -288,8 +267,7 @@ pub async fn delete_time_source(
     State(api): State<Arc<Api>>,
     PathArg(id): PathArg<String>,
 ) -> Answer<Deleted> {
-    let edit = Amendment::remove(&place(&id));
-    let meta = edit_source(&api, &id, edit, &caller).await?;
+    let meta = SOURCES.remove(&api, &id, &caller).await?;
     Ok(Enveloped(Deleted { id }, meta))
 }
 

@@ -17,6 +17,8 @@ pub(super) enum Wanted {
     Network(Ipv4Net),
     /// Of a hardware address, or of a user who is called so.
     Mac(MacAddr, String),
+    /// With an address of this pool.
+    Pool(String),
     /// A session's number, or the beginning of a name.
     Words(Option<SessionId>, String),
 }
@@ -25,7 +27,9 @@ impl Wanted {
     pub(super) fn read(text: &str) -> Self {
         let text = text.trim();
         let words = || text.to_lowercase();
-        if let Ok(address) = text.parse() {
+        if let Some(pool) = text.strip_prefix("pool:") {
+            Self::Pool(pool.trim().to_owned())
+        } else if let Ok(address) = text.parse() {
             Self::Address(address)
         } else if let Ok(public) = text.parse() {
             Self::Public(public)
@@ -52,13 +56,14 @@ impl Wanted {
                 state.session_by_ipv6(*address).is_some_and(|holder| holder.id == session.id)
             }
             Self::Network(network) => network.contains(session.address),
+            Self::Pool(name) => session.pool.eq_ignore_ascii_case(name),
             Self::Mac(mac, name) => session.attachment.mac == *mac || is_called(session, name),
             Self::Words(id, name) => *id == Some(session.id) || is_called(session, name),
         }
     }
 }
 
-/// Whether a name of the subscriber begins so, or one of its line has it.
+/// Whether a name of the subscriber begins so, one of its line has it, or it is behind this port or VLAN.
 fn is_called(session: &Session, wanted: &str) -> bool {
     let given = session.authorisation.as_ref().map(|given| given.username.as_str());
     let hostname = match &session.kind {
@@ -69,5 +74,6 @@ fn is_called(session: &Session, wanted: &str) -> bool {
     let line = session.agent_ids();
     names.into_iter().flatten().any(|name| name.to_lowercase().starts_with(wanted))
         || [&line.circuit_id, &line.remote_id].iter().any(|id| id.to_lowercase().contains(wanted))
-        || session.attachment.line().to_string() == wanted
+        || (session.attachment.line().to_string().strip_prefix(wanted))
+            .is_some_and(|rest| rest.is_empty() || rest.starts_with('.'))
 }

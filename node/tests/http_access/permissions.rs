@@ -31,7 +31,10 @@ const ANYBODY: [&str; 6] = [
 ];
 
 /// What a caller who may do it is told all the same, by a node that is alone and has just been started.
-const REFUSED: [(&str, u16, &str); 6] = [
+const REFUSED: [(&str, u16, &str); 9] = [
+    ("GET /api/v1/dns/stream", 400, "WebSocket"),
+    ("POST /api/v1/ddns/records/{id}/update", 409, "switched off"),
+    ("PUT /api/v1/dhcp/ha/config", 409, "all members"),
     ("POST /api/v1/auth/api-keys", 403, "needs the access token of a login"),
     ("POST /api/v1/system/config/commit", 409, "nothing to commit"),
     ("POST /api/v1/groups/{name}/failover", 409, ""),
@@ -135,7 +138,9 @@ async fn with_nothing_but_its_permission_every_operation_is_done_and_an_operator
     for operation in in_order() {
         let (row, needs) = (operation.name(), operation.needs().unwrap());
         let is_operators = operator.contains(&json!(needs.as_str()));
-        assert_eq!(is_operators, operation.method == "GET", "{row}");
+        // A peer's files have its keys.
+        let reads = operation.method == "GET" && !row.ends_with("{peer}/config");
+        assert_eq!(is_operators, reads, "{row}");
         let done = node.perform(&operation, &keys[&needs], &[]).await;
         if operation.is_declined() {
             assert_eq!((done.status, refusal(&done).1), (501, "not_provided"), "{row}");

@@ -39,7 +39,9 @@ impl Operation {
 /// removed.
 pub(crate) fn in_order() -> Vec<Operation> {
     let mut all = operations();
-    let lists = all.iter().filter_map(|operation| operation.path.strip_suffix("/{id}"));
+    let lists = all.iter().filter_map(|Operation { path, .. }| {
+        path.strip_suffix("/{id}").or(path.strip_suffix("/{peer}"))
+    });
     let lists: Vec<String> = lists.map(str::to_owned).collect();
     all.retain(|operation| operation.needs().is_some());
     let stage = |operation: &Operation| match operation.method.as_str() {
@@ -64,6 +66,8 @@ pub(crate) struct Stock {
     session: String,
     lease: String,
     radius_user: String,
+    /// One that the archive still has.
+    version: String,
     /// Ids of things, by the path at which they were made.
     made: BTreeMap<String, String>,
 }
@@ -71,7 +75,16 @@ pub(crate) struct Stock {
 impl Stock {
     /// With sessions, and what only programs, logins and time make.
     pub(crate) async fn start() -> Self {
-        let settings = [("api.freeradius.token", json!(TOKEN)), ("api.purenas.key", json!(TOKEN))];
+        let zone = json!({ "dns_server": "127.0.0.1:1", "tsig_key": "k", "tsig_secret": "c2VjcmV0", "forward_zone": "example" });
+        let countries =
+            concat!(env!("CARGO_MANIFEST_DIR"), "/../gateway/src/countries/sample.mmdb");
+        let settings = [
+            ("api.freeradius.token", json!(TOKEN)),
+            ("api.purenas.key", json!(TOKEN)),
+            ("ddns", zone),
+            ("firewall.countries_file", json!(countries)),
+            ("vpn.address", json!("198.51.100.250")),
+        ];
         let site = Site::start(&settings).await;
         let token = site.token("admin", "tandem-dev").await;
         let letter = json!({ "webhook": "a1b2c3d4", "attempts": 10, "error": "x", "event": null });
@@ -91,7 +104,8 @@ impl Stock {
         let spare = site.ask(&token, "POST", "auth/api-keys", &[], &spare).await.body;
         let spare = spare["data"]["id"].as_str().unwrap().to_owned();
         let made = BTreeMap::from([("/api/v1/auth/api-keys".to_owned(), spare)]);
-        Self { site, admin: format!("Bearer {token}"), session, lease, radius_user, made }
+        let (admin, version) = (format!("Bearer {token}"), "0".to_owned());
+        Self { site, admin, session, lease, radius_user, version, made }
     }
 
     pub(crate) fn standing(&self) -> Standing {
@@ -110,7 +124,8 @@ impl Stock {
         let path = operation.path.as_str();
         match path {
             "/api/v1/metrics/series" => return format!("{path}?name=traffic.bps_in"),
-            "/api/v1/config/diff" => return format!("{path}?v1=0"),
+            "/api/v1/config/diff" => return format!("{path}?v1={}", self.version),
+            "/api/v1/subscribers/line" => return format!("{path}?username=alice"),
             _ => {}
         }
         let (list, _) = path.split_once("/{").unwrap_or((path, ""));
@@ -120,15 +135,17 @@ impl Stock {
             "/api/v1/radius/users" => &self.radius_user,
             "/api/v1/radius/batches" => "wifi",
             "/api/v1/groups" => "dev",
+            "/api/v1/geoip/lookup" => "198.51.100.7",
             "/api/v1/interfaces" | "/api/v1/interfaces/config" => "lo",
             "/api/v1/pools" => "dhcp",
             "/api/v1/webhooks/dead-letters" => "7-1",
-            "/api/v1/system/config/archive" => "0",
+            "/api/v1/system/config/archive" => &self.version,
             _ => self.made.get(list).map_or("1", String::as_str),
         };
         let known = [
             ("{address}", "100.65.200.1"),
             ("{network}", "198.51.100.7"),
+            ("{peer}", self.made.get("/api/v1/vpn/wg/{id}/peers").map_or("1", String::as_str)),
             ("{scope}", "all"),
             ("{username}", if list.ends_with("radius/users") { of_list } else { "alice" }),
         ];
@@ -144,6 +161,9 @@ impl Stock {
         authorization: &str,
         headers: &[(&str, &str)],
     ) -> Answer {
+        if operation.path.contains("/config/") && operation.method == "GET" {
+            self.version = self.running().await["version"].to_string();
+        }
         let body = self.body(operation).await;
         let headers = [&[("authorization", authorization)][..], headers].concat();
         let path = self.path(operation);
@@ -242,7 +262,7 @@ impl Stock {
             ("POST", "cluster/backup") => json!({ "key": BACKUP_KEY }),
             ("POST", "rules") => json!({ "action": "block", "protocol": "tcp", "dst_port": "25" }),
             ("PUT", "rules/{id}") => json!({ "log": true }),
-            ("PUT", "rules/reorder") => json!({ "rule_ids": [made("rules")] }),
+            ("PUT", "rules/reorder") => json!({ "rule_ids": [made("rules"), made("geoip")] }),
             ("PUT", "rules/block-logging") => json!({ "enabled": true }),
             ("POST", "nat") => json!({ "nat_type": "masquerade" }),
             ("PUT", "nat/{id}") => json!({ "label": "x" }),
@@ -268,6 +288,20 @@ impl Stock {
             ("POST", "dns/customblocks" | "dns/whitelist") => json!({ "pattern": "ads.example" }),
             (_, "time/sources" | "time/sources/{id}") => json!({ "address": "192.0.2.1" }),
             ("PUT", "time/config") => json!({ "enabled": true }),
+            (_, "geoip" | "geoip/{id}") => json!({ "country_code": "NZ", "action": "block" }),
+            ("PUT", "settings/pf-tuning") => json!({ "max_states": 100_000 }),
+            ("PUT", "dhcp/ddns") => json!({ "ttl": 60 }),
+            ("PUT", "ddns/config") => json!({ "poll_interval_secs": 60 }),
+            // What becomes of one that is on would be written at any time.
+            (_, "ddns/records" | "ddns/records/{id}") => {
+                json!({ "hostname": "gw.example", "enabled": false })
+            }
+            (_, "vpn/wg" | "vpn/wg/{id}") => {
+                json!({ "listen_port": 51820, "address": "10.10.0.1/24" })
+            }
+            (_, "vpn/wg/{id}/peers" | "vpn/wg/{id}/peers/{peer}") => {
+                json!({ "allowed_ips": ["10.10.0.9"] })
+            }
             ("POST", "webhooks") => json!({ "url": NOWHERE, "events": ["session.up"] }),
             _ => Value::Null,
         }

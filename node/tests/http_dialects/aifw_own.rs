@@ -3,6 +3,8 @@
 mod access;
 mod address;
 mod config;
+mod countries;
+mod ddns;
 mod dhcp;
 mod live;
 mod network;
@@ -10,6 +12,7 @@ mod rules;
 mod services;
 mod status;
 mod users;
+mod vpn;
 
 use crate::ports::free;
 use crate::site::Site;

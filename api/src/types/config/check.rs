@@ -81,6 +81,8 @@ pub(super) fn check(tree: &Value) -> Result<Configuration, Vec<FieldError>> {
     errors.extend(config.radius.errors());
     errors.extend(config.time.errors());
     errors.extend(config.dns.errors());
+    errors.extend(config.vpn_errors(&pools));
+    errors.extend(config.ddns.errors());
     if !is_zone(&config.system.timezone) {
         let message = "is no time zone such as Europe/Berlin";
         errors.push(FieldError::new("system.timezone", message));

@@ -73,6 +73,8 @@ pub struct DnsConfig {
     pub client_rate_limit: u32,
     /// Write each question into the log. It says who looks at what.
     pub log_queries: bool,
+    /// Write each question for a blocked name into the log, and tell it in the stream. The log says who has asked.
+    pub log_blocked: bool,
 }
 
 impl Default for DnsConfig {
@@ -98,6 +100,7 @@ impl Default for DnsConfig {
             prefetch: true,
             client_rate_limit: 1000,
             log_queries: false,
+            log_blocked: false,
         }
     }
 }

@@ -18,6 +18,9 @@ pub type OptionOctets = BTreeMap<u8, Vec<u8>>;
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct DhcpConfig {
+    /// Answer no DHCPv4 client in any group. Leases go on until they run out.
+    #[serde(skip_serializing_if = "super::is_default")]
+    pub stopped: bool,
     /// Seconds of the first lease of clients that cannot be asked to renew. They hear of a change in their first minutes soon, and renew once
     /// more often. Without it the first lease is like all others.
     #[serde(skip_serializing_if = "Option::is_none")]

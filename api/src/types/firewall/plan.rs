@@ -1,5 +1,6 @@
 //! From the words of the configuration to rules that the data plane can compile.
 
+use super::country::{NO_COUNTRY, PREFIX};
 use super::{
     AliasConfig, AliasType, FirewallConfig, IpVersion, NatRuleConfig, NatType, RuleAction,
     RuleConfig, RuleDirection, RuleProtocol, ScheduleConfig,
@@ -7,8 +8,8 @@ use super::{
 use crate::types::FieldError;
 use ipnet::IpNet;
 use model::firewall::{
-    Addresses, DAYS, Direction, Family, FilterRule, Firewall, Interface, NamedSet, NatRule, Place,
-    PortRange, Ports, Protocol, Schedule, Traffic, Translation, Verdict,
+    Addresses, Country, DAYS, Direction, Family, FilterRule, Firewall, Interface, NamedSet,
+    NatRule, Place, PortRange, Ports, Protocol, Schedule, Traffic, Translation, Verdict,
 };
 use model::{Pool, PortId};
 use std::collections::BTreeMap;
@@ -110,7 +111,13 @@ impl Reader<'_> {
         for (id, rule) in ordered(&config.nat, |rule| rule.priority) {
             nat.extend(self.nat(id, rule).filter(|_| rule.enabled));
         }
-        Firewall { log_blocked: config.block_logging, sets, rules, nat }
+        Firewall {
+            log_blocked: config.block_logging,
+            flows_max: config.max_states,
+            sets,
+            rules,
+            nat,
+        }
     }
 
     fn keys<'a>(
@@ -245,6 +252,10 @@ impl Reader<'_> {
     }
 
     fn addresses(&self, text: &str, is_destination: bool) -> Result<Addresses, String> {
+        if let Some(code) = text.strip_prefix(PREFIX) {
+            let country = Country::read(code).ok_or_else(|| format!("{code:?} {NO_COUNTRY}"))?;
+            return Ok(Addresses::Set(country.set()));
+        }
         match (text, self.config.aliases.get(text).map(|alias| alias.alias_type)) {
             ("any", _) => Ok(Addresses::Any),
             ("self", _) if is_destination => Ok(Addresses::Node),

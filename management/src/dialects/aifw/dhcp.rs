@@ -3,17 +3,19 @@
 mod reservations;
 mod subnets;
 
+use super::ntp::Lines;
 use super::rules::given;
 use super::{Answer, Bare, Data, Done, Json, read, refused, time};
 use crate::caller::Caller;
 use crate::http::extract::{Body, Enveloped, NoQuery, PathArg};
 use crate::http::router::App;
-use crate::operations::dhcp;
+use crate::operations::dhcp::{self, service};
 use crate::service::Api;
 use api::types::dhcp::{DhcpHaStatus, DhcpLease, DhcpPoolStats, DhcpV4Config};
 use api::types::network::PageQuery;
 use axum::Router;
-use axum::extract::State;
+use axum::extract::{Query, State};
+use axum::http::StatusCode;
 use axum::routing::{delete, get, post};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
@@ -270,11 +272,33 @@ async fn end_lease(
     Ok(Done(format!("The lease on {} is over", gone.id)))
 }
 
+async fn start(caller: Caller, api: State<Arc<Api>>) -> Answer<Done> {
+    Ok(Done(service::start_dhcp(caller, api).await?.0.to_owned()))
+}
+
+async fn stop(caller: Caller, api: State<Arc<Api>>) -> Answer<Done> {
+    Ok(Done(service::stop_dhcp(caller, api).await?.0.to_owned()))
+}
+
+async fn log(api: State<Arc<Api>>, Query(lines): Query<Lines>) -> Answer<Data<Vec<String>>> {
+    Ok(Data(service::dhcp_log(api, read(lines.into())).await?.0.lines))
+}
+
+/// As AiFw answers while its cluster sets the peers.
+async fn choose_members() -> (StatusCode, Bare<Value>) {
+    let detail = service::set_dhcp_ha_config().await.to_string();
+    (StatusCode::CONFLICT, Bare(json!({ "detail": detail })))
+}
+
 pub(super) fn routes() -> Router<App> {
     Router::new()
         .route("/api/v1/dhcp/status", get(show_status))
         .route("/api/v1/dhcp/ha/status", get(show_survival))
-        .route("/api/v1/dhcp/ha/config", get(show_members))
+        .route("/api/v1/dhcp/ha/config", get(show_members).put(choose_members))
+        .route("/api/v1/dhcp/start", post(start))
+        .route("/api/v1/dhcp/restart", post(start))
+        .route("/api/v1/dhcp/stop", post(stop))
+        .route("/api/v1/dhcp/logs", get(log))
         .route("/api/v1/dhcp/pool-stats", get(show_usage))
         .route("/api/v1/dhcp/metrics", get(dhcp::dhcp_metrics))
         .route("/api/v1/dhcp/v4/config", get(show_settings).put(change_settings))

@@ -9,12 +9,20 @@ use super::{Answer, Bare, Created, Data, Done, Json, read};
 use crate::caller::Caller;
 use crate::http::extract::{Body, Enveloped, NoQuery, PathArg, Told};
 use crate::http::router::App;
+use crate::http::stream::StreamRight;
 use crate::operations::dns::{self, records};
+use crate::operations::live::open;
 use crate::service::Api;
+use api::types::dns::DnsFrame;
 use api::types::dns::{DnsAcl, DnsDomain, DnsHost, DnsSettings, DnsStats, DnsZoneStats};
 use axum::Router;
+use axum::extract::Extension;
+use axum::extract::ws::WebSocketUpgrade;
+use axum::extract::ws::rejection::WebSocketUpgradeRejection;
 use axum::extract::{Query, State};
+use axum::response::Response;
 use axum::routing::{delete, get, post, put};
+use futures::StreamExt as _;
 use serde::Serialize;
 use serde_json::{Value, json};
 use std::sync::Arc;
@@ -154,19 +162,33 @@ async fn status(api: State<Arc<Api>>) -> Answer<Bare<Status>> {
 }
 
 /// What is remembered and blocked. Nobody counts what is forgotten, nor questions by list.
-async fn stats(api: State<Arc<Api>>) -> Answer<Bare<Value>> {
-    let Enveloped(DnsStats { ts, cache, rpz, .. }, _) =
-        dns::dns_stats(api, read(NoQuery {})).await?;
+fn counts(DnsStats { ts, cache, rpz, .. }: DnsStats) -> Value {
     let zone = |zone: DnsZoneStats| json!({ "name": zone.name, "rules": zone.rules, "hits": 0 });
     let per_zone: Vec<_> = rpz.per_zone.into_iter().map(zone).collect();
-    Ok(Bare(json!({
+    json!({
         "ts": ts,
         "cache": {
             "entries": cache.entries, "max_entries": 0, "hits": cache.hits, "misses": cache.misses,
             "insertions": cache.misses, "evictions": 0, "hit_rate_pct": cache.hit_rate_pct,
         },
         "rpz": { "rules": rpz.rules, "zones": rpz.zones, "hits": 0, "per_zone": per_zone },
-    })))
+    })
+}
+
+async fn stats(api: State<Arc<Api>>) -> Answer<Bare<Value>> {
+    Ok(Bare(counts(dns::dns_stats(api, read(NoQuery {})).await?.0)))
+}
+
+async fn socket(
+    State(app): State<App>,
+    Extension(right): Extension<StreamRight>,
+    upgrade: Result<WebSocketUpgrade, WebSocketUpgradeRejection>,
+) -> Answer<Response> {
+    let texts = dns::stream::frames(app.api.clone()).map(|frame| match frame {
+        DnsFrame::Stats(stats) => json!({ "type": "stats", "data": counts(stats) }).to_string(),
+        DnsFrame::Block(_) => json!(frame).to_string(),
+    });
+    Ok(open(&app, right, upgrade, texts.boxed())?)
 }
 
 async fn settings(api: State<Arc<Api>>) -> Answer<Bare<Form>> {
@@ -333,6 +355,7 @@ pub(super) fn routes() -> Router<App> {
     Router::new()
         .route("/api/v1/dns", get(machine))
         .route("/api/v1/dns/stats", get(stats))
+        .route("/api/v1/dns/stream", get(socket))
         .route("/api/v1/dns/resolver/status", get(status))
         .route("/api/v1/dns/resolver/config", get(settings).put(change))
         .route("/api/v1/dns/resolver/apply", post(apply))

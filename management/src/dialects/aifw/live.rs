@@ -1,8 +1,10 @@
 //! The socket behind AiFw's dashboard: earlier updates first, then one every second.
 
 use super::Answer;
+use super::blocked::newest as newest_blocked;
 use super::interfaces::role;
 use super::status::{Status, Tracked, own_rules};
+use super::vpn::live as tunnels;
 use crate::host::{self, Carried};
 use crate::http::router::App;
 use crate::http::stream::StreamRight;
@@ -11,6 +13,7 @@ use crate::operations::live::open;
 use crate::operations::live::status;
 use crate::operations::status::tracked;
 use crate::service::Api;
+use api::Permission;
 use api::types::machine::MachineInfo;
 use api::types::network::Interface;
 use api::types::status::{LiveFrame, NodeFrame, ServiceState, StatusUpdate};
@@ -23,9 +26,12 @@ use axum::routing::get;
 use futures::{StreamExt as _, stream};
 use ipnet::Ipv4Net;
 use serde::Serialize;
+use serde_json::Value;
 use std::path::Path;
 use std::sync::Arc;
 
+/// Logged packets in one update.
+const BLOCKED_MAX: u32 = 50;
 /// Updates after which what changes rarely is looked at again: it asks other programs.
 const RARELY: u32 = 30;
 /// Updates after which the connections are sent again: the kernel walks its whole table for them.
@@ -189,8 +195,10 @@ struct Update {
     #[serde(skip_serializing_if = "Option::is_none")]
     connections: Option<Vec<Tracked>>,
     interfaces: Vec<Port>,
-    /// Nobody keeps a list of them.
-    blocked: [(); 0],
+    /// Left empty in the history, and for those who may not see connections.
+    blocked: Vec<Value>,
+    /// Likewise for tunnels.
+    vpn: Vec<Value>,
     services: Vec<ServiceState>,
 }
 
@@ -202,7 +210,8 @@ impl Update {
             system: System::of(now.system, disk_io, rare),
             connections: None,
             interfaces: interfaces.map(Port::of).collect(),
-            blocked: [],
+            blocked: Vec::new(),
+            vpn: Vec::new(),
             services: now.services.into_iter().map(service).collect(),
         }
     }
@@ -220,7 +229,8 @@ impl Update {
             },
             connections: None,
             interfaces: self.interfaces.iter().map(|port| port.then(then)).collect(),
-            blocked: [],
+            blocked: Vec::new(),
+            vpn: Vec::new(),
             services: self.services.clone(),
         }
     }
@@ -238,6 +248,9 @@ impl Update {
 struct Teller {
     api: Arc<Api>,
     rare: Rare,
+    /// `None` for those who may not see them.
+    blocked: Option<Vec<Value>>,
+    vpn: Option<Vec<Value>>,
     told: u32,
 }
 
@@ -253,7 +266,15 @@ impl Teller {
                 .await
                 .ok()
                 .map(|all| all.into_iter().map(Into::into).collect());
+            if let Some(vpn) = &mut self.vpn {
+                *vpn = tunnels(State(self.api.clone())).await.unwrap_or_default();
+            }
+            if let Some(blocked) = &mut self.blocked {
+                *blocked = newest_blocked(self.api.clone(), BLOCKED_MAX).await.unwrap_or_default();
+            }
         }
+        update.blocked = self.blocked.clone().unwrap_or_default();
+        update.vpn = self.vpn.clone().unwrap_or_default();
         self.told += 1;
         update
     }
@@ -269,7 +290,10 @@ async fn socket(
     upgrade: Result<WebSocketUpgrade, WebSocketUpgradeRejection>,
 ) -> Answer<Response> {
     let frames = follow(&app.api.process.live, &app.api.process.phase);
-    let mut teller = Teller { api: app.api.clone(), rare: Rare::default(), told: 0 };
+    let held = app.api.held(&right.hold).unwrap_or_default();
+    let may = |needs| held.contains(needs).then(Vec::new);
+    let (blocked, vpn) = (may(Permission::ConnectionsView), may(Permission::VpnRead));
+    let mut teller = Teller { api: app.api.clone(), rare: Rare::default(), blocked, vpn, told: 0 };
     let now = teller.update(status(&app.api).await?).await;
     let first = text(&now.history(&app.api.process.live.past()));
     let second = text(&Frame::StatusUpdate(Box::new(now)));

@@ -1,12 +1,13 @@
 //! What the name service blocks: lists that others keep, single domains, and what is never blocked.
 
-use super::{SECTION, config, create_item, edit_item, remove_item};
+use super::{SECTION, config};
 use crate::blocklists::{ListState, refresh, state_of};
 use crate::caller::{Caller, Meta};
 use crate::config::{Amendment, meta_of_running};
 use crate::http::extract::{Answer, Body, Enveloped, NoQuery, PathArg, Read};
 use crate::http::routes::{Routes, routes};
 use crate::operations::config::{Refusals, amend};
+use crate::operations::items::Items;
 use crate::operations::services::change;
 use crate::service::Api;
 use api::types::config::{BlocklistConfig, DnsConfig, SetRequest, is_domain};
@@ -23,7 +24,11 @@ use serde_json::json;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-const LISTS: &str = "blocklists";
+const LISTS: Items<BlocklistConfig> =
+    Items { at: [SECTION, "blocklists"], of: |all| &all.dns.blocklists };
+const BLOCKED: Items<String> =
+    Items { at: [SECTION, "customblocks"], of: |all| &all.dns.customblocks };
+const ALLOWED: Items<String> = Items { at: [SECTION, "whitelist"], of: |all| &all.dns.whitelist };
 
 fn shown(id: &str, config: BlocklistConfig, known: ListState) -> Blocklist {
     let is_known = known.updated_at > 0;
@@ -39,7 +44,7 @@ fn shown(id: &str, config: BlocklistConfig, known: ListState) -> Blocklist {
 
 fn list_of(dns: &DnsConfig, id: &str) -> Result<BlocklistConfig, ApiError> {
     let list = dns.blocklists.get(id).cloned();
-    list.ok_or_else(|| ApiError::not_found(format!("{SECTION}.{LISTS}.{id}")))
+    list.ok_or_else(|| ApiError::not_found(format!("{SECTION}.blocklists.{id}")))
 }
 
 /// List block lists
@@ -73,7 +78,7 @@ pub async fn create_blocklist(
     State(api): State<Arc<Api>>,
     Body(config): Body<BlocklistConfig>,
 ) -> Result<(StatusCode, Enveloped<Blocklist>), ApiError> {
-    let (id, meta) = create_item(&api, LISTS, &config, &caller).await?;
+    let (id, meta) = LISTS.add(&api, &config, &caller).await?;
     Ok((StatusCode::CREATED, Enveloped(shown(&id, config, ListState::default()), meta)))
 }
 
@@ -117,7 +122,7 @@ pub async fn update_blocklist(
     PathArg(id): PathArg<String>,
     Body(config): Body<BlocklistConfig>,
 ) -> Answer<Blocklist> {
-    let meta = edit_item(&api, LISTS, &id, &config, &caller).await?;
+    let meta = LISTS.replace(&api, &id, &config, &caller).await?;
     let known = state_of(&api.member()?.local.store.state(), &id);
     Ok(Enveloped(shown(&id, config, known), meta))
 }
@@ -138,7 +143,7 @@ pub async fn delete_blocklist(
     State(api): State<Arc<Api>>,
     PathArg(id): PathArg<String>,
 ) -> Answer<Deleted> {
-    let meta = remove_item(&api, LISTS, &id, &caller).await?;
+    let meta = LISTS.remove(&api, &id, &caller).await?;
     Ok(Enveloped(Deleted { id }, meta))
 }
 
@@ -291,7 +296,7 @@ pub async fn delete_customblock(
     State(api): State<Arc<Api>>,
     PathArg(id): PathArg<String>,
 ) -> Answer<Deleted> {
-    let meta = remove_item(&api, "customblocks", &id, &caller).await?;
+    let meta = BLOCKED.remove(&api, &id, &caller).await?;
     Ok(Enveloped(Deleted { id }, meta))
 }
 
@@ -339,7 +344,7 @@ pub async fn delete_allowed_domain(
     State(api): State<Arc<Api>>,
     PathArg(id): PathArg<String>,
 ) -> Answer<Deleted> {
-    let meta = remove_item(&api, "whitelist", &id, &caller).await?;
+    let meta = ALLOWED.remove(&api, &id, &caller).await?;
     Ok(Enveloped(Deleted { id }, meta))
 }
 

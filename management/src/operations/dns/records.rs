@@ -1,11 +1,12 @@
 //! What the name service knows itself, whom it asks about domains, and who may ask it.
 
-use super::{create_item, edit_item, remove_item};
+use super::SECTION;
 use crate::caller::Caller;
 use crate::config::meta_of_running;
 use crate::http::extract::{Answer, Body, Enveloped, NoQuery, PathArg, Read};
 use crate::http::routes::{Routes, routes};
 use crate::operations::config::Refusals;
+use crate::operations::items::Items;
 use crate::service::Api;
 use api::ApiError;
 use api::types::config::{DnsAclConfig, DnsDomainConfig, DnsHostConfig};
@@ -15,6 +16,11 @@ use axum::extract::State;
 use axum::http::StatusCode;
 use gateway::settings::running;
 use std::sync::Arc;
+
+const HOSTS: Items<DnsHostConfig> = Items { at: [SECTION, "hosts"], of: |all| &all.dns.hosts };
+const DOMAINS: Items<DnsDomainConfig> =
+    Items { at: [SECTION, "domains"], of: |all| &all.dns.domains };
+const ACLS: Items<DnsAclConfig> = Items { at: [SECTION, "acls"], of: |all| &all.dns.acls };
 
 /// List names of our own
 #[utoipa::path(
@@ -43,7 +49,7 @@ pub async fn create_dns_host(
     State(api): State<Arc<Api>>,
     Body(config): Body<DnsHostConfig>,
 ) -> Result<(StatusCode, Enveloped<DnsHost>), ApiError> {
-    let (id, meta) = create_item(&api, "hosts", &config, &caller).await?;
+    let (id, meta) = HOSTS.add(&api, &config, &caller).await?;
     Ok((StatusCode::CREATED, Enveloped(DnsHost { id, config }, meta)))
 }
 
@@ -67,7 +73,7 @@ pub async fn update_dns_host(
     PathArg(id): PathArg<String>,
     Body(config): Body<DnsHostConfig>,
 ) -> Answer<DnsHost> {
-    let meta = edit_item(&api, "hosts", &id, &config, &caller).await?;
+    let meta = HOSTS.replace(&api, &id, &config, &caller).await?;
     Ok(Enveloped(DnsHost { id, config }, meta))
 }
 
@@ -87,7 +93,7 @@ pub async fn delete_dns_host(
     State(api): State<Arc<Api>>,
     PathArg(id): PathArg<String>,
 ) -> Answer<Deleted> {
-    let meta = remove_item(&api, "hosts", &id, &caller).await?;
+    let meta = HOSTS.remove(&api, &id, &caller).await?;
     Ok(Enveloped(Deleted { id }, meta))
 }
 
@@ -118,7 +124,7 @@ pub async fn create_dns_domain(
     State(api): State<Arc<Api>>,
     Body(config): Body<DnsDomainConfig>,
 ) -> Result<(StatusCode, Enveloped<DnsDomain>), ApiError> {
-    let (id, meta) = create_item(&api, "domains", &config, &caller).await?;
+    let (id, meta) = DOMAINS.add(&api, &config, &caller).await?;
     Ok((StatusCode::CREATED, Enveloped(DnsDomain { id, config }, meta)))
 }
 
@@ -142,7 +148,7 @@ pub async fn update_dns_domain(
     PathArg(id): PathArg<String>,
     Body(config): Body<DnsDomainConfig>,
 ) -> Answer<DnsDomain> {
-    let meta = edit_item(&api, "domains", &id, &config, &caller).await?;
+    let meta = DOMAINS.replace(&api, &id, &config, &caller).await?;
     Ok(Enveloped(DnsDomain { id, config }, meta))
 }
 
@@ -162,7 +168,7 @@ pub async fn delete_dns_domain(
     State(api): State<Arc<Api>>,
     PathArg(id): PathArg<String>,
 ) -> Answer<Deleted> {
-    let meta = remove_item(&api, "domains", &id, &caller).await?;
+    let meta = DOMAINS.remove(&api, &id, &caller).await?;
     Ok(Enveloped(Deleted { id }, meta))
 }
 
@@ -193,7 +199,7 @@ pub async fn create_dns_acl(
     State(api): State<Arc<Api>>,
     Body(config): Body<DnsAclConfig>,
 ) -> Result<(StatusCode, Enveloped<DnsAcl>), ApiError> {
-    let (id, meta) = create_item(&api, "acls", &config, &caller).await?;
+    let (id, meta) = ACLS.add(&api, &config, &caller).await?;
     Ok((StatusCode::CREATED, Enveloped(DnsAcl { id, config }, meta)))
 }
 
@@ -217,7 +223,7 @@ pub async fn update_dns_acl(
     PathArg(id): PathArg<String>,
     Body(config): Body<DnsAclConfig>,
 ) -> Answer<DnsAcl> {
-    let meta = edit_item(&api, "acls", &id, &config, &caller).await?;
+    let meta = ACLS.replace(&api, &id, &config, &caller).await?;
     Ok(Enveloped(DnsAcl { id, config }, meta))
 }
 
@@ -237,7 +243,7 @@ pub async fn delete_dns_acl(
     State(api): State<Arc<Api>>,
     PathArg(id): PathArg<String>,
 ) -> Answer<Deleted> {
-    let meta = remove_item(&api, "acls", &id, &caller).await?;
+    let meta = ACLS.remove(&api, &id, &caller).await?;
     Ok(Enveloped(Deleted { id }, meta))
 }
 

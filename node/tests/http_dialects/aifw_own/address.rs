@@ -63,8 +63,11 @@ async fn users_permissions_and_lockout_are_those_of_the_api() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_refusal_is_a_plain_sentence_and_pages_from_elsewhere_may_read_it() {
     let firewall = Firewall::start().await;
-    let declined = firewall.ask("GET", "vpn/wg", &Value::Null).await;
-    assert_eq!((declined.status, declined.body), (501, json!("A VPN is not provided")));
+    let declined = firewall.ask("GET", "ids/stats", &Value::Null).await;
+    assert_eq!(
+        (declined.status, declined.body),
+        (501, json!("Intrusion detection is not provided"))
+    );
     for (method, path, want) in [
         ("PUT", "acme/account", 501),
         ("GET", "no/such/path", 404),
@@ -100,13 +103,13 @@ async fn the_sentence_stands_in_the_status_line_too() {
     let address = firewall.url.trim_start_matches("http://");
     let mut stream = TcpStream::connect(address).await.unwrap();
     let request = format!(
-        "GET /api/v1/vpn/wg HTTP/1.1\r\nhost: x\r\nconnection: close\r\nauthorization: Bearer {}\r\n\r\n",
+        "GET /api/v1/ids/stats HTTP/1.1\r\nhost: x\r\nconnection: close\r\nauthorization: Bearer {}\r\n\r\n",
         firewall.token
     );
     stream.write_all(request.as_bytes()).await.unwrap();
     let mut answer = String::new();
     stream.read_to_string(&mut answer).await.unwrap();
-    assert!(answer.starts_with("HTTP/1.1 501 A VPN is not provided\r\n"), "{answer}");
+    assert!(answer.starts_with("HTTP/1.1 501 Intrusion detection is not provided\r\n"), "{answer}");
 }
 
 /// What stands in AiFw's reference and neither in its server nor in its interface.

@@ -7,10 +7,10 @@ use tokio::net::TcpStream;
 use tokio_tungstenite::{WebSocketStream, client_async};
 
 /// With a ticket, as a browser connects.
-async fn connect(firewall: &Firewall) -> WebSocketStream<TcpStream> {
+async fn connect(firewall: &Firewall, path: &str) -> WebSocketStream<TcpStream> {
     let ticket = firewall.done("POST", "auth/ws-ticket", &Value::Null).await;
     let host = firewall.url.trim_start_matches("http://");
-    let url = format!("ws://{host}/api/v1/ws?ticket={}", ticket["ticket"].as_str().unwrap());
+    let url = format!("ws://{host}/api/v1/{path}?ticket={}", ticket["ticket"].as_str().unwrap());
     let stream = TcpStream::connect(host).await.unwrap();
     client_async(url, stream).await.unwrap().0
 }
@@ -25,7 +25,7 @@ async fn the_dashboard_gets_earlier_updates_and_one_every_second() {
     let firewall = Firewall::start().await;
     let recorded = async || firewall.get("about").await["memory"]["metrics_history_count"].as_u64();
     wait_for("seconds are recorded", async || recorded().await >= Some(3)).await;
-    let mut socket = connect(&firewall).await;
+    let mut socket = connect(&firewall, "ws").await;
     let history = frame(&mut socket).await;
     assert_eq!(history["type"], "history");
     let earlier = history["data"].as_array().unwrap();
@@ -66,4 +66,12 @@ async fn the_banner_hears_that_nothing_waits() {
     let first = tokio::time::timeout(PATIENCE, answer.chunk()).await.expect("an event in time");
     let want = "data: {\"firewall\":false,\"nat\":false,\"dns\":false}\n\n";
     assert_eq!(first.unwrap().unwrap(), want);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_page_of_the_name_service_gets_its_counts() {
+    let firewall = Firewall::start().await;
+    let counts = frame(&mut connect(&firewall, "dns/stream").await).await;
+    assert_eq!(counts["type"], "stats");
+    assert_fields(&counts["data"], "ts cache rpz");
 }

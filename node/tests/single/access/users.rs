@@ -76,7 +76,7 @@ async fn roles_have_their_rules() {
     node.add_role("noc", &["subscribers:read"]).await;
     node.add_user("eve", "noc").await;
     let list = node.get("auth/roles", &admin).await.is(200);
-    assert_eq!(list["data"]["count"], 5);
+    assert_eq!(list["data"]["count"], 6);
     let rows: &[(&str, &str, Value, u16)] = &[
         ("POST", "auth/roles", json!({ "name": "noc", "permissions": [] }), 409),
         ("POST", "auth/roles", json!({ "name": "admin", "permissions": [] }), 409),

@@ -88,18 +88,20 @@ fn the_line_of_a_subscriber_and_its_large_packets_are_in_the_log() {
 }
 
 #[test]
-fn a_host_that_sends_packets_is_not_asked_whether_it_is_there() {
+fn a_host_that_sends_packets_is_asked_only_for_the_time_of_its_answer() {
     let mut bench = Bench::new(10);
     let mut dialler = dialler(1);
     dialler.dial(&mut bench);
     // It sends one packet in ten seconds; the echo interval is 30 s. At the new owner, too.
+    let mut echoes = Vec::new();
     for ms in (10_000..400_000).step_by(10_000) {
         bench.sent.fetch_add(1, Ordering::Relaxed);
-        assert!(bench.until(ms).is_empty(), "an echo after {ms} ms");
+        echoes.extend(bench.until(ms).iter().map(|_| ms));
         if ms == 200_000 {
             bench.take_over();
         }
     }
+    assert!(echoes.len() == 2 && echoes[1] - echoes[0] >= 120_000, "{echoes:?}");
     let mut ms = 400_000;
     while bench.state.sessions().len() == 1 && ms < 700_000 {
         ms += 500;
@@ -107,6 +109,8 @@ fn a_host_that_sends_packets_is_not_asked_whether_it_is_there() {
     }
     assert_eq!(bench.state.sessions().len(), 0, "it fell silent");
     assert!(ms < 400_000 + 6 * 30_000, "found dead after {ms} ms");
+    let lost = bench.counters.take_echoes();
+    assert!(lost.len() >= 3 && lost.iter().all(|echo| echo.1.is_none()), "{lost:?}");
 }
 
 #[test]

@@ -1,0 +1,57 @@
+use super::{Answer, Call, Client, ClientError};
+use crate::types::Deleted;
+use crate::types::config::{PeerConfig, TunnelConfig};
+use crate::types::vpn::{Peer, PeerFiles, PeerList, Tunnel, TunnelList, TunnelStatus};
+use reqwest::Method;
+
+/// Tunnels of WireGuard. Every method fails with [`ClientError`] as described there.
+#[allow(clippy::missing_errors_doc, reason = "said once, above")]
+impl Client {
+    /// `GET /api/v1/vpn/wg`.
+    pub async fn tunnels(&self) -> Result<Answer<TunnelList>, ClientError> {
+        self.enveloped(Call::new(Method::GET, &["api", "v1", "vpn", "wg"])).await
+    }
+
+    /// `POST /api/v1/vpn/wg`.
+    pub async fn create_tunnel(
+        &self,
+        tunnel: &TunnelConfig,
+    ) -> Result<Answer<Tunnel>, ClientError> {
+        self.enveloped(Call::new(Method::POST, &["api", "v1", "vpn", "wg"]).json(tunnel)).await
+    }
+
+    /// `GET /api/v1/vpn/wg/{id}/status`.
+    pub async fn tunnel_status(&self, id: &str) -> Result<Answer<TunnelStatus>, ClientError> {
+        self.enveloped(Call::new(Method::GET, &["api", "v1", "vpn", "wg", id, "status"])).await
+    }
+
+    /// `GET /api/v1/vpn/wg/{id}/peers`.
+    pub async fn peers(&self, id: &str) -> Result<Answer<PeerList>, ClientError> {
+        self.enveloped(Call::new(Method::GET, &["api", "v1", "vpn", "wg", id, "peers"])).await
+    }
+
+    /// `POST /api/v1/vpn/wg/{id}/peers`.
+    pub async fn create_peer(
+        &self,
+        id: &str,
+        peer: &PeerConfig,
+    ) -> Result<Answer<Peer>, ClientError> {
+        self.enveloped(Call::new(Method::POST, &["api", "v1", "vpn", "wg", id, "peers"]).json(peer))
+            .await
+    }
+
+    /// `DELETE /api/v1/vpn/wg/{id}/peers/{peer}`.
+    pub async fn delete_peer(&self, id: &str, peer: &str) -> Result<Answer<Deleted>, ClientError> {
+        self.enveloped(Call::new(Method::DELETE, &["api", "v1", "vpn", "wg", id, "peers", peer]))
+            .await
+    }
+
+    /// `GET /api/v1/vpn/wg/{id}/peers/{peer}/config`.
+    pub async fn peer_files(&self, id: &str, peer: &str) -> Result<Answer<PeerFiles>, ClientError> {
+        self.enveloped(Call::new(
+            Method::GET,
+            &["api", "v1", "vpn", "wg", id, "peers", peer, "config"],
+        ))
+        .await
+    }
+}

@@ -1,0 +1,361 @@
+//! Tunnels that end at the gateway.
+
+use super::{Configuration, network};
+use crate::types::FieldError;
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use ipnet::IpNet;
+use model::{Pool, Secret};
+use serde::{Deserialize, Serialize};
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use utoipa::ToSchema;
+
+const TUNNELS_MAX: usize = 16;
+const PEERS_MAX: usize = 1000;
+const NO_KEY: &str = "is no key of WireGuard: 44 characters of Base64, as `wg genkey` prints them";
+const NO_NETWORK: &str = "has something that is no address and no network";
+
+/// Tunnels, which are where the owner of one group is.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(default, deny_unknown_fields)]
+pub struct VpnConfig {
+    /// The address that peers dial. The core routes it to the core address of the group, as it does the pools; no interface has it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(value_type = Option<String>, format = Ipv4, example = "203.0.113.250")]
+    pub address: Option<Ipv4Addr>,
+    /// Name of that group; the first one when absent.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub group: Option<String>,
+    /// Tunnels of WireGuard, by the names of their devices: `wg0`, `wg1` and so on.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub wireguard: BTreeMap<String, TunnelConfig>,
+}
+
+/// A tunnel of WireGuard.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct TunnelConfig {
+    /// Words about it.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    #[schema(max_length = 255)]
+    pub name: String,
+    /// Its UDP port.
+    #[schema(minimum = 1, example = 51820)]
+    pub listen_port: u16,
+    /// The gateway's address within it, with the prefix length of its network.
+    #[schema(max_length = 63, example = "10.10.0.1/24")]
+    pub address: String,
+    /// The gateway's key. The API makes one for a tunnel that comes without.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(value_type = Option<String>, format = Password, max_length = 64)]
+    pub private_key: Option<Secret>,
+    /// Name servers that peers are told.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schema(value_type = Vec<String>, max_items = 4)]
+    pub dns: Vec<IpAddr>,
+    /// Largest packet within it, in octets; 1420 when absent.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(minimum = 1280, maximum = 9000)]
+    pub mtu: Option<u16>,
+    /// Networks that peers reach through it besides its own, unless they send everything there.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schema(max_items = 64)]
+    pub split_routes: Vec<String>,
+    /// Whether it is there.
+    #[serde(default = "yes")]
+    pub enabled: bool,
+    /// Who may connect, by ids of your choice.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub peers: BTreeMap<String, PeerConfig>,
+}
+
+fn yes() -> bool {
+    true
+}
+
+/// The other end of a tunnel.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(default, deny_unknown_fields)]
+pub struct PeerConfig {
+    /// Words about it.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    #[schema(max_length = 255)]
+    pub name: String,
+    /// Its key. The API makes a pair for a peer that comes without.
+    #[schema(max_length = 64)]
+    pub public_key: String,
+    /// The other half of a pair that was made here, for the file that the peer gets.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(value_type = Option<String>, format = Password, max_length = 64)]
+    pub private_key: Option<Secret>,
+    /// A further key that both ends have.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(value_type = Option<String>, format = Password, max_length = 64)]
+    pub preshared_key: Option<Secret>,
+    /// Address and port at which the gateway dials it; absent for one that dials in.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(value_type = Option<String>, example = "198.51.100.7:51820")]
+    pub endpoint: Option<SocketAddr>,
+    /// Its address within the tunnel first, then networks behind it. The API gives the next free address to a peer that comes without.
+    #[schema(max_items = 64, example = json!(["10.10.0.2/32"]))]
+    pub allowed_ips: Vec<String>,
+    /// Seconds between packets that keep its way through NAT open; none when absent.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(minimum = 1)]
+    pub keepalive: Option<u16>,
+}
+
+/// The octets of a key.
+#[must_use]
+pub fn wireguard_key(text: &str) -> Option<[u8; 32]> {
+    STANDARD.decode(text.trim()).ok()?.try_into().ok()
+}
+
+fn is_key(secret: &Secret) -> bool {
+    wireguard_key(secret.expose()).is_some()
+}
+
+fn overlap(a: &IpNet, b: &IpNet) -> bool {
+    a.contains(b) || b.contains(a)
+}
+
+impl PeerConfig {
+    /// Its `allowed_ips`.
+    pub fn networks(&self) -> impl Iterator<Item = IpNet> + '_ {
+        self.allowed_ips.iter().filter_map(|text| Some(network(text.trim())?.trunc()))
+    }
+
+    fn error(&self) -> Option<(&'static str, &'static str)> {
+        if wireguard_key(&self.public_key).is_none() {
+            Some(("public_key", NO_KEY))
+        } else if !self.private_key.iter().all(is_key) {
+            Some(("private_key", NO_KEY))
+        } else if !self.preshared_key.iter().all(is_key) {
+            Some(("preshared_key", NO_KEY))
+        } else if self.allowed_ips.is_empty() || self.networks().count() < self.allowed_ips.len() {
+            Some(("allowed_ips", "is empty, or has something that is no address and no network"))
+        } else {
+            None
+        }
+    }
+}
+
+impl TunnelConfig {
+    /// One without key and peers.
+    #[must_use]
+    pub fn new(address: String, listen_port: u16) -> Self {
+        Self {
+            name: String::new(),
+            listen_port,
+            address,
+            private_key: None,
+            dns: Vec::new(),
+            mtu: None,
+            split_routes: Vec::new(),
+            enabled: true,
+            peers: BTreeMap::new(),
+        }
+    }
+
+    /// The gateway's address within it, and its network.
+    #[must_use]
+    pub fn own(&self) -> Option<IpNet> {
+        self.address.trim().parse().ok()
+    }
+
+    /// Networks behind peers, beyond its own.
+    #[must_use]
+    pub fn routes(&self) -> BTreeSet<IpNet> {
+        let own = self.own();
+        let all = self.peers.values().flat_map(PeerConfig::networks);
+        all.filter(|net| own.is_none_or(|own| !own.contains(net))).collect()
+    }
+
+    /// The first address of its network that nobody has.
+    #[must_use]
+    pub fn free_address(&self) -> Option<IpAddr> {
+        let own = self.own()?;
+        let taken: BTreeSet<_> = self.peers.values().flat_map(PeerConfig::networks).collect();
+        let is_free = |address: &IpAddr| {
+            ![own.addr(), own.network()].contains(address)
+                && !taken.iter().any(|net| net.contains(address))
+        };
+        own.hosts().take(4 * PEERS_MAX).find(is_free)
+    }
+
+    fn error(&self, device: &str) -> Option<(&'static str, &'static str)> {
+        let number = device.strip_prefix("wg").filter(|n| n.bytes().all(|b| b.is_ascii_digit()));
+        if number.is_none_or(|number| number.parse::<u16>().is_err()) || device.len() > 7 {
+            Some(("name", "belongs to a device that is not called wg0, wg1 or so"))
+        } else if self.own().is_none() {
+            Some(("address", "is no address with a prefix length, such as 10.10.0.1/24"))
+        } else if !self.private_key.as_ref().is_some_and(is_key) {
+            Some(("private_key", NO_KEY))
+        } else if self.split_routes.iter().any(|text| network(text.trim()).is_none()) {
+            Some(("split_routes", NO_NETWORK))
+        } else if self.peers.len() > PEERS_MAX {
+            Some(("peers", "has more than 1000"))
+        } else {
+            None
+        }
+    }
+}
+
+impl VpnConfig {
+    /// The tunnels that are to be there.
+    pub fn enabled(&self) -> impl Iterator<Item = (&String, &TunnelConfig)> {
+        self.wireguard.iter().filter(|(_, tunnel)| tunnel.enabled)
+    }
+
+    /// Tunnels that would take packets away from one of these networks, each with whose it is.
+    #[must_use]
+    pub fn diverts(&self, others: &[(IpNet, String)]) -> Vec<FieldError> {
+        let mut taken = others.to_vec();
+        let mut errors = Vec::new();
+        for (device, tunnel) in &self.wireguard {
+            let own: Vec<_> =
+                tunnel.own().map(|own| own.trunc()).into_iter().chain(tunnel.routes()).collect();
+            for net in &own {
+                if let Some((other, whose)) = taken.iter().find(|(other, _)| overlap(net, other)) {
+                    let why = format!("its network {net} overlaps {other} of {whose}");
+                    errors.push(FieldError::new(super::path(&["vpn", "wireguard", device]), why));
+                }
+            }
+            taken.extend(own.into_iter().map(|net| (net, format!("tunnel {device}"))));
+        }
+        errors
+    }
+}
+
+impl Configuration {
+    /// Networks that are somebody's.
+    fn taken_networks(&self, pools: &[Pool]) -> Vec<(IpNet, String)> {
+        let mut all = Vec::new();
+        for pool in pools {
+            let v4 = pool.network().map(|net| net.to_string());
+            let v6 = pool.ipv6.iter().flat_map(|ipv6| ipv6.networks()).map(|net| net.to_string());
+            let public = pool
+                .nat
+                .iter()
+                .map(|nat| ipnet::Ipv4Subnets::new(nat.public.first, nat.public.last, 0));
+            let nets = v4.into_iter().chain(v6).filter_map(|text| network(&text));
+            let nets = nets.chain(public.flatten().map(IpNet::from));
+            all.extend(nets.map(|net| (net, format!("pool {}", pool.name))));
+        }
+        let core = |(name, group): (&String, &super::GroupConfig)| {
+            Some((network(&group.core_address)?.trunc(), format!("the core of group {name}")))
+        };
+        all.extend(self.groups.iter().filter_map(core));
+        all
+    }
+
+    /// What is wrong with the tunnels, each with its path.
+    pub(super) fn vpn_errors(&self, pools: &[Pool]) -> Vec<FieldError> {
+        let vpn = &self.vpn;
+        if *vpn == VpnConfig::default() {
+            return Vec::new();
+        }
+        let mut taken = self.taken_networks(pools);
+        let mut errors = Vec::new();
+        let mut tell = |keys: &[&str], why: &str| {
+            errors.push(FieldError::new(super::path(&[&["vpn"], keys].concat()), why));
+        };
+        if let Some(address) = vpn.address.map(IpAddr::from) {
+            if let Some((_, whose)) = taken.iter().find(|(net, _)| net.contains(&address)) {
+                tell(&["address"], &format!("belongs to {whose}"));
+            }
+            taken.push((address.into(), "vpn.address".to_owned()));
+        } else if vpn.enabled().next().is_some() {
+            tell(
+                &["address"],
+                "is missing: peers dial it, and the core routes it to the group's core address",
+            );
+        }
+        if vpn.group.as_ref().is_some_and(|name| !self.groups.contains_key(name)) {
+            tell(&["group"], "is no group");
+        }
+        if vpn.wireguard.len() > TUNNELS_MAX {
+            tell(&["wireguard"], &format!("has at most {TUNNELS_MAX}"));
+        }
+        let mut ports = BTreeSet::new();
+        for (device, tunnel) in &vpn.wireguard {
+            let twice = (!ports.insert(tunnel.listen_port))
+                .then_some(("listen_port", "is another tunnel's"));
+            if let Some((key, why)) = tunnel.error(device).or(twice) {
+                tell(&["wireguard", device, key], why);
+            }
+            let (mut keys, mut networks) = (BTreeSet::new(), BTreeSet::new());
+            for (id, peer) in &tunnel.peers {
+                let is_new = keys.insert(wireguard_key(&peer.public_key));
+                let same_key = (!is_new).then_some(("public_key", "is another peer's"));
+                let is_own = peer.networks().all(|net| networks.insert(net));
+                let same_net = (!is_own).then_some(("allowed_ips", "has what another peer has"));
+                if let Some((key, why)) = peer.error().or(same_key).or(same_net) {
+                    tell(&["wireguard", device, "peers", id, key], why);
+                }
+            }
+        }
+        errors.extend(vpn.diverts(&taken));
+        errors
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use serde_json::{Value, json};
+
+    fn key(n: u8) -> String {
+        STANDARD.encode([n; 32])
+    }
+
+    fn good() -> Value {
+        let peer = json!({ "public_key": key(2), "allowed_ips": ["10.10.0.2", " 192.168.7.0/24"] });
+        let tunnel = json!({
+            "listen_port": 51820, "address": "10.10.0.1/24", "private_key": key(1), "peers": { "a": peer },
+        });
+        json!({
+            "groups": { "south": { "vrid": 1, "core_address": "10.254.0.1/24", "ac_name": "a", "services": ["dhcp"] } },
+            "vpn": { "address": "203.0.113.250", "wireguard": { "wg0": tunnel } },
+        })
+    }
+
+    #[test]
+    fn a_new_peer_gets_the_first_free_address_and_networks_behind_peers_are_routed() {
+        let config = Configuration::check(&good()).unwrap();
+        let tunnel = &config.vpn.wireguard["wg0"];
+        assert_eq!(tunnel.free_address(), "10.10.0.3".parse().ok());
+        assert_eq!(tunnel.routes(), ["192.168.7.0/24".parse().unwrap()].into());
+    }
+
+    #[test]
+    fn what_would_divert_packets_or_reach_the_tools_as_more_than_a_value_is_refused() {
+        let (tunnel, peer) = ("/vpn/wireguard/wg0", "/vpn/wireguard/wg0/peers/a");
+        let twin = good().pointer(peer).cloned().unwrap();
+        for (at, name, value, want) in [
+            (peer, "allowed_ips", json!(["0.0.0.0/0"]), "vpn.wireguard.wg0"),
+            (tunnel, "address", json!("10.254.0.9/24"), "vpn.wireguard.wg0"),
+            (
+                peer,
+                "public_key",
+                json!(key(2) + "\n[Peer]"),
+                "vpn.wireguard.wg0.peers.a.public_key",
+            ),
+            (
+                peer,
+                "allowed_ips",
+                json!(["10.10.0.2 dev lo"]),
+                "vpn.wireguard.wg0.peers.a.allowed_ips",
+            ),
+            ("/vpn/wireguard/wg0/peers", "b", twin, "vpn.wireguard.wg0.peers.b.public_key"),
+            ("/vpn", "address", json!("10.254.0.9"), "vpn.address"),
+            ("/vpn", "address", Value::Null, "vpn.address"),
+            ("/vpn", "group", json!("north"), "vpn.group"),
+        ] {
+            let mut tree = good();
+            tree.pointer_mut(at).unwrap()[name] = value;
+            assert_eq!(Configuration::check(&tree).unwrap_err()[0].path, want, "{tree}");
+        }
+    }
+}

@@ -1,0 +1,157 @@
+//! The names of the gateway itself. What has become of each is a document, so that every node can tell.
+
+use super::is_writer;
+use super::server::Server;
+use super::wire::{self, Record};
+use crate::audit::Journal;
+use crate::outbound::web_client;
+use api::ApiError;
+use api::types::config::{DdnsConfig, DdnsRecordConfig, DdnsSource};
+use api::types::ddns::DdnsOutcome;
+use dataplane::Interfaces;
+use gateway::clock;
+use gateway::peer::Local;
+use gateway::settings::{document, running};
+use model::{Collection, Tick};
+use raft_store::{Expect, State};
+use std::net::IpAddr;
+use std::time::Duration;
+use tracing::warn;
+
+const KEY: &str = "ddns-outcome/";
+/// Time between two looks at what is due.
+const LOOK: Duration = Duration::from_secs(1);
+/// How long a web service may take, and the most that it may say, in octets.
+const ECHO_WITHIN: Duration = Duration::from_secs(5);
+const ECHO_OCTETS_MAX: usize = 64;
+
+/// What has become of a record; nothing before the first try.
+pub(crate) fn outcome_of(state: &State, id: &str) -> Option<DdnsOutcome> {
+    state.document(Collection::Config, &format!("{KEY}{id}")).and_then(document::read)
+}
+
+/// Forgets that, so that a record is tried at once.
+pub(crate) async fn forget(local: &Local, id: &str) -> Result<(), ApiError> {
+    let op = document::delete(Collection::Config, &format!("{KEY}{id}"), Expect::Any);
+    Journal::new(local).write(vec![op]).await
+}
+
+/// What a web service says of who asks it.
+async fn echoed(url: &str) -> Result<Vec<IpAddr>, reqwest::Error> {
+    let mut answer =
+        web_client(ECHO_WITHIN, ECHO_WITHIN)?.get(url).send().await?.error_for_status()?;
+    let mut text = Vec::new();
+    while text.len() <= ECHO_OCTETS_MAX
+        && let Some(more) = answer.chunk().await?
+    {
+        text.extend(more);
+    }
+    Ok(String::from_utf8_lossy(&text).trim().parse().into_iter().collect())
+}
+
+async fn of_interface(name: &str) -> Result<Vec<IpAddr>, dataplane::DataplaneError> {
+    let links = Interfaces::open()?.there().await?;
+    let all = links.iter().filter(|link| link.name == name).flat_map(|link| link.addresses.keys());
+    let stays_on_link =
+        |address: &IpAddr| matches!(address, IpAddr::V6(a) if a.is_unicast_link_local());
+    Ok(all.map(ipnet::IpNet::addr).filter(|address| !stays_on_link(address)).collect())
+}
+
+async fn address(
+    config: &DdnsConfig,
+    record: &DdnsRecordConfig,
+    is_v4: bool,
+) -> Result<IpAddr, String> {
+    let (place, found) = match record.source {
+        DdnsSource::Explicit => ("explicit_ip", Ok(record.explicit_ip.into_iter().collect())),
+        DdnsSource::Interface => {
+            let name = record.interface.as_deref().unwrap_or_default();
+            (name, of_interface(name).await.map_err(|error| error.to_string()))
+        }
+        DdnsSource::AutoPublic => {
+            let url = if is_v4 { &config.ip_echo_url_v4 } else { &config.ip_echo_url_v6 };
+            (url.as_str(), echoed(url).await.map_err(|error| error.to_string()))
+        }
+    };
+    let found = found?.into_iter().find(|address| address.is_ipv4() == is_v4);
+    found.ok_or_else(|| format!("{place} gives no IPv{} address", if is_v4 { 4 } else { 6 }))
+}
+
+/// Finds the addresses of a record and tells the server, to which the same ones are no change.
+async fn write(
+    local: &Local,
+    config: &DdnsConfig,
+    record: &DdnsRecordConfig,
+) -> Result<Vec<IpAddr>, String> {
+    let mut server = Server::of(config, &local.store).ok_or("there is no server")?;
+    let (mut addresses, mut changes) = (Vec::new(), Vec::new());
+    for is_v4 in record.record_type.versions() {
+        let address = address(config, record, *is_v4).await?;
+        let (kind, data) = wire::address(address);
+        changes.push(Record::clear(&record.hostname, kind));
+        changes.push(Record::add(&record.hostname, kind, record.ttl, &data));
+        addresses.push(address);
+    }
+    server.update(&config.forward_zone, &[], &changes).await?;
+    Ok(addresses)
+}
+
+async fn keep(local: &Local, config: &DdnsConfig, id: &str, record: &DdnsRecordConfig) {
+    let written = write(local, config, record).await;
+    let known = outcome_of(&local.store.state(), id);
+    let before = known.clone().unwrap_or_default();
+    let now = match written {
+        Ok(addresses) if addresses == before.addresses => DdnsOutcome { error: None, ..before },
+        Ok(addresses) => {
+            DdnsOutcome { addresses, updated_at: Some(local.store.now().as_secs()), error: None }
+        }
+        Err(why) => DdnsOutcome { error: Some(why), ..before },
+    };
+    if known.as_ref() == Some(&now) {
+        return;
+    }
+    if let Some(why) = &now.error {
+        warn!(
+            event = "TANDEM-DDNS-FAILED",
+            name = record.hostname,
+            why,
+            "a name is not up to date"
+        );
+    }
+    let op = document::put(Collection::Config, &format!("{KEY}{id}"), &now, Expect::Any);
+    // The next look tries again.
+    let _ = Journal::new(local).write(vec![op]).await;
+}
+
+/// Runs on every data node until the store stops, and writes on one.
+pub(super) async fn run(local: Local) {
+    // The configuration by which all were written last, and when that is due again.
+    let mut last = None;
+    while local.store.status().has_changed().is_ok() {
+        clock::until(Some(clock::now() + LOOK)).await;
+        let state = local.store.state();
+        if !is_writer(&local, &state) {
+            last = None;
+            continue;
+        }
+        let running = running(&state);
+        let config = &running.config.ddns;
+        let is_known = |(seen, due): &(DdnsConfig, Tick)| seen == config && clock::now() < *due;
+        let all_are_due = !last.as_ref().is_some_and(is_known);
+        for (id, record) in config.records.iter().filter(|(_, record)| record.enabled) {
+            if all_are_due || outcome_of(&state, id).is_none() {
+                keep(&local, config, id, record).await;
+            }
+        }
+        if all_are_due {
+            let ids =
+                state.documents(Collection::Config).filter_map(|(key, _)| key.strip_prefix(KEY));
+            for id in ids.filter(|id| !config.records.contains_key(*id)).collect::<Vec<_>>() {
+                // So does the next time.
+                let _ = forget(&local, id).await;
+            }
+            let due = clock::now() + Duration::from_secs(config.poll_interval_secs.into());
+            last = Some((config.clone(), due));
+        }
+    }
+}

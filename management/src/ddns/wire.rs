@@ -1,0 +1,290 @@
+//! Signed updates of a zone, and the answers to them. RFC 2136, RFC 8945.
+
+use api::types::config::TsigAlgorithm;
+use hmac::{Hmac, Mac as _};
+use sha2::{Sha256, Sha512};
+use std::net::IpAddr;
+
+/// Types of records.
+pub(super) const A: u16 = 1;
+const SOA: u16 = 6;
+pub(super) const PTR: u16 = 12;
+pub(super) const AAAA: u16 = 28;
+pub(super) const DHCID: u16 = 49;
+const TSIG: u16 = 250;
+pub(super) const ALL: u16 = 255;
+/// Classes.
+const IN: u16 = 1;
+const NONE: u16 = 254;
+const ANY: u16 = 255;
+/// Opcode UPDATE in the flags of a header.
+const UPDATE: u16 = 5 << 11;
+const HEADER_OCTETS: usize = 12;
+/// By how many seconds the clocks may differ. RFC 8945 §10.
+const FUDGE_S: u16 = 300;
+
+/// Codes of answers that say that a prerequisite does not hold: the name is there, records are there, they are not.
+pub(super) const YXDOMAIN: u8 = 6;
+pub(super) const YXRRSET: u8 = 7;
+pub(super) const NXRRSET: u8 = 8;
+
+/// A checked name in small letters, without compression. RFC 4034 §6.2.
+pub(super) fn name(text: &str) -> Vec<u8> {
+    let mut octets = Vec::new();
+    for label in text.split('.').filter(|label| !label.is_empty()) {
+        octets.push(u8::try_from(label.len()).unwrap_or(u8::MAX));
+        octets.extend(label.to_ascii_lowercase().bytes());
+    }
+    octets.push(0);
+    octets
+}
+
+/// Type and data of the record of an address.
+pub(super) fn address(address: IpAddr) -> (u16, Vec<u8>) {
+    match address {
+        IpAddr::V4(address) => (A, address.octets().to_vec()),
+        IpAddr::V6(address) => (AAAA, address.octets().to_vec()),
+    }
+}
+
+fn counted(octets: &[u8]) -> Vec<u8> {
+    [&u16::try_from(octets.len()).unwrap_or(u16::MAX).to_be_bytes(), octets].concat()
+}
+
+/// A prerequisite or a change: both are written as records. RFC 2136 §2.4, §2.5.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct Record(Vec<u8>);
+
+impl Record {
+    fn new(owner: &str, kind: u16, class: u16, ttl: u32, data: &[u8]) -> Self {
+        let fixed = [&kind.to_be_bytes()[..], &class.to_be_bytes(), &ttl.to_be_bytes()].concat();
+        Self([name(owner), fixed, counted(data)].concat())
+    }
+
+    /// Requires that a name has no record of this type.
+    pub(super) fn lacks(owner: &str, kind: u16) -> Self {
+        Self::new(owner, kind, NONE, 0, &[])
+    }
+
+    /// Requires that it has just this one.
+    pub(super) fn has(owner: &str, kind: u16, data: &[u8]) -> Self {
+        Self::new(owner, kind, IN, 0, data)
+    }
+
+    pub(super) fn add(owner: &str, kind: u16, ttl: u32, data: &[u8]) -> Self {
+        Self::new(owner, kind, IN, ttl, data)
+    }
+
+    pub(super) fn remove(owner: &str, kind: u16, data: &[u8]) -> Self {
+        Self::new(owner, kind, NONE, 0, data)
+    }
+
+    /// Removes all of a type.
+    pub(super) fn clear(owner: &str, kind: u16) -> Self {
+        Self::new(owner, kind, ANY, 0, &[])
+    }
+}
+
+/// Changes that a server makes together, if all prerequisites hold.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct Update<'a> {
+    pub(super) zone: &'a str,
+    pub(super) requires: &'a [Record],
+    pub(super) changes: &'a [Record],
+}
+
+/// Why an answer says nothing of an update.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub(super) enum WireError {
+    #[error("its answer is malformed, or not to this update")]
+    Malformed,
+    #[error("its answer (code {0}) is not signed: does it know the zone and the key?")]
+    Unsigned(u8),
+    #[error("it knows no key of this name and algorithm")]
+    Key,
+    #[error("it has another secret for this key")]
+    Secret,
+    #[error("its clock and the cluster's differ by more than five minutes")]
+    Time,
+}
+
+/// What signs.
+pub(super) struct Key {
+    pub(super) name: String,
+    pub(super) algorithm: TsigAlgorithm,
+    pub(super) secret: Vec<u8>,
+}
+
+/// Takes octets from the front.
+struct Reader<'a>(&'a [u8]);
+
+impl<'a> Reader<'a> {
+    fn take(&mut self, octets: usize) -> Option<&'a [u8]> {
+        self.0.split_off(..octets)
+    }
+
+    fn number(&mut self) -> Option<u16> {
+        self.take(2)?.try_into().ok().map(u16::from_be_bytes)
+    }
+
+    fn counted(&mut self) -> Option<&'a [u8]> {
+        self.number().and_then(|octets| self.take(octets.into()))
+    }
+
+    fn skip_name(&mut self) -> Option<()> {
+        loop {
+            match self.take(1)?[0] {
+                0 => return Some(()),
+                0xc0.. => return self.take(1).map(drop),
+                len => self.take(len.into())?,
+            };
+        }
+    }
+
+    /// Type and data of a record.
+    fn record(&mut self) -> Option<(u16, &'a [u8])> {
+        self.skip_name()?;
+        let kind = self.number()?;
+        self.take(6)?;
+        Some((kind, self.counted()?))
+    }
+}
+
+/// An answer, taken apart at its signature. RFC 8945 §4.2.
+struct Signed<'a> {
+    /// As it was before it was signed.
+    message: Vec<u8>,
+    /// Time and fudge.
+    times: &'a [u8],
+    mac: &'a [u8],
+    /// The error, and what goes with it.
+    rest: &'a [u8],
+}
+
+/// `Some(None)` for a message without a signature.
+fn signed(answer: &[u8]) -> Option<Option<Signed<'_>>> {
+    let mut reader = Reader(answer.get(4..)?);
+    let [zones, required, changed, additional] = [(); 4].map(|()| reader.number());
+    for _ in 0..zones? {
+        reader.skip_name()?;
+        reader.take(4)?;
+    }
+    let Some(others) = additional?.checked_sub(1) else { return Some(None) };
+    for _ in 0..u32::from(required?) + u32::from(changed?) + u32::from(others) {
+        reader.record()?;
+    }
+    let mut message = answer[..answer.len() - reader.0.len()].to_vec();
+    message[HEADER_OCTETS - 2..HEADER_OCTETS].copy_from_slice(&others.to_be_bytes());
+    let (TSIG, data) = reader.record()? else { return Some(None) };
+    let mut data = Reader(data);
+    data.skip_name()?;
+    let (times, mac, _id) = (data.take(8)?, data.counted()?, data.number()?);
+    Some(Some(Signed { message, times, mac, rest: data.0 }))
+}
+
+impl Key {
+    fn algorithm(&self) -> Vec<u8> {
+        name(match self.algorithm {
+            TsigAlgorithm::HmacSha256 => "hmac-sha256",
+            TsigAlgorithm::HmacSha512 => "hmac-sha512",
+        })
+    }
+
+    /// The MAC of a message with what stands before it, and the variables of its signature. RFC 8945 §4.3.
+    fn mac(&self, message: &[u8], times: &[u8], rest: &[u8]) -> Vec<u8> {
+        let class_and_ttl = [0, 255, 0, 0, 0, 0];
+        let all =
+            [message, &name(&self.name), &class_and_ttl, &self.algorithm(), times, rest].concat();
+        let any_length = "HMAC takes keys of any length";
+        match self.algorithm {
+            TsigAlgorithm::HmacSha256 => {
+                let mac = Hmac::<Sha256>::new_from_slice(&self.secret).expect(any_length);
+                mac.chain_update(all).finalize().into_bytes().to_vec()
+            }
+            TsigAlgorithm::HmacSha512 => {
+                let mac = Hmac::<Sha512>::new_from_slice(&self.secret).expect(any_length);
+                mac.chain_update(all).finalize().into_bytes().to_vec()
+            }
+        }
+    }
+
+    /// Returns the message with its length before it, as TCP wants it, and its MAC.
+    pub(super) fn sign(&self, id: u16, update: &Update<'_>, now_s: u64) -> (Vec<u8>, Vec<u8>) {
+        let Update { zone, requires, changes } = update;
+        let count = |records: &[Record]| u16::try_from(records.len()).unwrap_or(u16::MAX);
+        let header = [id, UPDATE, 1, count(requires), count(changes), 0];
+        let mut message = header.map(u16::to_be_bytes).concat();
+        message.extend(name(zone));
+        message.extend([SOA, IN].map(u16::to_be_bytes).concat());
+        message.extend(requires.iter().chain(*changes).flat_map(|record| &record.0));
+        let times = [&now_s.to_be_bytes()[2..], &FUDGE_S.to_be_bytes()].concat();
+        let no_error = [0; 4];
+        let mac = self.mac(&message, &times, &no_error);
+        let data = [&self.algorithm()[..], &times, &counted(&mac), &id.to_be_bytes(), &no_error];
+        message.extend(Record::new(&self.name, TSIG, ANY, 0, &data.concat()).0);
+        message[HEADER_OCTETS - 1] = 1;
+        (counted(&message), mac)
+    }
+
+    /// Returns the code of the answer to the update that had this MAC; no other can have a signature that fits it.
+    pub(super) fn code(&self, answer: &[u8], asked: &[u8]) -> Result<u8, WireError> {
+        let signature = signed(answer).ok_or(WireError::Malformed)?;
+        let code = answer[3] & 0x0f;
+        let Signed { message, times, mac, rest } = signature.ok_or(WireError::Unsigned(code))?;
+        match Reader(rest).number().ok_or(WireError::Malformed)? {
+            0 => {}
+            16 => return Err(WireError::Secret),
+            17 => return Err(WireError::Key),
+            18 => return Err(WireError::Time),
+            _ => return Err(WireError::Malformed),
+        }
+        // Each MAC is compared once, so the time of this tells nobody anything.
+        let is_right = self.mac(&[counted(asked), message].concat(), times, rest) == mac;
+        is_right.then_some(code).ok_or(WireError::Malformed)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn key() -> Key {
+        Key { name: "Lab".into(), algorithm: TsigAlgorithm::HmacSha256, secret: b"secret".to_vec() }
+    }
+
+    /// An update, and the answer of Knot DNS 3.2 to it.
+    const NOW_S: u64 = 1_798_224_661;
+    const ASKED: &str = "0007280000010001000100010364796e076578616d706c65000006000101610364796e076578616d706c650000ff00fe00000000000001610364796e076578616d706c6500000100010000003c0004c0000201036c61620000fa00ff00000000003d0b686d61632d7368613235360000006b2ebb15012c0020cfb6236d9bbbfa76b1dc4666955b64e36140135fbfd8303fbd7b64f98dbb6e43000700000000";
+    const ANSWER: &str = "0007a80000010000000000010364796e076578616d706c650000060001036c61620000fa00ff00000000003d0b686d61632d7368613235360000006b2ebb15012c0020909ea680a1654ddaf0004ce0df1729a808dc2c5f221414c5169fd5f289e4d563000700000000";
+
+    fn asked() -> (Vec<u8>, Vec<u8>) {
+        let requires = [Record::lacks("a.dyn.example", ALL)];
+        let changes = [Record::add("a.dyn.example", A, 60, &[192, 0, 2, 1])];
+        key().sign(
+            7,
+            &Update { zone: "dyn.example.", requires: &requires, changes: &changes },
+            NOW_S,
+        )
+    }
+
+    #[test]
+    fn a_real_server_has_taken_this_update_and_signed_its_answer() {
+        let (message, mac) = asked();
+        assert_eq!(hex::encode(&message[2..]), ASKED);
+        assert_eq!(key().code(&hex::decode(ANSWER).unwrap(), &mac), Ok(0));
+        assert_eq!(key().code(&hex::decode(ANSWER).unwrap(), &[0; 32]), Err(WireError::Malformed));
+    }
+
+    #[test]
+    fn an_answer_that_is_cut_or_changed_anywhere_never_says_something_else() {
+        let (answer, (_, mac)) = (hex::decode(ANSWER).unwrap(), asked());
+        for at in 0..answer.len() {
+            assert!(key().code(&answer[..at], &mac).is_err(), "cut at {at}");
+            for octet in 0..=u8::MAX {
+                let mut other = answer.clone();
+                other[at] = octet;
+                assert!(key().code(&other, &mac).unwrap_or(0) == 0, "{octet} at {at}");
+            }
+        }
+    }
+}

@@ -1,0 +1,63 @@
+//! The page about tunnels.
+
+use super::{Firewall, assert_fields};
+use serde_json::{Value, json};
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_tunnel_is_made_gets_peers_and_gives_their_secrets_out_in_their_files_alone() {
+    let firewall = Firewall::start().await;
+    let form = json!({
+        "name": "staff", "listen_port": 51820, "address": "10.10.0.1/24", "private_key": "",
+        "dns": "192.0.2.53", "mtu": null, "listen_interface": "any", "split_routes": "100.64.0.0/16, 192.0.2.0/24",
+    });
+    let mut tunnel = firewall.done("POST", "vpn/wg", &form).await["data"].take();
+    assert_fields(
+        &tunnel,
+        "id name interface private_key public_key listen_port address dns mtu listen_interface split_routes status
+         created_at updated_at",
+    );
+    assert_eq!((&tunnel["interface"], &tunnel["status"]), (&json!("wg0"), &json!("down")));
+    assert!(firewall.refusal("POST", "vpn/wg", &form).await.contains("another tunnel's"));
+    assert!(
+        firewall.refusal("POST", "vpn/wg/wg0/start", &Value::Null).await.contains("vpn.address")
+    );
+    firewall.set("vpn.address", json!("198.51.100.250")).await;
+    firewall.done("POST", "vpn/wg/wg0/start", &Value::Null).await;
+
+    assert_eq!(
+        firewall.get("vpn/wg/wg0/peers/next-ip").await,
+        json!({ "next_ip": "10.10.0.2/32" })
+    );
+    let shared = "AQEBAQEBAQEBAQEBAQEBAQEBAQEBAQEBAQEBAQEBAQE=";
+    let new = json!({ "name": "a\nb", "auto_generate_key": true, "allowed_ips": "auto", "preshared_key": shared, "keepalive": 20 });
+    let peer = firewall.done("POST", "vpn/wg/wg0/peers", &new).await["data"].take();
+    assert!(firewall.refusal("POST", "vpn/wg/wg0/peers", &json!({})).await.contains("public_key"));
+    let path = format!("vpn/wg/wg0/peers/{}", peer["id"].as_str().unwrap());
+    let changed = firewall.done("PUT", &path, &json!({ "keepalive": 0 })).await["data"].take();
+    assert_eq!((&changed["persistent_keepalive"], &changed["name"]), (&Value::Null, &peer["name"]));
+    (tunnel["mtu"], tunnel["status"]) = (json!(1380), json!("up"));
+    assert_eq!(firewall.done("PUT", "vpn/wg/wg0", &tunnel).await["data"], tunnel);
+
+    let files = firewall.get(&format!("{path}/config")).await;
+    let (private, rest) = files["split_tunnel"].as_str().unwrap().split_once("\nAddress").unwrap();
+    let want = format!(
+        " = 10.10.0.2/32\nDNS = 192.0.2.53\nMTU = 1380\n\n[Peer]\nPublicKey = {}\nPresharedKey = {shared}\n\
+         Endpoint = 198.51.100.250:51820\nAllowedIPs = 10.10.0.0/24, 100.64.0.0/16, 192.0.2.0/24\nPersistentKeepalive = 25\n",
+        tunnel["public_key"].as_str().unwrap()
+    );
+    assert_eq!(rest, want);
+    assert!(files["full_tunnel"].as_str().unwrap().contains("AllowedIPs = 0.0.0.0/0, ::/0\n"));
+    let private = private.strip_prefix("[Interface]\nPrivateKey = ").unwrap();
+    for shown in ["vpn/wg/wg0/peers", "config/export", "auth/audit"] {
+        let shown = firewall.get(shown).await.to_string();
+        assert!(!shown.contains(private) && !shown.contains(shared), "{shown}");
+    }
+    assert_eq!(
+        firewall.get("vpn/wg/wg0/status").await["running"],
+        false,
+        "this node has no kernel"
+    );
+    firewall.done("DELETE", &path, &Value::Null).await;
+    firewall.done("DELETE", "vpn/wg/wg0", &Value::Null).await;
+    assert_eq!(firewall.get("vpn/wg").await["data"], json!([]));
+}
