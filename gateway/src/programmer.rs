@@ -7,7 +7,7 @@ use crate::counters::last::LastCounts;
 use crate::countries;
 use crate::fitness::{Fault, Fitness};
 use crate::recheck::Recheck;
-use crate::settings::{RUNNING, cluster_access, running, settings, wanted_firewall};
+use crate::settings::{RUNNING, cluster_access, running, wanted_firewall};
 use crate::tunnels;
 use alias_members::AliasMembers;
 use api::types::zone::local;
@@ -293,8 +293,8 @@ impl<P: Plane> Programmer<P> {
         let members = (!firewall.sets.is_empty()).then(|| AliasMembers::of(state));
         countries::fill(&mut firewall, config.firewall.countries_file()).await;
         // Schedules are those of the place.
-        let (now, zone) = (self.store.now(), settings(state).system.timezone);
-        let here = local(&zone, now);
+        let (now, zone) = (self.store.now(), &config.system.timezone);
+        let here = local(zone, now);
         self.dataplane.set_firewall(&firewall, &cluster_access(state), here).await?;
         let schedules = firewall.rules.iter().filter_map(|rule| rule.schedule.as_ref());
         let next = schedules.filter_map(|schedule| schedule.next_change(here)).min();
