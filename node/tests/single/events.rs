@@ -1,6 +1,6 @@
 //! Listeners that are far behind, or want little of what happens.
 
-use crate::accountant::eventually;
+use crate::accountant::{after_at_most, eventually};
 use crate::receiver::{Receiver, SECRET};
 use crate::site::Site;
 use api::types::event::{EventId, EventKind, EventQuery, StreamItem};
@@ -71,7 +71,8 @@ async fn who_comes_back_too_late_is_told_so_and_goes_on() {
     // The event that waited is delivered; of the next one only a dead letter can tell.
     receiver.answers(200);
     let dead = || store.state().document_count(Collection::WebhookDeadLetter);
-    eventually("a dead letter", || (dead() == 1).then_some(())).await;
+    // The pause before the next try has grown meanwhile, up to a minute.
+    after_at_most(Duration::from_secs(60), "a dead letter", || (dead() == 1).then_some(())).await;
     let letters = client.dead_letters(&DeadLetterQuery::default()).await.unwrap().data.dead_letters;
     assert!(letters[0].event.is_none() && letters[0].error.contains("no longer kept"));
 

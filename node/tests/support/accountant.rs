@@ -57,8 +57,17 @@ impl Accountant {
     }
 }
 
-pub(crate) async fn eventually<T>(what: &str, mut check: impl FnMut() -> Option<T>) -> T {
-    let give_up = clock::now() + PATIENCE;
+pub(crate) async fn eventually<T>(what: &str, check: impl FnMut() -> Option<T>) -> T {
+    after_at_most(Duration::ZERO, what, check).await
+}
+
+/// The same for what may wait so long by design.
+pub(crate) async fn after_at_most<T>(
+    wait: Duration,
+    what: &str,
+    mut check: impl FnMut() -> Option<T>,
+) -> T {
+    let give_up = clock::now() + wait + PATIENCE;
     loop {
         if let Some(value) = check() {
             return value;
