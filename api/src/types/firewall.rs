@@ -18,8 +18,10 @@ pub use resource::{Item, RuleOrder, RuleStatus, item_id};
 pub use rule::{Rule, RuleMatch, RuleMatchRequest, RuleRequest, StateOptions, StateTracking};
 
 use serde::{Deserialize, Serialize};
-use std::collections::BTreeMap;
 use utoipa::ToSchema;
+
+/// Items of one kind by id. Copies share what they have in common, so a change of one in a thousand copies and compares only that one.
+pub type ById<T> = imbl::OrdMap<String, T>;
 
 /// Where a rule stands when nobody says.
 pub(crate) const PRIORITY_DEFAULT: u32 = 100;
@@ -40,17 +42,21 @@ pub struct FirewallConfig {
     #[schema(pattern = "^/", max_length = 255)]
     pub countries_file: Option<String>,
     /// Filter rules by id, evaluated by `priority` and then by id; the first that matches decides.
-    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
-    pub rules: BTreeMap<String, RuleConfig>,
+    #[serde(skip_serializing_if = "ById::is_empty")]
+    #[schema(value_type = BTreeMap<String, RuleConfig>)]
+    pub rules: ById<RuleConfig>,
     /// Address translation by id, in the same order.
-    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
-    pub nat: BTreeMap<String, NatRuleConfig>,
+    #[serde(skip_serializing_if = "ById::is_empty")]
+    #[schema(value_type = BTreeMap<String, NatRuleConfig>)]
+    pub nat: ById<NatRuleConfig>,
     /// Named addresses, networks and ports.
-    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
-    pub aliases: BTreeMap<String, AliasConfig>,
+    #[serde(skip_serializing_if = "ById::is_empty")]
+    #[schema(value_type = BTreeMap<String, AliasConfig>)]
+    pub aliases: ById<AliasConfig>,
     /// Times of the week by id.
-    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
-    pub schedules: BTreeMap<String, ScheduleConfig>,
+    #[serde(skip_serializing_if = "ById::is_empty")]
+    #[schema(value_type = BTreeMap<String, ScheduleConfig>)]
+    pub schedules: ById<ScheduleConfig>,
 }
 
 fn priority_default() -> u32 {

@@ -8,16 +8,16 @@ use crate::audit::Who;
 use crate::caller::Meta;
 use api::ApiError;
 use api::types::FieldError;
-use api::types::firewall::FirewallConfig;
+use api::types::firewall::{ById, FirewallConfig};
 use gateway::countries;
 use gateway::peer::Local;
 use gateway::settings;
 use gateway::settings::RUNNING;
 use gateway::settings::cluster_access;
+use imbl::ordmap::DiffItem;
 use model::firewall::Firewall;
 use raft_store::State;
 use serde::Serialize;
-use std::collections::BTreeMap;
 use std::sync::{Mutex, PoisonError};
 
 /// What the kernel of this node would refuse; nothing on a witness.
@@ -77,15 +77,17 @@ fn amendments(before: &FirewallConfig, after: &FirewallConfig) -> Result<Vec<Ame
 
 fn items<T: PartialEq + Serialize>(
     kind: &str,
-    before: &BTreeMap<String, T>,
-    after: &BTreeMap<String, T>,
+    before: &ById<T>,
+    after: &ById<T>,
     all: &mut Vec<Amendment>,
 ) -> Result<(), ApiError> {
-    for id in before.keys().filter(|id| !after.contains_key(*id)) {
-        all.push(Amendment::remove(&["firewall", kind, id]));
-    }
-    for (id, item) in after.iter().filter(|(id, item)| before.get(*id) != Some(*item)) {
-        all.push(Amendment::put(&["firewall", kind, id], item)?);
+    for item in before.diff(after) {
+        all.push(match item {
+            DiffItem::Remove(id, _) => Amendment::remove(&["firewall", kind, id]),
+            DiffItem::Add(id, item) | DiffItem::Update { new: (id, item), .. } => {
+                Amendment::put(&["firewall", kind, id], item)?
+            }
+        });
     }
     Ok(())
 }

@@ -3,7 +3,7 @@
 
 use super::compile::ReservationsGone;
 use super::tree::{Members, Tree, set};
-use api::types::firewall::{FirewallConfig, RuleConfig};
+use api::types::firewall::{ById, FirewallConfig, RuleConfig};
 use imbl::ordmap::DiffItem;
 use raft_store::{LEVEL_PARTS, State};
 use std::collections::BTreeMap;
@@ -63,9 +63,9 @@ impl News {
     /// All rules, when `new` has those of the tree and `running` is what runs.
     pub(super) fn rules(
         &self,
-        running: &BTreeMap<String, RuleConfig>,
-        new: BTreeMap<String, RuleConfig>,
-    ) -> BTreeMap<String, RuleConfig> {
+        running: &ById<RuleConfig>,
+        new: ById<RuleConfig>,
+    ) -> ById<RuleConfig> {
         let Some(gone) = &self.rules_gone else { return new };
         let mut all = running.clone();
         for id in gone {

@@ -7,8 +7,9 @@ use super::compile::{show_groups, show_pool};
 use super::tree::{Members, Tree, delete, set};
 use api::types::Configuration;
 use api::types::config::{GroupConfig, ReservationConfig};
-use api::types::firewall::FirewallConfig;
+use api::types::firewall::{ById, FirewallConfig};
 use gateway::settings::{self, Running};
+use imbl::ordmap::DiffItem;
 use model::{GroupId, Pool};
 use raft_store::State;
 use serde_json::Result;
@@ -82,50 +83,20 @@ fn put(tree: &mut Tree, keys: &[&str], section: Tree) {
 
 /// All but groups and pools.
 fn settings(config: &Configuration, before: &Shown) -> Result<Tree> {
-    let mut tree = Tree::of(&without_rules(config))?;
-    let old = before.tree.at(&["firewall", "rules"]);
-    let old = old.map(|tree| (&before.running.config.firewall.rules, tree));
-    put(&mut tree, &["firewall", "rules"], members(old, &config.firewall.rules, Tree::of)?);
-    Ok(tree)
-}
-
-/// A copy without what there may be most of.
-fn without_rules(config: &Configuration) -> Configuration {
-    let FirewallConfig {
-        block_logging,
-        max_states,
-        countries_file,
-        rules: _,
-        nat,
-        aliases,
-        schedules,
-    } = &config.firewall;
-    Configuration {
-        system: config.system.clone(),
-        groups: BTreeMap::new(),
-        pools: BTreeMap::new(),
-        routes: config.routes.clone(),
-        nodes: config.nodes.clone(),
-        pppoe: config.pppoe.clone(),
-        dhcp: config.dhcp.clone(),
-        radius: config.radius.clone(),
-        api: config.api.clone(),
-        webhooks: config.webhooks.clone(),
-        archive: config.archive.clone(),
-        time: config.time.clone(),
-        dns: config.dns.clone(),
-        ddns: config.ddns.clone(),
-        vpn: config.vpn.clone(),
-        firewall: FirewallConfig {
-            block_logging: *block_logging,
-            max_states: *max_states,
-            countries_file: countries_file.clone(),
-            rules: BTreeMap::new(),
-            nat: nat.clone(),
-            aliases: aliases.clone(),
-            schedules: schedules.clone(),
-        },
+    let firewall = FirewallConfig { rules: ById::new(), ..config.firewall.clone() };
+    let mut tree = Tree::of(&Configuration { firewall, ..config.clone() })?;
+    let rules = before.tree.at(&["firewall", "rules"]).and_then(Tree::members);
+    let mut rules = rules.cloned().unwrap_or_default();
+    for item in before.running.config.firewall.rules.diff(&config.firewall.rules) {
+        match item {
+            DiffItem::Remove(id, _) => rules.remove(id.as_str()),
+            DiffItem::Add(id, rule) | DiffItem::Update { new: (id, rule), .. } => {
+                rules.insert(Arc::from(id.as_str()), Tree::of(rule)?)
+            }
+        };
     }
+    put(&mut tree, &["firewall", "rules"], rules.into());
+    Ok(tree)
 }
 
 fn pool_tree(state: &State, pool: &Pool, before: Option<(&Arc<Pool>, &Tree)>) -> Result<Tree> {

@@ -64,9 +64,9 @@ impl Section {
 }
 
 fn write_key(key: &str, out: &mut Vec<u8>) {
-    // Nearly all keys are ids, names and addresses: nothing of them is written as something else.
-    if key.bytes().all(|octet| octet.is_ascii_alphanumeric() || matches!(octet, b'-'..=b'/' | b'_'))
-    {
+    // Nearly all keys are ids, names and addresses: nothing of them is written as something else. Without a branch, many octets are looked at at once.
+    let is_plain = |octet: u8| (octet >= b' ') & (octet != b'"') & (octet != b'\\');
+    if key.bytes().fold(true, |all, octet| all & is_plain(octet)) {
         out.push(b'"');
         out.extend_from_slice(key.as_bytes());
         out.push(b'"');
@@ -162,6 +162,9 @@ impl Tree {
     pub(super) fn write(&self, out: &mut Vec<u8>) {
         match self {
             Self::Section(section) => {
+                if let Some(text) = section.text.get() {
+                    return out.extend_from_slice(text);
+                }
                 let is_small = section.members.len() <= LARGE;
                 if is_small && section.members.values().any(|member| member.members().is_some()) {
                     return section.write(out);

@@ -1,10 +1,9 @@
 //! What rules refer to: aliases and schedules.
 
 use super::resource::{Item, created_at, replace};
-use super::{AliasConfig, AliasType, FirewallConfig, ScheduleConfig};
+use super::{AliasConfig, AliasType, ById, FirewallConfig, ScheduleConfig};
 use crate::error::ApiError;
 use serde::{Deserialize, Serialize};
-use std::collections::BTreeMap;
 use utoipa::ToSchema;
 
 /// Addresses, networks or ports under one name.
@@ -52,11 +51,11 @@ impl Item for AliasConfig {
     type View = Alias;
     const WHAT: &'static str = "alias";
 
-    fn all(config: &FirewallConfig) -> &BTreeMap<String, Self> {
+    fn all(config: &FirewallConfig) -> &ById<Self> {
         &config.aliases
     }
 
-    fn all_mut(config: &mut FirewallConfig) -> &mut BTreeMap<String, Self> {
+    fn all_mut(config: &mut FirewallConfig) -> &mut ById<Self> {
         &mut config.aliases
     }
 
@@ -98,18 +97,22 @@ impl FirewallConfig {
         let alias = self.aliases.remove(old);
         let alias = alias.ok_or_else(|| ApiError::not_found(format!("alias {old}")))?;
         self.aliases.insert(new.to_owned(), alias);
-        let filters = self.rules.values_mut().map(|rule| {
-            (&mut rule.src_addr, &mut rule.src_port, &mut rule.dst_addr, &mut rule.dst_port)
+        let rename = |addresses: [&mut String; 2], ports: [&mut Option<String>; 2]| {
+            let places = addresses.into_iter().chain(ports.into_iter().flatten());
+            places.filter(|place| *place == old).for_each(|place| new.clone_into(place));
+        };
+        self.change_all(|rule: &mut super::RuleConfig| {
+            rename(
+                [&mut rule.src_addr, &mut rule.dst_addr],
+                [&mut rule.src_port, &mut rule.dst_port],
+            );
         });
-        let translations = self.nat.values_mut().map(|rule| {
-            (&mut rule.src_addr, &mut rule.src_port, &mut rule.dst_addr, &mut rule.dst_port)
+        self.change_all(|rule: &mut super::NatRuleConfig| {
+            rename(
+                [&mut rule.src_addr, &mut rule.dst_addr],
+                [&mut rule.src_port, &mut rule.dst_port],
+            );
         });
-        for (src_addr, src_port, dst_addr, dst_port) in filters.chain(translations) {
-            let places = [Some(src_addr), src_port.as_mut(), Some(dst_addr), dst_port.as_mut()];
-            for place in places.into_iter().flatten().filter(|place| place.as_str() == old) {
-                new.clone_into(place);
-            }
-        }
         Ok(())
     }
 }
@@ -163,11 +166,11 @@ impl Item for ScheduleConfig {
     type View = Schedule;
     const WHAT: &'static str = "schedule";
 
-    fn all(config: &FirewallConfig) -> &BTreeMap<String, Self> {
+    fn all(config: &FirewallConfig) -> &ById<Self> {
         &config.schedules
     }
 
-    fn all_mut(config: &mut FirewallConfig) -> &mut BTreeMap<String, Self> {
+    fn all_mut(config: &mut FirewallConfig) -> &mut ById<Self> {
         &mut config.schedules
     }
 

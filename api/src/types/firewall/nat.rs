@@ -1,8 +1,7 @@
 use super::resource::{Item, RuleStatus, created_at, one_form, ports, replace, replace_text};
-use super::{FirewallConfig, NatRuleConfig, NatType, RuleProtocol};
+use super::{ById, FirewallConfig, NatRuleConfig, NatType, RuleProtocol};
 use crate::error::ApiError;
 use serde::{Deserialize, Serialize};
-use std::collections::BTreeMap;
 use utoipa::ToSchema;
 
 /// A rule of address translation.
@@ -134,11 +133,11 @@ impl Item for NatRuleConfig {
     type View = NatItem;
     const WHAT: &'static str = "NAT rule";
 
-    fn all(config: &FirewallConfig) -> &BTreeMap<String, Self> {
+    fn all(config: &FirewallConfig) -> &ById<Self> {
         &config.nat
     }
 
-    fn all_mut(config: &mut FirewallConfig) -> &mut BTreeMap<String, Self> {
+    fn all_mut(config: &mut FirewallConfig) -> &mut ById<Self> {
         &mut config.nat
     }
 

@@ -2,7 +2,7 @@
 
 use super::country::{NO_COUNTRY, PREFIX};
 use super::{
-    AliasConfig, AliasType, FirewallConfig, IpVersion, NatRuleConfig, NatType, RuleAction,
+    AliasConfig, AliasType, ById, FirewallConfig, IpVersion, NatRuleConfig, NatType, RuleAction,
     RuleConfig, RuleDirection, RuleProtocol, ScheduleConfig,
 };
 use crate::types::FieldError;
@@ -47,10 +47,7 @@ impl FirewallConfig {
 }
 
 /// Items by priority, and by id among equals.
-pub(super) fn ordered<T>(
-    items: &BTreeMap<String, T>,
-    priority: impl Fn(&T) -> u32,
-) -> Vec<(&String, &T)> {
+pub(super) fn ordered<T>(items: &ById<T>, priority: impl Fn(&T) -> u32) -> Vec<(&String, &T)> {
     let mut all: Vec<_> = items.iter().collect();
     all.sort_by_key(|(_, item)| priority(item));
     all

@@ -1,11 +1,10 @@
 //! The items of the packet filter as single resources, in the words of AiFw.
 
 use super::plan::ordered;
-use super::{FirewallConfig, PRIORITY_DEFAULT};
+use super::{ById, FirewallConfig, PRIORITY_DEFAULT};
 use crate::error::ApiError;
 use model::UnixMs;
 use serde::{Deserialize, Serialize};
-use std::collections::BTreeMap;
 use utoipa::ToSchema;
 
 /// A kind of item that requests make, change and remove one by one.
@@ -18,9 +17,9 @@ pub trait Item: Clone + PartialEq + Sized + Send + Sync + 'static {
     const WHAT: &'static str;
 
     /// All of its kind.
-    fn all(config: &FirewallConfig) -> &BTreeMap<String, Self>;
+    fn all(config: &FirewallConfig) -> &ById<Self>;
     /// The same, to change them.
-    fn all_mut(config: &mut FirewallConfig) -> &mut BTreeMap<String, Self>;
+    fn all_mut(config: &mut FirewallConfig) -> &mut ById<Self>;
     /// A new one that only has what cannot be left off.
     ///
     /// # Errors
@@ -108,6 +107,15 @@ impl FirewallConfig {
         let item = I::all_mut(self).get_mut(id).ok_or_else(|| unknown::<I>(id))?;
         item.take(request)?;
         Ok(item.view(id))
+    }
+
+    /// Changes all items of a kind.
+    pub fn change_all<I: Item>(&mut self, mut change: impl FnMut(&mut I)) {
+        let all = I::all_mut(self);
+        for (id, mut item) in all.clone() {
+            change(&mut item);
+            all.insert(id, item);
+        }
     }
 
     /// Removes an item.
@@ -255,9 +263,8 @@ pub fn item_id(at: UnixMs, random: &[u8; 32]) -> String {
 
 /// Whether two generated ids come from the same octets, as those of a repeated request do.
 fn is_repetition(known: &str, id: &str) -> bool {
-    let random =
-        |id: &str| (id.len() == ID_OCTETS).then(|| id.get(ID_RANDOM_AT..).map(str::to_owned));
-    random(known).flatten().is_some_and(|octets| random(id).flatten() == Some(octets))
+    let random = id.get(ID_RANDOM_AT..).filter(|_| id.len() == ID_OCTETS);
+    random.is_some_and(|random| known.len() == ID_OCTETS && known.ends_with(random))
 }
 
 /// When an item with such an id was made, in seconds since 1970.

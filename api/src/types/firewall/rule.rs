@@ -1,8 +1,7 @@
 use super::resource::{Item, RuleStatus, created_at, one_form, ports, replace, replace_text};
-use super::{FirewallConfig, IpVersion, RuleAction, RuleConfig, RuleDirection, RuleProtocol};
+use super::{ById, FirewallConfig, IpVersion, RuleAction, RuleConfig, RuleDirection, RuleProtocol};
 use crate::error::ApiError;
 use serde::{Deserialize, Serialize};
-use std::collections::BTreeMap;
 use utoipa::ToSchema;
 
 /// A filter rule.
@@ -176,11 +175,11 @@ impl Item for RuleConfig {
     type View = Rule;
     const WHAT: &'static str = "rule";
 
-    fn all(config: &FirewallConfig) -> &BTreeMap<String, Self> {
+    fn all(config: &FirewallConfig) -> &ById<Self> {
         &config.rules
     }
 
-    fn all_mut(config: &mut FirewallConfig) -> &mut BTreeMap<String, Self> {
+    fn all_mut(config: &mut FirewallConfig) -> &mut ById<Self> {
         &mut config.rules
     }
 

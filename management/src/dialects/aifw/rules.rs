@@ -318,8 +318,11 @@ async fn log_blocked(
 ) -> Answer<Done> {
     let edit = |firewall: &mut FirewallConfig| {
         firewall.block_logging &= enabled;
-        let blocks = firewall.rules.values_mut().filter(|rule| rule.action != RuleAction::Pass);
-        blocks.for_each(|rule| rule.log = enabled);
+        firewall.change_all(|rule: &mut RuleConfig| {
+            if rule.action != RuleAction::Pass {
+                rule.log = enabled;
+            }
+        });
         Ok(())
     };
     let who = (&caller).into();
