@@ -262,10 +262,10 @@ impl<'a> Call<'a> {
     }
 
     fn level(mut self, level: ReadLevel) -> Self {
-        self.query = match level {
-            ReadLevel::Linearizable => None,
-            ReadLevel::Local => Some("consistency=local".to_owned()),
-        };
+        if level == ReadLevel::Local {
+            let before = self.query.map(|query| query + "&").unwrap_or_default();
+            self.query = Some(before + "consistency=local");
+        }
         self
     }
 

@@ -12,12 +12,8 @@ use reqwest::Method;
 use serde::de::DeserializeOwned;
 
 /// `?…` of a list of sessions.
-fn list_query(query: &SubscriberQuery, level: ReadLevel) -> Option<String> {
+fn list_query(query: &SubscriberQuery) -> Option<String> {
     let SubscriberQuery { service, limit, after, username, ip, ipv6, mac, search, order } = query;
-    let level = match level {
-        ReadLevel::Linearizable => None,
-        ReadLevel::Local => Some("local".to_owned()),
-    };
     query_of(&[
         ("type", service.map(|service| service.label().to_owned())),
         ("limit", limit.map(|n| n.to_string())),
@@ -28,7 +24,6 @@ fn list_query(query: &SubscriberQuery, level: ReadLevel) -> Option<String> {
         ("mac", mac.map(|mac| mac.to_string())),
         ("search", search.clone()),
         ("order", order.map(|SubscriberOrder::Rate| "rate".to_owned())),
-        ("consistency", level),
     ])
 }
 
@@ -98,8 +93,8 @@ impl Client {
         level: ReadLevel,
     ) -> Result<Answer<SubscriberList>, ClientError> {
         let mut call = Call::new(Method::GET, &["api", "v1", "subscribers"]);
-        call.query = list_query(query, level);
-        self.enveloped(call).await
+        call.query = list_query(query);
+        self.enveloped(call.level(level)).await
     }
 
     /// `GET /api/v1/subscribers/summary`.

@@ -28,9 +28,8 @@ impl Client {
         level: ReadLevel,
     ) -> Result<Answer<LineHistory>, ClientError> {
         let mut call = Call::new(Method::GET, &["api", "v1", "subscribers", "line"]);
-        let local = (level == ReadLevel::Local).then(|| "local".to_owned());
-        call.query = query_of(&[("username", Some(username.to_owned())), ("consistency", local)]);
-        self.enveloped(call).await
+        call.query = query_of(&[("username", Some(username.to_owned()))]);
+        self.enveloped(call.level(level)).await
     }
 
     /// `GET /api/v1/subscribers/disturbances`.

@@ -164,6 +164,22 @@ impl ConnectionQuery {
     }
 }
 
+/// The usual name of a protocol above IP.
+#[must_use]
+pub fn protocol_name(number: u8) -> String {
+    let name = match number {
+        1 => "icmp",
+        6 => "tcp",
+        17 => "udp",
+        47 => "gre",
+        50 => "esp",
+        58 => "icmp6",
+        132 => "sctp",
+        other => return other.to_string(),
+    };
+    name.to_owned()
+}
+
 /// A connection that the kernel tracks.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Connection {

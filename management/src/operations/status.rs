@@ -30,26 +30,12 @@ use std::time::Duration;
 /// How much longer than the comparison its answer may take.
 const ANSWER: Duration = Duration::from_secs(1);
 
-/// The usual name of a protocol above IP.
-fn protocol(number: u8) -> String {
-    let name = match number {
-        1 => "icmp",
-        6 => "tcp",
-        17 => "udp",
-        47 => "gre",
-        50 => "esp",
-        132 => "sctp",
-        other => return other.to_string(),
-    };
-    name.to_owned()
-}
-
 fn connection(flow: &Flow) -> Connection {
     let address = |address: Option<Ipv4Addr>| IpAddr::V4(address.unwrap_or(Ipv4Addr::UNSPECIFIED));
     let seen = if flow.assured { "assured" } else { "new" };
     Connection {
         id: flow.id,
-        protocol: protocol(flow.protocol),
+        protocol: api::types::status::protocol_name(flow.protocol),
         src_addr: address(flow.source.0),
         src_port: flow.source.1,
         dst_addr: address(flow.destination.0),
