@@ -11,8 +11,6 @@
 
 #define ROUTES4_BITS 14
 #define ROUTES6_BITS 12
-/* An answer of the kernel's routes counts for 2^26 ns, 67 ms. */
-#define ROUTE_SHIFT 26
 #define FAMILY_IPV4 2
 #define FAMILY_IPV6 10
 
@@ -71,6 +69,22 @@ struct {
 	__type(key, __u32);
 	__type(value, struct route6);
 } routes6 SEC(".maps");
+
+/* How often the kernel has told the daemon of other routes, rules, links or neighbours. */
+struct {
+	__uint(type, BPF_MAP_TYPE_ARRAY);
+	__uint(max_entries, 1);
+	__type(key, __u32);
+	__type(value, __u32);
+} route_changes SEC(".maps");
+
+/* An answer of the kernel's routes counts until they change, and at most for the rest of a tick of translation. */
+static __always_inline __u32 route_tick(__u64 now)
+{
+	__u32 zero = 0, *count = bpf_map_lookup_elem(&route_changes, &zero);
+
+	return (now >> TICK_SHIFT) + (count ? *(volatile __u32 *)count : 0);
+}
 
 /* What is above the IP header. */
 struct upper {
@@ -224,7 +238,7 @@ static __always_inline void ask(struct xdp_md *ctx, struct core *core, __u32 por
  * translation. */
 static __noinline struct route *route_up4(struct xdp_md *ctx, struct iphdr *ip, __u32 port, __u64 now)
 {
-	__u32 at = ip->daddr * GOLDEN >> (64 - ROUTES4_BITS), tick = now >> ROUTE_SHIFT;
+	__u32 at = ip->daddr * GOLDEN >> (64 - ROUTES4_BITS), tick = route_tick(now);
 	struct route4 *route = bpf_map_lookup_elem(&routes4, &at);
 	struct bpf_fib_lookup fib = {};
 	struct core *core = fast_core();
@@ -254,7 +268,7 @@ static __always_inline bool same_address(const struct in6_addr *a, const struct 
 
 static __noinline struct route *route_up6(struct xdp_md *ctx, struct ipv6hdr *ip, __u32 port)
 {
-	__u32 at = words(&ip->daddr) * GOLDEN >> (64 - ROUTES6_BITS), tick = bpf_ktime_get_coarse_ns() >> ROUTE_SHIFT;
+	__u32 at = words(&ip->daddr) * GOLDEN >> (64 - ROUTES6_BITS), tick = route_tick(bpf_ktime_get_coarse_ns());
 	__be32 flow = *(__be32 *)ip & bpf_htonl(0x0fffffff);
 	struct route6 *route = bpf_map_lookup_elem(&routes6, &at);
 	struct bpf_fib_lookup fib = {};
@@ -293,7 +307,7 @@ static __noinline int fast_up4(struct xdp_md *ctx, struct up_value *session, str
 	if (!core || (void *)(eth + 1) > end || !(is_new ? is_plain4(ip, end, &u) : read4(ip, end, &u)) ||
 	    ip->saddr != session->address)
 		return XDP_PASS;
-	if (!is_new && known && is_fresh(&known->route, ctx, now >> ROUTE_SHIFT)) {
+	if (!is_new && known && is_fresh(&known->route, ctx, route_tick(now))) {
 		route = &known->route;
 	} else {
 		route = route_up4(ctx, ip, session->port, now);

@@ -114,6 +114,7 @@ pub(crate) struct Loaded {
     pub(crate) fences: Fences,
     pub(crate) counts: Counts,
     pub(crate) nat: NatMaps,
+    pub(crate) route_changes: Array<MapData, u32>,
 }
 
 /// Loads programs and maps, the latter from their pins in `pin_dir` if they are there.
@@ -165,8 +166,9 @@ pub(crate) fn load(pin_dir: &Path) -> Result<Loaded, DataplaneError> {
         moved: take(&mut ebpf, "moved")?,
         told: take(&mut ebpf, "told")?,
     };
+    let route_changes = take(&mut ebpf, "route_changes")?;
     let programs = Programs { ebpf, pins, attached: Attached::default() };
-    Ok(Loaded { programs, maps, fences, counts, nat })
+    Ok(Loaded { programs, maps, fences, counts, nat, route_changes })
 }
 
 /// How many processors there can be, and for how many flows of a direction each has places: 32 MB for all of them on most machines.

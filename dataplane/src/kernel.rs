@@ -23,6 +23,7 @@ use crate::network6;
 use crate::nft::Nft;
 use crate::reconcile::{self, Difference};
 use crate::route::{Routes, Via};
+use crate::route_news::RouteNews;
 use crate::table::{Placed, Step, Table};
 use crate::tc::{self, Htb, Ports};
 use crate::ways::{Ways, takes_frames};
@@ -64,6 +65,7 @@ pub(crate) struct Kernel {
     pub(crate) firewall: Mutex<Loaded>,
     pub(crate) nat: Arc<Nat>,
     _sweeper: Sweeper,
+    _route_news: RouteNews,
     former: Former,
     pub(crate) htb: Option<Htb>,
     pub(crate) programs: Mutex<Programs>,
@@ -87,7 +89,7 @@ impl Kernel {
         let interfaces = Interfaces::open()?;
         let there = interfaces.there().await?;
         let devices = Devices::of(&cfg.access, cfg.core.as_deref(), &there)?;
-        let ebpf::Loaded { mut programs, mut maps, fences, counts, nat } =
+        let ebpf::Loaded { mut programs, mut maps, fences, counts, nat, route_changes } =
             ebpf::load(&cfg.pin_dir)?;
         let slots = restore_slots(&maps)?;
         maps.forget_ports(&cfg.access, &devices)?;
@@ -126,6 +128,7 @@ impl Kernel {
             nft,
             firewall: Mutex::default(),
             _sweeper: nat.sweep_always(),
+            _route_news: RouteNews::follow(route_changes)?,
             former: Former::open(),
             nat,
             htb,

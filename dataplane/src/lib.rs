@@ -45,6 +45,7 @@ mod priority;
 mod reconcile;
 mod route;
 mod route6;
+mod route_news;
 mod rtnl;
 mod simulated;
 mod static_route;
@@ -100,7 +101,7 @@ pub struct Dataplane {
 #[derive(Debug)]
 enum Inner {
     Kernel(Box<Kernel>),
-    Simulated(Simulated),
+    Simulated(Box<Simulated>),
 }
 
 impl Dataplane {
@@ -119,7 +120,7 @@ impl Dataplane {
     /// Returns a data plane without a kernel, for development: it remembers and forwards nothing.
     #[must_use]
     pub fn simulated() -> Self {
-        Self { inner: Inner::Simulated(Simulated::default()) }
+        Self { inner: Inner::Simulated(Box::default()) }
     }
 
     /// Adds or changes a group: its virtual MAC, gateways and pool routes. Leaves its fence alone.
@@ -346,6 +347,15 @@ impl Dataplane {
         match &self.inner {
             Inner::Kernel(k) => k.all_counters(),
             Inner::Simulated(s) => s.all_counters(),
+        }
+    }
+
+    /// Returns a number that grows when a session is programmed that may have been so before: its counters begin anew.
+    #[must_use]
+    pub fn counter_resets(&self) -> u64 {
+        match &self.inner {
+            Inner::Kernel(k) => lock(&k.table).returns,
+            Inner::Simulated(s) => s.counter_resets(),
         }
     }
 

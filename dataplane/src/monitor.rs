@@ -192,16 +192,26 @@ fn listen(
     groups: &[u32],
     filter: Option<&[sys::CbpfInsn]>,
 ) -> io::Result<AsyncFd<OwnedFd>> {
+    let prepare = |fd: &OwnedFd| {
+        // Without the right to go above the system's bound the default has to do.
+        let _ = setsockopt(fd, sockopt::RcvBufForce, &RECEIVE_BUFFER_OCTETS);
+        filter.map_or(Ok(()), |filter| sys::attach_filter(fd, filter))
+    };
+    sys::register(subscribe(protocol, groups, prepare)?)
+}
+
+/// A socket that gets the messages of these groups, once it is prepared.
+pub(crate) fn subscribe(
+    protocol: SockProtocol,
+    groups: &[u32],
+    prepare: impl FnOnce(&OwnedFd) -> io::Result<()>,
+) -> io::Result<OwnedFd> {
     let flags = SockFlag::SOCK_CLOEXEC | SockFlag::SOCK_NONBLOCK;
     let fd = socket(AddressFamily::Netlink, SockType::Raw, flags, protocol)?;
-    // Without the right to go above the system's bound the default has to do.
-    let _ = setsockopt(&fd, sockopt::RcvBufForce, &RECEIVE_BUFFER_OCTETS);
-    if let Some(filter) = filter {
-        sys::attach_filter(&fd, filter)?;
-    }
+    prepare(&fd)?;
     let groups = groups.iter().fold(0, |all, group| all | 1 << (group - 1));
     bind(fd.as_raw_fd(), &NetlinkAddr::new(0, groups))?;
-    sys::register(fd)
+    Ok(fd)
 }
 
 /// Receives one message, or the word that some were lost.

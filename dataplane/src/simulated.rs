@@ -102,6 +102,10 @@ impl Simulated {
         state.table.iter().map(|p| (p.entry.id, count(p.entry.id))).collect()
     }
 
+    pub(crate) fn counter_resets(&self) -> u64 {
+        self.lock().table.returns
+    }
+
     pub(crate) fn raise_counters(&self, id: SessionId, by: Counters) -> bool {
         let mut state = self.lock();
         let known = state.table.get(id).is_some();

@@ -30,6 +30,10 @@ pub(crate) struct Table {
     by_address: BTreeMap<Ipv4Addr, SessionId>,
     free: VecDeque<u32>,
     last_index: u32,
+    /// The highest id that it has had.
+    newest: Option<SessionId>,
+    /// How often a session came that may have been there before.
+    pub(crate) returns: u64,
 }
 
 impl Table {
@@ -45,6 +49,7 @@ impl Table {
             }
         }
         table.free = (1..table.last_index).filter(|i| !used.contains(i)).collect();
+        table.newest = table.sessions.keys().next_back().copied();
         table
     }
 
@@ -86,6 +91,12 @@ impl Table {
                 self.remove(other);
             }
             self.put(*entry)?;
+        }
+        let new = before.iter().filter(|(_, was)| was.is_none()).map(|(id, _)| Some(*id));
+        let mut new = new.filter(|id| id.is_some_and(|id| self.sessions.contains_key(&id)));
+        if let Some(first) = new.next() {
+            self.returns += u64::from(first <= self.newest);
+            self.newest = self.newest.max(new.next_back().unwrap_or(first));
         }
         Ok(before
             .into_iter()

@@ -76,6 +76,10 @@ impl Plane for MaybePlane {
     fn raise(&self, id: SessionId, by: Counters) -> bool {
         self.0.as_ref().is_some_and(|d| d.raise_counters(id, by))
     }
+
+    fn resets(&self) -> u64 {
+        self.0.as_ref().map_or(0, |d| d.counter_resets())
+    }
 }
 
 /// The counters of one node: takes in what others report, reports what it counts, answers reads.
@@ -102,13 +106,13 @@ impl Traffic {
     #[must_use]
     pub fn start(local: Local, last: LastCounts, lines: Arc<Lines>) -> Arc<Self> {
         let state = local.store.state();
-        let mut book = Book::new(local.me, rand::random());
+        let plane = MaybePlane(local.dataplane.clone());
+        let mut book = Book::new(local.me, rand::random(), &plane);
         for group in state.groups() {
             if let Some(owner) = group.owner {
                 book.start(group.id, Ownership { owner, epoch: group.epoch });
             }
         }
-        let plane = MaybePlane(local.dataplane.clone());
         let former = state.applied().max(Revision(local.store.status().borrow().last_log));
         let this = Arc::new(Self {
             local,

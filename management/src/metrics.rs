@@ -4,7 +4,6 @@ mod store;
 
 use crate::counters::AccessCounts;
 use crate::process::Process;
-use crate::view::totals;
 use gateway::clock;
 use gateway::fitness::Fault;
 use gateway::member::Member;
@@ -169,10 +168,7 @@ fn groups(text: &mut Text, member: &Member) {
     let state = member.local.store.state();
     for group in state.groups() {
         let label = format!("group=\"{}\"", group.name);
-        let totals = totals(state.sessions_of(group.id));
-        for (n, kind) in
-            [(totals.pppoe, "pppoe"), (totals.dhcp, "dhcp"), (totals.statics, "static")]
-        {
+        for (n, kind) in state.census(group.id).into_iter().zip(["pppoe", "dhcp", "static"]) {
             sessions.push((format!("{{{label},type=\"{kind}\"}}"), n));
         }
         fences.push((format!("{{{label}}}"), u64::from(open.contains_key(&group.id))));

@@ -71,18 +71,11 @@ pub(crate) fn subscribers(
     summaries(&mut state.sessions_after(query.after))
 }
 
-/// Counts sessions by kind.
-pub(crate) fn totals<'a>(sessions: impl Iterator<Item = &'a Arc<Session>>) -> SubscriberTotals {
-    let mut totals = SubscriberTotals::default();
-    for session in sessions {
-        totals.total += 1;
-        match session.kind {
-            SessionKind::Pppoe(_) => totals.pppoe += 1,
-            SessionKind::Dhcp(_) => totals.dhcp += 1,
-            SessionKind::Static(_) => totals.statics += 1,
-        }
-    }
-    totals
+/// The sessions of all groups, by kind.
+pub(crate) fn totals(state: &State) -> SubscriberTotals {
+    let [pppoe, dhcp, statics] =
+        [0, 1, 2].map(|kind| state.groups().map(|g| state.census(g.id)[kind]).sum());
+    SubscriberTotals { total: pppoe + dhcp + statics, pppoe, dhcp, statics }
 }
 
 pub(crate) fn group_name(state: &State, session: &Session) -> String {
@@ -301,7 +294,7 @@ fn group(member: &Member, state: &State, g: &Group, statuses: &Statuses) -> Grou
             }
         })
         .collect();
-    let sessions = totals(state.sessions_of(g.id));
+    let [pppoe, dhcp, statics] = state.census(g.id);
     GroupStatus {
         id: g.id,
         name: g.name.clone(),
@@ -311,11 +304,7 @@ fn group(member: &Member, state: &State, g: &Group, statuses: &Statuses) -> Grou
         epoch: g.epoch,
         fence: g.owner.and_then(fence_of),
         revision: g.revision,
-        sessions: SessionCounts {
-            pppoe: sessions.pppoe,
-            dhcp: sessions.dhcp,
-            statics: sessions.statics,
-        },
+        sessions: SessionCounts { pppoe, dhcp, statics },
         strangers: member.strangers.of(g),
         nodes,
     }

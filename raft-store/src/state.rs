@@ -158,6 +158,8 @@ pub struct State {
 
     sessions: OrdMap<SessionId, Arc<Session>>,
     by_group: OrdSet<(GroupId, SessionId)>,
+    /// How many of each kind a group has.
+    census: OrdMap<GroupId, [u64; 3]>,
     by_address: OrdMap<Ipv4Addr, SessionId>,
     /// First address of each prefix that a session has.
     by_ipv6: OrdMap<Ipv6Addr, SessionId>,
@@ -241,10 +243,20 @@ impl State {
         }
     }
 
+    fn counted(&mut self, session: &Session) -> &mut u64 {
+        let [pppoe, dhcp, statics] = self.census.entry(session.group).or_default();
+        match session.kind {
+            SessionKind::Pppoe(_) => pppoe,
+            SessionKind::Dhcp(_) => dhcp,
+            SessionKind::Static(_) => statics,
+        }
+    }
+
     /// Enters a session into every index. The caller has made sure that nothing of it is taken.
     fn attach(&mut self, session: Arc<Session>) {
         let Session { id, group, attachment, address, nat, .. } = *session;
         self.by_group.insert((group, id));
+        *self.counted(&session) += 1;
         self.by_address.insert(address, id);
         self.by_attachment.insert((group, attachment, id));
         match &session.kind {
@@ -284,6 +296,7 @@ impl State {
         let session = self.sessions.remove(&id)?;
         let Session { group, attachment, address, nat, .. } = *session;
         self.by_group.remove(&(group, id));
+        *self.counted(&session) -= 1;
         self.by_address.remove(&address);
         self.by_attachment.remove(&(group, attachment, id));
         match &session.kind {

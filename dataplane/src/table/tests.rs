@@ -84,6 +84,20 @@ fn a_full_table_refuses_and_stays_as_it_was() {
 }
 
 #[test]
+fn a_session_that_comes_again_is_told_from_those_that_are_new() {
+    let put = |id: u8| SessionChange::Put(session(id.into(), [10, 0, 0, id]));
+    let mut table = Table::restore([Placed { entry: session(5, [10, 0, 0, 5]), index: 9 }]);
+    let mut returns = |changes: &[SessionChange]| {
+        table.apply(changes).unwrap();
+        table.returns
+    };
+    assert_eq!(returns(&[put(8), put(7), put(5)]), 0);
+    assert_eq!(returns(&[SessionChange::Remove(session(8, [10, 0, 0, 8]))]), 0);
+    assert_eq!(returns(&[put(8), put(9)]), 1);
+    assert_eq!(returns(&[put(9), put(10)]), 1);
+}
+
+#[test]
 fn a_restored_table_continues_after_the_highest_index() {
     let placed = Placed { entry: session(5, [10, 0, 0, 5]), index: 9 };
     let mut table = Table::restore([placed]);

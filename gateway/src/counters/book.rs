@@ -24,6 +24,8 @@ pub trait Plane {
     fn totals(&self) -> BTreeMap<SessionId, Counters>;
     /// Adds traffic that others carried; false when the session is not programmed.
     fn raise(&self, id: SessionId, by: Counters) -> bool;
+    /// Grows when a session is programmed anew, and so loses what was added.
+    fn resets(&self) -> u64;
 }
 
 /// An ownership of a group.
@@ -93,20 +95,25 @@ impl Total {
     }
 }
 
-/// The book of one node; its entries are bounded by the sessions that are not over.
+/// The book of one node; its entries are bounded by the sessions that are not over, and those that the kernel had at the start.
 #[derive(Debug)]
 pub struct Book {
     me: NodeId,
     incarnation: u64,
     groups: BTreeMap<GroupId, GroupBook>,
     totals: BTreeMap<SessionId, Total>,
+    /// [`Plane::resets`] at the start, and when stock was taken of a group: until it is another, the book has all that the kernel has.
+    resets: (Option<u64>, BTreeMap<GroupId, u64>),
 }
 
 impl Book {
-    /// An empty book; `incarnation` differs from that of every former process of this node.
+    /// A book with what the kernel brings along from a former process; `incarnation` differs from that of every one of those.
     #[must_use]
-    pub fn new(me: NodeId, incarnation: u64) -> Self {
-        Self { me, incarnation, groups: BTreeMap::new(), totals: BTreeMap::new() }
+    pub fn new(me: NodeId, incarnation: u64, plane: &impl Plane) -> Self {
+        let resets = (Some(plane.resets()), BTreeMap::new());
+        let counted = plane.totals().into_iter().filter(|(_, known)| *known != Counters::default());
+        let totals = counted.map(|(id, known)| (id, Total { known, ..Total::default() })).collect();
+        Self { me, incarnation, groups: BTreeMap::new(), totals, resets }
     }
 
     /// Notes the ownership that the state shows at start, which this node does not take up.
@@ -175,7 +182,12 @@ impl Book {
     /// Makes *known* of all that this node has counted: ownerships may have passed unseen, and what others tell from
     /// now on may include it.
     pub fn lost_track(&mut self, facts: &impl Facts, plane: &impl Plane) {
+        let before = self.totals.len();
         self.totals.retain(|id, _| facts.group_of(*id).is_some());
+        if self.totals.len() < before {
+            // The kernel of a node that has lost its store may be ahead of the log.
+            self.resets = (None, BTreeMap::new());
+        }
         let counting: Vec<(GroupId, Epoch)> =
             self.groups.iter().filter_map(|(id, g)| Some((*id, g.counting?))).collect();
         for (group, epoch) in counting {
@@ -188,8 +200,13 @@ impl Book {
         }
     }
 
-    /// Learns what the kernel brings along from a former process, before it counts on.
+    /// Learns what the kernel has lost or brings along, before it counts on. Subscribers wait for the processor just then, so it looks only if
+    /// there can be news.
     fn take_stock(&mut self, group: GroupId, facts: &impl Facts, plane: &impl Plane) {
+        let resets = plane.resets();
+        if self.resets.1.insert(group, resets).or(self.resets.0) == Some(resets) {
+            return;
+        }
         let kernel = plane.totals();
         for id in facts.sessions_of(group) {
             if let Some(&known) = kernel.get(&id) {
@@ -317,7 +334,7 @@ impl Book {
 
     fn entry(&mut self, id: SessionId, plane: &impl Plane) -> &mut Total {
         self.totals.entry(id).or_insert_with(|| {
-            // While this node counts, the entries of all older sessions are there (`take_stock`).
+            // While this node counts, the entries of all sessions that had counts before are there (`take_stock`).
             Total { known: plane.total(id).unwrap_or_default(), ..Total::default() }
         })
     }

@@ -8,7 +8,7 @@ use super::outbox::{Outbox, Outcome, Owned, frames_of};
 use crate::peer::counts::{Ack, Frame, RECORDS_MAX, Record};
 use dataplane::Counters;
 use model::{Epoch, GroupId, NodeId, Revision, SessionId};
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
 
 const GROUP: GroupId = GroupId(1);
@@ -23,7 +23,7 @@ fn packets(n: u64) -> Counters {
 
 /// A kernel: what it has counted itself and the base that it was given, of programmed sessions.
 #[derive(Debug, Default)]
-struct Kernel(RefCell<BTreeMap<SessionId, (Counters, Counters)>>);
+struct Kernel(RefCell<BTreeMap<SessionId, (Counters, Counters)>>, Cell<u64>);
 
 impl Kernel {
     fn with(sessions: impl IntoIterator<Item = SessionId>) -> Self {
@@ -34,6 +34,7 @@ impl Kernel {
 
     fn program(&self, id: SessionId) {
         self.0.borrow_mut().insert(id, Default::default());
+        self.1.set(self.1.get() + 1);
     }
 
     fn remove(&self, id: SessionId) {
@@ -63,6 +64,10 @@ impl Plane for Kernel {
         *base = base.plus(by);
         true
     }
+
+    fn resets(&self) -> u64 {
+        self.1.get()
+    }
 }
 
 /// The sessions that are not over, all of one group.
@@ -88,7 +93,8 @@ struct Node {
 impl Node {
     fn new(id: NodeId, alive: &Alive) -> Self {
         let sessions = if id == W { vec![] } else { alive.sessions_of(GROUP) };
-        Self { id, kernel: Kernel::with(sessions), book: Book::new(id, id.0) }
+        let kernel = Kernel::with(sessions);
+        Self { id, book: Book::new(id, id.0, &kernel), kernel }
     }
 
     fn own(&mut self, owner: NodeId, epoch: u64, alive: &Alive) {
@@ -244,7 +250,7 @@ fn what_others_know_only_from_this_node_is_not_added_to_it() {
         a.kernel.count(S, 40);
         b.hear(A, &a.frames(1, &alive), &alive);
         if restarted {
-            b.book = Book::new(B, 77);
+            b.book = Book::new(B, 77, &b.kernel);
             b.book.start(GROUP, Ownership { owner: A, epoch: Epoch(1) });
         }
         // An older frame comes after a newer one: B knows more, but only what A has told it.
@@ -260,7 +266,7 @@ fn a_restarted_node_is_believed_what_is_above_the_owners_total() {
     let [mut a, mut b, _] = three(&alive);
     // B takes over without having heard of these, and A comes back with its kernel but a new process.
     a.kernel.count(S, 100);
-    a.book = Book::new(A, 78);
+    a.book = Book::new(A, 78, &a.kernel);
     a.come_by(A, 1, false, &alive);
     a.come_by(B, 2, false, &alive);
     b.own(B, 2, &alive);
@@ -341,15 +347,28 @@ fn a_restarted_standby_goes_on_from_its_kernel_and_one_that_lost_it_from_the_own
         let [a, mut b, _] = three(&alive);
         a.kernel.count(S, 100);
         b.hear(A, &a.frames(1, &alive), &alive);
-        b.book = Book::new(B, 77);
-        b.book.start(GROUP, Ownership { owner: A, epoch: Epoch(1) });
         if !kernel_kept {
             b.kernel.program(S);
         }
+        b.book = Book::new(B, 77, &b.kernel);
+        b.book.start(GROUP, Ownership { owner: A, epoch: Epoch(1) });
         b.hear(A, &a.frames(1, &alive), &alive);
         assert_eq!(b.total(S), packets(100), "kernel kept: {kernel_kept}");
         assert_eq!(b.kernel.total(S), Some(packets(100)), "kernel kept: {kernel_kept}");
     }
+}
+
+#[test]
+fn a_standby_whose_session_was_programmed_anew_gives_its_kernel_the_counts_again_at_a_takeover() {
+    let alive = alive([S.0]);
+    let [a, mut b, _] = three(&alive);
+    a.kernel.count(S, 100);
+    b.hear(A, &a.frames(1, &alive), &alive);
+    b.kernel.program(S);
+    b.own(B, 2, &alive);
+    b.open(2);
+    b.kernel.count(S, 4);
+    assert_eq!(b.kernel.total(S), Some(packets(104)));
 }
 
 #[test]
@@ -363,7 +382,7 @@ fn an_ownership_that_a_restart_finds_in_the_log_tells_nothing() {
     a.own(B, 2, &alive);
     a.hear(B, &b.frames(2, &alive), &alive);
     // The log comes by again, with ownerships that this process has never had.
-    a.book = Book::new(A, 78);
+    a.book = Book::new(A, 78, &a.kernel);
     for (owner, epoch) in [(A, 1), (B, 2)] {
         a.come_by(owner, epoch, false, &alive);
     }

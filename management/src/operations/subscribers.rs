@@ -104,7 +104,7 @@ pub async fn subscriber_totals(
 ) -> Answer<SubscriberTotals> {
     let state = api.read(level).await?;
     let meta = Meta::at(state.applied());
-    Ok(Enveloped(scan(move || view::totals(state.sessions())).await?, meta))
+    Ok(Enveloped(view::totals(&state), meta))
 }
 
 /// Show a session

@@ -187,6 +187,12 @@ impl State {
         self.by_sid.range(from).filter_map(|(_, id)| self.sessions.get(id))
     }
 
+    /// How many sessions a group has: of PPPoE, of DHCP, and static ones. It takes no time.
+    #[must_use]
+    pub fn census(&self, group: GroupId) -> [u64; 3] {
+        self.census.get(&group).copied().unwrap_or_default()
+    }
+
     /// How many PPPoE sessions a group has.
     #[must_use]
     pub fn pppoe_count(&self, group: GroupId) -> usize {

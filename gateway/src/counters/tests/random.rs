@@ -167,11 +167,11 @@ impl World {
         self.up[at] = true;
         self.reported = false;
         let node = &mut self.nodes[at];
-        node.book = Book::new(node.id, self.incarnation);
         if self.rng.random_bool(0.3) && at < 2 {
             // The machine too: its kernel comes back empty.
             node.kernel = Kernel::with(self.alive.sessions_of(GROUP));
         }
+        node.book = Book::new(node.id, self.incarnation, &node.kernel);
         // From its snapshot, which may be old: the log comes by again.
         self.former[at] = self.former[at].max(self.followed[at]);
         self.followed[at] = self.rng.random_range(0..=self.followed[at]);

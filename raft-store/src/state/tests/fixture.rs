@@ -389,6 +389,14 @@ fn check_pools(state: &State) {
     for group in state.groups() {
         let used = state.by_sid.keys().filter(|(id, _)| *id == group.id).count();
         assert_eq!(state.pppoe_count(group.id), used);
+        let of_kind = |is: fn(&SessionKind) -> bool| {
+            state.sessions_of(group.id).filter(|s| is(&s.kind)).count() as u64
+        };
+        let (dhcp, statics) = (
+            of_kind(|k| matches!(k, SessionKind::Dhcp(_))),
+            of_kind(|k| matches!(k, SessionKind::Static(_))),
+        );
+        assert_eq!(state.census(group.id), [used as u64, dhcp, statics]);
         assert_eq!(state.pppoe_after(group.id, 0).count(), used);
         let lines: BTreeSet<_> = state.sessions_of(group.id).map(|s| s.attachment.line()).collect();
         assert!(state.lines_of(group.id).eq(lines), "lines of {}", group.name);
