@@ -12,6 +12,8 @@ mod policy;
 mod radius;
 mod services;
 mod tls;
+mod updates;
+mod uplinks;
 mod vpn;
 
 pub use events::EventFollower;

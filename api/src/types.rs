@@ -34,6 +34,8 @@ pub mod service;
 pub mod status;
 mod subscriber;
 mod system;
+pub mod updates;
+pub mod uplinks;
 pub mod vpn;
 pub mod webhook;
 pub mod zone;

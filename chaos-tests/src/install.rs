@@ -1,5 +1,7 @@
 //! From the Debian package to the first failover, as the operator guide tells it, on three machines with systemd.
 
+mod orders;
+
 use crate::lab::cluster::{PASSWORD, eventually, user_name};
 use crate::lab::machine::{self, Machine};
 use crate::lab::subscribers::{Plan, Subscribers};
@@ -17,6 +19,7 @@ const PATIENCE: Duration = Duration::from_secs(30);
 const EXAMPLES: &str = "usr/share/doc/tandem/examples";
 /// The group of the examples.
 const GROUP: &str = "south";
+const ADMIN_PASSWORD: &str = "change-this-password";
 /// Numbers of `linux/capability.h`: NET_ADMIN, NET_RAW, PERFMON, BPF.
 const CAPABILITIES: u64 = (1 << 12) | (1 << 13) | (1 << 38) | (1 << 39);
 /// A witness needs no capability, as the guide says. The short watchdog is to be lived with from here on.
@@ -60,7 +63,7 @@ struct Site {
 /// What did not come out as the operator guide promises.
 pub async fn run(args: InstallArgs) -> Result<()> {
     let machines = (0..=DATA_NODES).map(Machine::start).collect::<Result<_>>()?;
-    let site = Site { machines, quiet: args.json };
+    let mut site = Site { machines, quiet: args.json };
     let outcome = site.all(&args).await;
     if outcome.is_err() {
         for machine in &site.machines {
@@ -78,7 +81,7 @@ pub async fn run(args: InstallArgs) -> Result<()> {
 }
 
 impl Site {
-    async fn all(&self, args: &InstallArgs) -> Result<usize> {
+    async fn all(&mut self, args: &InstallArgs) -> Result<usize> {
         self.boot().await?;
         self.install(args)?;
         self.make_cluster().await?;
@@ -91,6 +94,7 @@ impl Site {
         self.crash(&subscribers).await?;
         self.upgrade()?;
         self.maintain(&subscribers).await?;
+        self.orders(&subscribers).await?;
         let kept = subscribers.kept(&mark);
         ensure!(kept.kept == kept.sessions, "{kept:?}");
         self.hang().await?;
@@ -165,7 +169,7 @@ impl Site {
         let made = ctl(first, &["cluster", "init", "--config", "/root/cluster.toml"])?;
         let fingerprint = field(&made, "/ca_fingerprint")?;
         let login = ["--fingerprint", &fingerprint, "login", "--username", "admin"];
-        first.run_with("bngctl", &login, &[("BNGCTL_PASSWORD", "change-this-password")])?;
+        first.run_with("bngctl", &login, &[("BNGCTL_PASSWORD", ADMIN_PASSWORD)])?;
         for (machine, name, role) in [(second, "bng2", "data"), (witness, "witness", "witness")] {
             let token = ctl(first, &["cluster", "token", "--name", name, "--role", role])?;
             ctl(machine, &["cluster", "join", &field(&token, "/token")?])?;

@@ -10,6 +10,7 @@ use crate::group::GroupCommand;
 use crate::key::KeyCommand;
 use crate::lease::LeaseCommand;
 use crate::login::LoginArgs;
+use crate::machine::MachineCommand;
 use crate::nat::NatCommand;
 use crate::node::NodeCommand;
 use crate::policy::PolicyCommand;
@@ -20,6 +21,7 @@ use crate::service::{DnsCommand, ServiceCommand, TimeCommand};
 use crate::session::SessionCommand;
 use crate::subscriber::SubscriberCommand;
 use crate::top::TopArgs;
+use crate::uplinks::UplinkCommand;
 use crate::user::UserCommand;
 use crate::vpn::VpnCommand;
 use crate::webhook::WebhookCommand;
@@ -123,9 +125,15 @@ pub(crate) enum Command {
     /// The name service of subscribers; its settings are `dns` of the configuration.
     #[command(subcommand)]
     Dns(DnsCommand),
-    /// Tunnels of WireGuard; their settings are `vpn` of the configuration.
+    /// Tunnels of WireGuard and IPsec; their settings are `vpn` of the configuration.
     #[command(subcommand)]
     Vpn(VpnCommand),
+    /// Several ways out; their settings are `uplinks` of the configuration.
+    #[command(subcommand)]
+    Uplink(UplinkCommand),
+    /// Packages and power of the machine below the node that answers.
+    #[command(subcommand)]
+    Machine(MachineCommand),
     /// What happens to subscribers.
     #[command(subcommand)]
     Events(EventsCommand),

@@ -15,6 +15,7 @@ mod group;
 mod key;
 mod lease;
 mod login;
+mod machine;
 mod nat;
 mod node;
 mod output;
@@ -29,6 +30,7 @@ mod session;
 mod subscriber;
 mod system;
 mod top;
+mod uplinks;
 mod user;
 mod vpn;
 mod webhook;
@@ -85,6 +87,8 @@ async fn run(cli: Cli) -> Result<(), CliError> {
         Command::Config(command) => config::run(&cli.global, command).await,
         Command::Service(command) => service::run(&cli.global, command).await,
         Command::Vpn(command) => vpn::run(&cli.global, command).await,
+        Command::Uplink(command) => uplinks::run(&cli.global, command).await,
+        Command::Machine(command) => machine::run(&cli.global, command).await,
         Command::Time(command) => service::time(&cli.global, command).await,
         Command::Dns(command) => service::dns(&cli.global, command).await,
         Command::Events(command) => events::run(&cli.global, command).await,

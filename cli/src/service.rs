@@ -17,6 +17,36 @@ pub(crate) enum ServiceCommand {
     ///
     /// Example: bngctl service list
     List,
+    /// Run one on every data node.
+    ///
+    /// Example: bngctl service start bgp
+    Start {
+        /// As the list has it.
+        name: String,
+    },
+    /// Start one anew on every data node, on all at once.
+    ///
+    /// Example: bngctl service restart ipsec
+    Restart {
+        /// As the list has it.
+        name: String,
+    },
+    /// End one on every data node.
+    ///
+    /// Example: bngctl service stop ipsec
+    Stop {
+        /// As the list has it.
+        name: String,
+    },
+    /// What one has said on the node that answers.
+    ///
+    /// Example: bngctl service logs bgp --lines 50
+    Logs {
+        /// As the list has it.
+        name: String,
+        #[command(flatten)]
+        which: LogArgs,
+    },
 }
 
 #[derive(Subcommand)]
@@ -92,9 +122,18 @@ pub(crate) struct LogArgs {
 }
 
 pub(crate) async fn run(global: &Global, command: ServiceCommand) -> Result<(), CliError> {
+    let (client, json) = (global.client()?, global.json);
     match command {
-        ServiceCommand::List => {
-            output::answer(global.json, &global.client()?.services().await?, list_table)
+        ServiceCommand::List => output::answer(json, &client.services().await?, list_table),
+        ServiceCommand::Start { name } => {
+            switch(json, &client, &["services", &name], "start").await
+        }
+        ServiceCommand::Restart { name } => {
+            switch(json, &client, &["services", &name], "restart").await
+        }
+        ServiceCommand::Stop { name } => switch(json, &client, &["services", &name], "stop").await,
+        ServiceCommand::Logs { name, which } => {
+            logs(json, &client, &["services", &name], which).await
         }
     }
 }

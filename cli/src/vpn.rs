@@ -1,11 +1,11 @@
-//! Tunnels of WireGuard and their peers.
+//! Tunnels of WireGuard with their peers, and those of IPsec to other sites.
 
 use crate::error::CliError;
 use crate::format::{maybe, octets, yes};
 use crate::global::Global;
 use crate::output;
-use api::types::config::{PeerConfig, TunnelConfig};
-use api::types::vpn::{Peer, Tunnel, TunnelStatus};
+use api::types::config::{IpsecTunnelConfig, PeerConfig, TunnelConfig};
+use api::types::vpn::{IpsecTunnel, Peer, Tunnel, TunnelStatus};
 use clap::Subcommand;
 
 #[derive(Subcommand)]
@@ -71,6 +71,30 @@ pub(crate) enum VpnCommand {
         /// Id of the peer.
         peer: String,
     },
+    /// The tunnels of IPsec, and whether they are up.
+    ///
+    /// Example: bngctl vpn sites
+    Sites,
+    /// Make a tunnel of IPsec to another site, with a key of its own.
+    ///
+    /// Example: bngctl vpn add-site 198.51.100.7 --local 100.64.0.0/16 --remote 192.168.7.0/24
+    AddSite {
+        /// The address of its gateway.
+        address: std::net::Ipv4Addr,
+        /// A network on this side; may be repeated.
+        #[arg(long, value_name = "NETWORK")]
+        local: Vec<String>,
+        /// A network on its side; may be repeated.
+        #[arg(long, value_name = "NETWORK")]
+        remote: Vec<String>,
+    },
+    /// Print the file that a site needs, for strongSwan's swanctl.
+    ///
+    /// Example: bngctl vpn site-file 3f2a6c0d9e1b7a55 > tandem.conf
+    SiteFile {
+        /// Id of the tunnel.
+        id: String,
+    },
 }
 
 pub(crate) async fn run(global: &Global, command: VpnCommand) -> Result<(), CliError> {
@@ -108,6 +132,32 @@ pub(crate) async fn run(global: &Global, command: VpnCommand) -> Result<(), CliE
             let files = client.peer_files(&tunnel, &peer).await?;
             output::answer(json, &files, |files| files.split_tunnel.expose().trim_end().to_owned())
         }
+        VpnCommand::Sites => {
+            output::answer(json, &client.ipsec_tunnels().await?, |all| sites(&all.tunnels))
+        }
+        VpnCommand::AddSite { address, local, remote } => {
+            let (remote_addr, local_networks, remote_networks) = (address, local, remote);
+            let new = IpsecTunnelConfig {
+                remote_addr,
+                local_networks,
+                remote_networks,
+                ..Default::default()
+            };
+            output::answer(
+                json,
+                &client.create_ipsec_tunnel(&new).await?,
+                |IpsecTunnel { id, .. }| {
+                    format!(
+                        "tunnel {id} is made; the file for its other end: bngctl vpn site-file {id}"
+                    )
+                },
+            )
+        }
+        VpnCommand::SiteFile { id } => {
+            output::answer(json, &client.ipsec_file(&id).await?, |file| {
+                file.swanctl.expose().trim_end().to_owned()
+            })
+        }
         VpnCommand::Revoke { tunnel, peer } => {
             let gone = client.delete_peer(&tunnel, &peer).await?;
             output::answer(json, &gone, |gone| format!("peer {} can connect no more", gone.id))
@@ -126,6 +176,24 @@ fn tunnels(all: &[Tunnel]) -> String {
             peer_count.to_string(),
             public_key.clone(),
             tunnel.name.clone(),
+        ]);
+    }
+    output::rows(&table)
+}
+
+fn sites(all: &[IpsecTunnel]) -> String {
+    let mut table =
+        output::table(&["ID", "GATEWAY", "NETWORKS", "UP", "NODE", "IN", "OUT", "PROBLEM"]);
+    for IpsecTunnel { id, config, state, .. } in all {
+        table.add_row([
+            id.clone(),
+            config.remote_addr.to_string(),
+            config.remote_networks.join(","),
+            yes(state.is_up).to_owned(),
+            maybe(state.node.as_ref()),
+            octets(state.bytes_in),
+            octets(state.bytes_out),
+            maybe(state.problem.as_ref()),
         ]);
     }
     output::rows(&table)

@@ -11,6 +11,7 @@
 
 #define ROUTES4_BITS 14
 #define ROUTES6_BITS 12
+#define PROTECTED_MAX 2048
 #define FAMILY_IPV4 2
 #define FAMILY_IPV6 10
 
@@ -69,6 +70,22 @@ struct {
 	__type(key, __u32);
 	__type(value, struct route6);
 } routes6 SEC(".maps");
+
+/* Networks behind tunnels of IPsec, of which the kernel's routes say nothing. */
+struct {
+	__uint(type, BPF_MAP_TYPE_LPM_TRIE);
+	__uint(max_entries, PROTECTED_MAX);
+	__uint(map_flags, BPF_F_NO_PREALLOC);
+	__type(key, struct nat_key);
+	__type(value, __u32);
+} protected SEC(".maps");
+
+static __always_inline bool is_protected(__be32 address)
+{
+	struct nat_key key = { .prefix_len = 32, .address = address };
+
+	return bpf_map_lookup_elem(&protected, &key);
+}
 
 /* How often the kernel has told the daemon of other routes, rules, links or neighbours. */
 struct {
@@ -252,10 +269,10 @@ static __noinline struct route *route_up4(struct xdp_md *ctx, struct iphdr *ip, 
 		route->route.tos = fib.tos = ip->tos;
 		fib.family = FAMILY_IPV4;
 		ask(ctx, core, port, &route->route, &fib, tick);
-		/* What is for our own public addresses turns round in the stack. */
-		if (public_slot(route->to))
-			route->route.mtu = 0;
 	}
+	/* What is for our own public addresses turns round in the stack, which also encrypts. No route changes with either. */
+	if (public_slot(route->to) || is_protected(route->to))
+		return NULL;
 	return route->route.mtu ? &route->route : NULL;
 }
 
@@ -500,7 +517,7 @@ static __always_inline int down4(struct xdp_md *ctx, struct core *core, struct e
 		return m ? XDP_PASS : drop_stranger(ip->daddr);
 	if (m ? !is_of(&at, m, &session->block) : session->block.size != 0)
 		return XDP_PASS;
-	if (!is_whole)
+	if (!is_whole || is_protected(ip->saddr))
 		return XDP_PASS;
 	if (banned(ip->saddr, ip->daddr, ip->protocol) || (m && is_banned(inside, ip->protocol)))
 		return drop_xdp(DROP_BANNED);

@@ -348,6 +348,8 @@ pub struct Door {
     pub address: Ipv4Addr,
     /// Their UDP ports: nothing else is reached there.
     pub ports: BTreeSet<u16>,
+    /// Networks behind peers of IPsec. Their packets go through the stack, and pass the core only encrypted.
+    pub protected: BTreeSet<ipnet::Ipv4Net>,
 }
 
 #[cfg(test)]

@@ -67,6 +67,8 @@ pub(crate) struct Maps {
     pub(crate) nat_networks: LpmTrie<MapData, [u8; 4], u32>,
     /// Networks of the addresses that they are translated to, with the slot of their group.
     pub(crate) nat_public: LpmTrie<MapData, [u8; 4], u32>,
+    /// Networks behind tunnels of IPsec; the value means nothing.
+    pub(crate) protected: LpmTrie<MapData, [u8; 4], u32>,
     /// Outside ends that operators' rules translate.
     pub(crate) forwards: HashMap<MapData, EndKey, u32>,
     pub(crate) has_nat_rules: Array<MapData, u32>,
@@ -151,6 +153,7 @@ pub(crate) fn load(pin_dir: &Path) -> Result<Loaded, DataplaneError> {
         core_device: take(&mut ebpf, "core_device")?,
         nat_networks: take(&mut ebpf, "nat_networks")?,
         nat_public: take(&mut ebpf, "nat_public")?,
+        protected: take(&mut ebpf, "protected")?,
         forwards: take(&mut ebpf, "forwards")?,
         has_nat_rules: take(&mut ebpf, "has_nat_rules")?,
         bans: take(&mut ebpf, "bans")?,

@@ -32,9 +32,15 @@ impl Choice {
                     | RuleAttribute::DestinationPortRange(_)
             )
         };
-        if rule.attributes.iter().any(looks_at_ports) {
+        let has = |attribute| rule.attributes.contains(&attribute);
+        // Among several uplinks the kernel chooses by the source, too.
+        let is_uplinks = has(RuleAttribute::Protocol(crate::uplinks::PROTOCOL));
+        if has(RuleAttribute::Iifname("lo".to_owned())) {
+            // It is about the machine's own packets.
+            Self::Nothing
+        } else if rule.attributes.iter().any(looks_at_ports) {
             Self::Ports
-        } else if rule.header.src_len > 0 || rule.header.tos > 0 {
+        } else if rule.header.src_len > 0 || rule.header.tos > 0 || is_uplinks {
             Self::Source
         } else {
             Self::Nothing
@@ -77,6 +83,16 @@ impl Forwarding {
 }
 
 impl Dataplane {
+    /// Looks anew at the kernel's rules for routing tables, which say what the short way has to mind.
+    ///
+    /// # Errors
+    /// [`DataplaneError`] with what the kernel says.
+    pub async fn follow_routing_rules(&self) -> Result<(), DataplaneError> {
+        let Inner::Kernel(kernel) = &self.inner else { return Ok(()) };
+        let _working = kernel.work.lock().await;
+        kernel.open_fast().await
+    }
+
     /// Returns how the packets of a session are forwarded; `None` when it is not programmed.
     #[must_use]
     pub fn forwarding(&self, id: SessionId) -> Option<Forwarding> {

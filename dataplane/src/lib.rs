@@ -55,6 +55,7 @@ mod sys;
 mod table;
 mod tc;
 mod tool;
+pub mod uplinks;
 mod ways;
 pub mod wireguard;
 

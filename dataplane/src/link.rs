@@ -214,10 +214,15 @@ fn interface_error(name: &str, action: &'static str, source: io::Error) -> Datap
     }
 }
 
-/// Writes a setting below `/proc/sys`, unless it has the value already.
-fn sysctl(path: &str, value: &'static str) -> Result<(), DataplaneError> {
+/// A setting below `/proc/sys`, if the kernel has it.
+pub(crate) fn read_sysctl(path: &str) -> Option<String> {
+    Some(fs::read_to_string(format!("{SYSCTLS}/{path}")).ok()?.trim().to_owned())
+}
+
+/// Writes one, unless it has the value already.
+pub(crate) fn sysctl(path: &str, value: &'static str) -> Result<(), DataplaneError> {
     let file = format!("{SYSCTLS}/{path}");
-    if fs::read_to_string(&file).is_ok_and(|now| now.trim() == value) {
+    if read_sysctl(path).is_some_and(|now| now == value) {
         return Ok(());
     }
     fs::write(&file, value).map_err(|source| DataplaneError::Sysctl {

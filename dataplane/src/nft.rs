@@ -10,6 +10,8 @@ use std::net::Ipv4Addr;
 
 /// Octets of IPv6 and TCP headers without options, between MTU and MSS. RFC 9293 §3.7.1.
 const TCP6_HEADERS_OCTETS: u16 = 60;
+/// What fits into 1500 octets with ESP in UDP, whatever the cipher.
+const IPSEC_MSS_OCTETS: u16 = 1360;
 /// Pools with this MTU or more need no clamping.
 const ETHERNET_MTU_OCTETS: u16 = 1500;
 
@@ -232,6 +234,10 @@ fn port_set(ports: &BTreeSet<u16>) -> String {
 fn tunnels(s: &mut String, t: &str, door: &Door, core: Option<(&str, u8)>) {
     let Door { address, ports, .. } = door;
     let (there, ports) = (format!("add rule inet {t} input ip daddr {address}"), port_set(ports));
+    if !door.protected.is_empty() {
+        let _ = writeln!(s, "{there} meta l4proto esp accept");
+        protect(s, t, door, core.map(|(core, _)| core));
+    }
     let _ = writeln!(
         s,
         "{there} udp dport {ports} accept\n\
@@ -247,6 +253,28 @@ fn tunnels(s: &mut String, t: &str, door: &Door, core: Option<(&str, u8)>) {
         "add chain inet {t} fenced {{ type filter hook postrouting priority srcnat + 20 ; policy accept ; }}\n\
          add rule inet {t} fenced meta mark {MARK:#x} oifname \"{core}\" meta mark set {fenced:#x}"
     );
+}
+
+/// What comes out of IPsec has the core as its interface, and is none of the strangers that later rules keep from private addresses. Without keys,
+/// as just after a takeover, nothing passes in the clear.
+fn protect(s: &mut String, t: &str, door: &Door, core: Option<&str>) {
+    let Some(core) = core else { return };
+    let rule = format!("add rule inet {t} forward");
+    for net in &door.protected {
+        let (from, to) = (format!("ip saddr {net}"), format!("ip daddr {net}"));
+        for way in [&from, &to] {
+            let _ = writeln!(
+                s,
+                "{rule} {way} tcp flags syn tcp option maxseg size set {IPSEC_MSS_OCTETS}"
+            );
+        }
+        let _ = writeln!(
+            s,
+            "{rule} iifname \"{core}\" {from} meta ipsec exists accept\n\
+             {rule} iifname \"{core}\" {from} counter drop\n\
+             {rule} oifname \"{core}\" {to} rt ipsec missing counter drop"
+        );
+    }
 }
 
 /// Questions come untracked, so answers must not be taken for new flows.

@@ -70,6 +70,22 @@ pub async fn keep_only(names: &[&str]) -> Result<(), DataplaneError> {
     Ok(())
 }
 
+/// Makes the address that peers dial the machine's own, for tunnels without a device; `None` takes it away.
+///
+/// # Errors
+/// What `ip` says.
+pub async fn answer_at(address: Option<std::net::Ipv4Addr>) -> Result<(), DataplaneError> {
+    const OURS: &str = "dev lo label lo:vpn";
+    let there = IP.run(&["-oneline", "-batch", "-"], &format!("address show {OURS}\n")).await?;
+    let lines = match address {
+        Some(address) if there.contains(&format!(" {address}/")) => return Ok(()),
+        Some(address) => format!("address flush {OURS}\naddress replace {address}/32 {OURS}\n"),
+        None if there.trim().is_empty() => return Ok(()),
+        None => format!("address flush {OURS}\n"),
+    };
+    IP.run(&["-4", "-batch", "-"], &lines).await.map(drop)
+}
+
 /// What WireGuard knows of a device and its peers, as `wg show DEVICE dump` prints it: with its secrets.
 ///
 /// # Errors

@@ -1,9 +1,10 @@
-//! Daemons of others that run beside ours on every data node, one for the time and one for names.
+//! Daemons of others that run beside ours on every data node: for the time, for names, for BGP and for the keys of IPsec.
 //!
-//! The replicated configuration says what they do. Each data node writes their files (`chrony`, `unbound`), lets their own checkers judge them
+//! The replicated configuration says what they do. Each data node writes their files (`chrony`, `unbound`, `frr`, `charon`), lets their own checkers judge them
 //! before a commit, and keeps them running (`keeper`), on standbys as on the owner: whoever takes a group over answers at once.
 
 mod blocked;
+mod charon;
 mod chrony;
 mod daemon;
 mod files;
@@ -16,8 +17,10 @@ mod site;
 mod unbound;
 
 pub use blocked::{is_used, names_key, names_of};
+pub(crate) use charon::socket as charon_socket;
 pub use chrony::{Heard, TIME, Tracking, sources, tracking};
-pub use daemon::Daemon;
+pub use daemon::{Daemon, has_units};
+pub use runner::systemctl;
 pub use unbound::{DNS, Statistics};
 
 use crate::peer::Local;
@@ -33,10 +36,11 @@ use raft_store::State;
 use site::Site;
 use std::path::PathBuf;
 use std::sync::Arc;
-use tokio::sync::{Notify, watch};
+use std::time::SystemTime;
+use tokio::sync::{Mutex, Notify, watch};
 
 /// All of them.
-pub const DAEMONS: [&Daemon; 2] = [&TIME, &DNS];
+pub const DAEMONS: [&Daemon; 5] = [&TIME, &DNS, &frr::BGP, &frr::ZEBRA, &charon::IPSEC];
 
 /// Whether companions run on this node: it is a data node, and its machine is its own.
 #[must_use]
@@ -53,7 +57,8 @@ pub struct Change {
 
 /// Whether both configurations say the same of companions, whose plans look at no other sections.
 fn has_same_settings(a: &Configuration, b: &Configuration) -> bool {
-    a.time == b.time && a.dns == b.dns
+    let vpn = |of: &Configuration| (of.vpn.address, of.vpn.group.clone(), of.vpn.ipsec.clone());
+    a.time == b.time && a.dns == b.dns && a.bgp == b.bgp && vpn(a) == vpn(b)
 }
 
 /// What companions would do otherwise with `after` than with `before`; those that end are left out.
@@ -67,7 +72,7 @@ pub fn changes(
     if has_same_settings(before, after) {
         return Vec::new();
     }
-    let site = Site::of(state);
+    let site = Site::of(state, local.me);
     let change = |daemon: &'static Daemon| {
         let places = Places::of(daemon, &local.config.name);
         let plan = |config| (daemon.plan)(config, &site, &places);
@@ -80,7 +85,7 @@ pub fn changes(
 impl Change {
     /// Why the daemon of this node would not start so; `None` also where it is not installed.
     pub async fn refusal(&self) -> Option<String> {
-        let (checker, arguments) = self.daemon.checker;
+        let (checker, arguments) = self.daemon.checker?;
         match checker.run(arguments, &self.judged).await {
             // Who lacks the package is told by name.
             Ok(_) | Err(DataplaneError::ToolMissing { .. }) => None,
@@ -93,6 +98,15 @@ impl Change {
 pub async fn name_statistics(local: &Local) -> Option<Statistics> {
     let places = Places::of(&DNS, &local.config.name);
     unbound::statistics(&places.main_file(&DNS)).await
+}
+
+/// The folder with the sockets of the FRR that speaks BGP on this node, when it is another than Debian's.
+#[must_use]
+pub fn frr_socket(local: &Local) -> Option<PathBuf> {
+    if crate::settings::running(&local.store.state()).config.bgp.enabled {
+        return Some(Places::of(&frr::BGP, &local.config.name).state);
+    }
+    local.config.dataplane.as_ref()?.frr_socket.clone()
 }
 
 /// The companions of this node.
@@ -108,6 +122,8 @@ struct Companion {
     log: Log,
     condition: watch::Receiver<Condition>,
     asked: Arc<Notify>,
+    /// The version of its program, as of when that was changed last: asking takes a process.
+    version: Mutex<(Option<SystemTime>, String)>,
 }
 
 impl Companions {
@@ -122,8 +138,8 @@ impl Companions {
             let (log, asked) = (Log::of(daemon), Arc::new(Notify::new()));
             let (tell, condition) = watch::channel(Condition::default());
             let keeper = Keeper::new((daemon, places, log.clone()), tell, asked.clone());
-            tokio::spawn(keeper.run(local.store.clone()));
-            Companion { daemon, log, condition, asked }
+            tokio::spawn(keeper.run(local.store.clone(), local.me));
+            Companion { daemon, log, condition, asked, version: Mutex::default() }
         };
         let frr_socket = local.config.dataplane.as_ref().and_then(|plane| plane.frr_socket.clone());
         Self { all: DAEMONS.into_iter().map(start).collect(), frr_socket }
@@ -133,7 +149,7 @@ impl Companions {
         self.all.iter().find(|companion| companion.daemon.name == name)
     }
 
-    /// How they are, and FRR where it is installed.
+    /// How they are, and the machine's own FRR where it is installed.
     pub async fn list(&self) -> Vec<ServiceInfo> {
         if self.all.is_empty() {
             return Vec::new();
@@ -189,15 +205,24 @@ impl Companions {
 }
 
 impl Companion {
+    async fn version(&self) -> String {
+        let changed = self.daemon.path().metadata().and_then(|file| file.modified()).ok();
+        let mut known = self.version.lock().await;
+        if known.0 != changed {
+            *known = (changed, self.daemon.version().await);
+        }
+        known.1.clone()
+    }
+
     async fn info(&self) -> ServiceInfo {
         let Condition { enabled, running, deaths, problem } = self.condition.borrow().clone();
         let installed = self.daemon.is_installed();
         ServiceInfo {
             name: self.daemon.name.to_owned(),
-            program: self.daemon.tool.program.to_owned(),
+            program: self.daemon.program().to_owned(),
             package: self.daemon.tool.package.to_owned(),
             installed,
-            version: if installed { self.daemon.version().await } else { String::new() },
+            version: self.version().await,
             enabled,
             running,
             restarts: deaths,

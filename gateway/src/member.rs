@@ -31,6 +31,7 @@ use crate::strangers::{self, Strangers};
 use crate::supervisor;
 use crate::timekeeper;
 use crate::tunnels::Tunnels;
+use crate::uplinks::Uplinks;
 use crate::waiting::{WaitingList, tell};
 use dataplane::{Dataplane, DataplaneError, Interfaces, Link, PacketSocket};
 use futures::future::BoxFuture;
@@ -117,6 +118,8 @@ pub struct Member {
     pub logged: Logged,
     /// Tunnels that end here.
     pub tunnels: Tunnels,
+    /// Ways out, and what probes say of them.
+    pub uplinks: Uplinks,
     /// Daemons of others that run beside this one.
     pub companions: Companions,
 }
@@ -250,6 +253,7 @@ impl Member {
             mappings: Arc::default(),
             logged: Logged::default(),
             tunnels: Tunnels::default(),
+            uplinks: Uplinks::default(),
             companions: Companions::start(&local),
         });
         answers::answer_requests(&member, above);
@@ -329,6 +333,7 @@ fn spawn_beside(member: &Member) {
     tokio::spawn(countries::watch(local().store, member.recheck.clone()));
     tokio::spawn(member.logged.clone().run(local()));
     tokio::spawn(member.tunnels.clone().run(local()));
+    tokio::spawn(member.uplinks.clone().run(local()));
     tokio::spawn(strangers::watch(local(), member.strangers.clone()));
     tokio::spawn(ownership::tell_gaps(local()));
 }

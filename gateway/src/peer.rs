@@ -112,6 +112,13 @@ pub enum Request {
         /// Its device.
         name: String,
     },
+    /// How are your tunnels of IPsec? Answered with an [`api::types::vpn::IpsecState`] for each id.
+    Ipsec,
+    /// Something about your ways out.
+    Uplinks {
+        /// What.
+        about: AboutUplinks,
+    },
     /// Whom have you refused? Answered with a list of [`crate::access::Refused`].
     Refused,
     /// Which RADIUS servers answer you? Answered with a list of [`api::types::radius::RadiusServerStatus`].
@@ -143,6 +150,20 @@ pub enum Request {
     Return,
     /// Certificate and key of the cluster's authority, for a member that has just joined.
     Authority,
+}
+
+/// What [`Request::Uplinks`] asks. The answers are types of [`api::types::uplinks`].
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum AboutUplinks {
+    /// How are they? `NodeUplinks`.
+    Status,
+    /// What have you seen of this gateway? `GatewayHistory`.
+    History(String, api::types::uplinks::SlaWindow),
+    /// Probe it now. `GatewayHealth`.
+    Probe(String),
+    /// Which way do your flows take, and would they with these policies? `UplinkFlowList`.
+    Flows(Option<api::types::uplinks::PreviewRequest>),
 }
 
 /// Answer to [`Request::Candidate`].

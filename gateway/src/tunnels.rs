@@ -1,12 +1,13 @@
-//! Tunnels of WireGuard, on the owner of their group alone: two nodes with one key would take peers away from each other.
+//! Tunnels, on the owner of their group alone: two nodes with one key would take peers away from each other.
 //!
-//! Keys of sessions stay behind in a takeover. A peer that gets no answer makes new ones after 15 s.
+//! Keys of sessions stay behind in a takeover. A peer of WireGuard that gets no answer makes new ones after 15 s.
 
 use crate::clock;
+use crate::ipsec::Ipsec;
 use crate::peer::Local;
 use crate::settings::{replaced, running, version};
 use api::types::config::{TunnelConfig, VpnConfig};
-use api::types::vpn::{PeerState, TunnelStatus};
+use api::types::vpn::{IpsecState, PeerState, TunnelStatus};
 use dataplane::Door;
 use dataplane::wireguard::{self, Device, MARK};
 use model::{GroupId, Secret};
@@ -22,12 +23,20 @@ use tracing::{debug, info, warn};
 const LOOK: Duration = Duration::from_secs(3);
 /// What fits into 1500 octets over IPv6, as WireGuard has it.
 const MTU: u16 = 1420;
+/// RFC 7296 §2, §2.23.
+const IKE_PORTS: [u16; 2] = [500, 4500];
 
 /// Where peers come in; `None` without tunnels.
 pub(crate) fn door(vpn: &VpnConfig, state: &State) -> Option<Door> {
-    let ports: BTreeSet<_> = vpn.enabled().map(|(_, tunnel)| tunnel.listen_port).collect();
+    let mut ports: BTreeSet<_> = vpn.enabled().map(|(_, tunnel)| tunnel.listen_port).collect();
+    let mut protected = BTreeSet::new();
+    for (_, tunnel) in vpn.ipsec.in_force() {
+        let [_, theirs] = tunnel.networks(vpn.address?);
+        protected.extend(theirs);
+        ports.extend(IKE_PORTS);
+    }
     let address = vpn.address.filter(|_| !ports.is_empty())?;
-    Some(Door { group: group_of(vpn, state)?, address, ports })
+    Some(Door { group: group_of(vpn, state)?, address, ports, protected })
 }
 
 /// The device of a tunnel that was checked.
@@ -86,7 +95,7 @@ type Put = BTreeMap<String, Result<Device, String>>;
 
 /// The tunnels of one node.
 #[derive(Clone, Debug, Default)]
-pub struct Tunnels(Arc<Mutex<Put>>);
+pub struct Tunnels(Arc<Mutex<Put>>, Arc<Ipsec>);
 
 impl Tunnels {
     fn lock(&self) -> MutexGuard<'_, Put> {
@@ -110,6 +119,11 @@ impl Tunnels {
                 TunnelStatus { problem: Some(format!("{node}: {why}")), ..TunnelStatus::default() }
             }
         })
+    }
+
+    /// How the tunnels of IPsec are that are this node's, by id.
+    pub async fn ipsec(&self, local: &Local) -> BTreeMap<String, IpsecState> {
+        self.1.states(&local.config.name).await
     }
 
     /// Makes the machine have just these. `is_first` also looks for those of a former process.
@@ -166,6 +180,10 @@ impl Tunnels {
             }
             let is_mine =
                 owner == Some(local.me) && open_at.is_some_and(|at| clock::now() < at + LOOK * 2);
+            let sites = vpn.ipsec.in_force().filter(|_| was_open || is_mine);
+            let sites =
+                sites.filter_map(|(id, tunnel)| Some((id.clone(), (vpn.address?, tunnel.clone()))));
+            self.1.set(&local.config.name, &sites.collect()).await;
             let wanted = vpn.enabled().filter(|_| was_open || is_mine);
             let wanted = wanted.filter_map(|(name, tunnel)| device(name, tunnel, vpn.address?));
             self.set(wanted.collect(), std::mem::take(&mut is_first)).await;

@@ -25,6 +25,7 @@ mod stored;
 mod tests;
 mod tree;
 mod tunnels;
+mod uplinks;
 
 pub use amend::Amendment;
 pub use commit::{dry_run_changes, dry_run_here, first};

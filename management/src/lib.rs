@@ -51,6 +51,8 @@ pub fn start(member: &Member) {
     tokio::spawn(webhook::run(member.local.clone()));
     tokio::spawn(blocklists::run(member.local.clone()));
     ddns::start(&member.local);
+    tokio::spawn(machine::power::watch(member.local.clone()));
+    tokio::spawn(machine::packages::watch(member.local.clone()));
 }
 
 #[expect(clippy::wildcard_enum_match_arm, reason = "the gateway answers all others itself")]

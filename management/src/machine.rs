@@ -1,6 +1,11 @@
 //! Changes of the machine below the node. Its own services carry them out and keep them, so that there is one place to look
 //! for them, with the daemon and without.
 
+pub(crate) mod access;
+pub(crate) mod jobs;
+pub(crate) mod packages;
+pub(crate) mod power;
+
 use api::ApiError;
 use api::types::machine::MachineChange;
 use dataplane::{DataplaneError, host};

@@ -30,6 +30,8 @@ pub mod status;
 pub mod subscribers;
 pub mod system;
 pub mod time;
+pub mod updates;
+pub mod uplinks;
 pub mod users;
 pub mod vlans;
 pub mod vpn;
@@ -68,6 +70,8 @@ pub(crate) fn ordinary() -> Routes {
         dns::routes(),
         ddns::routes(),
         vpn::routes(),
+        uplinks::routes(),
+        updates::routes(),
     ];
     all.into_iter().fold(Routes::default(), Routes::merge)
 }

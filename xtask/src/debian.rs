@@ -80,7 +80,19 @@ pub(crate) const COMPANIONS: Set = Set {
         "knot",
         "wireguard-tools",
         "wireguard-go",
+        "frr",
+        "frr-pythontools",
+        "charon-systemd",
+        "strongswan-swanctl",
+        "libstrongswan-standard-plugins",
+        "libcharon-extra-plugins",
     ],
+};
+
+/// What the API changes on machines that have the package, and what lets it.
+pub(crate) const MACHINES: Set = Set {
+    reason: "to test what the API does to machines",
+    packages: &["dbus", "polkitd", "openssh-server", "openssh-client"],
 };
 
 /// A RADIUS server that is not ours, and its client.
@@ -89,8 +101,16 @@ pub(crate) const RADIUS: Set = Set {
     packages: &["freeradius", "freeradius-rest", "freeradius-utils"],
 };
 
-/// Debian starts these packages' services at once and with every boot; the lab needs only the programs.
-const SERVICES: [&str; 5] = ["freeradius", "isc-dhcp-relay", "kea-dhcp4-server", "knot", "unbound"];
+/// Debian starts the services of these packages at once and with every boot; the lab needs only the programs.
+const SERVICES: [(&str, &str); 7] = [
+    ("charon-systemd", "strongswan"),
+    ("freeradius", "freeradius"),
+    ("isc-dhcp-relay", "isc-dhcp-relay"),
+    ("kea-dhcp4-server", "kea-dhcp4-server"),
+    ("knot", "knot"),
+    ("openssh-server", "ssh"),
+    ("unbound", "unbound"),
+];
 /// The routing daemons, whose BGP sessions the lab has between nodes and core. Debian does not start `bgpd` by itself.
 pub(crate) const ROUTING: Set = Set { reason: "to test with FRR", packages: &["frr"] };
 
@@ -133,8 +153,9 @@ pub(crate) fn ensure(sets: &[Set], chatter: Chatter) -> Result<()> {
         chatter.say(&format!("{error:#}; trying with the package lists that are there"));
     }
     apt(&[&["install", "-y", "--no-install-recommends"], missing.as_slice()].concat(), chatter)?;
-    for service in SERVICES.iter().filter(|service| missing.contains(service)) {
-        // Where services do not run, in a container, both refuse, and nothing is lost.
+    for (_, service) in SERVICES.iter().filter(|(package, _)| missing.contains(package)) {
+        // Where services do not run, in a container, they refuse, and nothing is lost.
+        host::succeeds(Command::new("systemctl").args(["disable", service]));
         host::succeeds(Command::new("update-rc.d").args([service, "disable"]));
         host::succeeds(Command::new("invoke-rc.d").args([service, "stop"]));
     }

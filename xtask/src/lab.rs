@@ -68,6 +68,12 @@ pub(crate) enum LabTask {
         #[arg(long)]
         json: bool,
     },
+    /// Several uplinks, BGP and IPsec, before and after a takeover.
+    Core {
+        /// One line of JSON on standard output, everything else on standard error.
+        #[arg(long)]
+        json: bool,
+    },
     /// Static subscribers, bans and firewall rules on the wire, before and after a takeover.
     Policy {
         /// One line of JSON on standard output, everything else on standard error.
@@ -121,6 +127,9 @@ impl LabTask {
             }
             Self::Companions { json } => {
                 scenario(&["companions"], &[debian::CLIENTS, debian::COMPANIONS], *json)
+            }
+            Self::Core { json } => {
+                scenario(&["core"], &[debian::CLIENTS, debian::COMPANIONS], *json)
             }
             Self::Policy { json } => scenario(&["policy"], &[], *json),
             Self::Radius { json } => scenario(&["radius"], &[debian::RADIUS], *json),

@@ -37,6 +37,7 @@ pub(crate) fn run(options: &Options) -> Result<ExitCode> {
     report.step("lab: access", |notes| steps::access(built, notes));
     report.step("lab: policy", |notes| steps::policy(built, notes));
     report.step("lab: companions", |notes| steps::companions(built, notes));
+    report.step("lab: core", |notes| steps::core(built, notes));
     report.step("lab: console", |notes| steps::console(built, notes));
     report.step("lab: radius", |notes| steps::radius(built, notes));
     report.step("lab: storm", |notes| steps::storm(built, notes));

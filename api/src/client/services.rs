@@ -13,7 +13,7 @@ impl Client {
         self.enveloped(Call::new(Method::GET, &["api", "v1", "services"])).await
     }
 
-    /// `POST /api/v1/{service}/{action}`: `start`, `stop` or `restart` of `time` or `dns/resolver`.
+    /// `POST /api/v1/{service}/{action}`: `start`, `stop` or `restart` of `time`, `dns/resolver` or `services/{name}`.
     pub async fn service_action(
         &self,
         service: &[&str],

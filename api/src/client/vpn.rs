@@ -1,12 +1,33 @@
 use super::{Answer, Call, Client, ClientError};
 use crate::types::Deleted;
-use crate::types::config::{PeerConfig, TunnelConfig};
-use crate::types::vpn::{Peer, PeerFiles, PeerList, Tunnel, TunnelList, TunnelStatus};
+use crate::types::config::{IpsecTunnelConfig, PeerConfig, TunnelConfig};
+use crate::types::vpn::{
+    IpsecFile, IpsecTunnel, IpsecTunnelList, Peer, PeerFiles, PeerList, Tunnel, TunnelList,
+    TunnelStatus,
+};
 use reqwest::Method;
 
-/// Tunnels of WireGuard. Every method fails with [`ClientError`] as described there.
+/// Tunnels. Every method fails with [`ClientError`] as described there.
 #[allow(clippy::missing_errors_doc, reason = "said once, above")]
 impl Client {
+    /// `GET /api/v1/vpn/ipsec`.
+    pub async fn ipsec_tunnels(&self) -> Result<Answer<IpsecTunnelList>, ClientError> {
+        self.enveloped(Call::new(Method::GET, &["api", "v1", "vpn", "ipsec"])).await
+    }
+
+    /// `POST /api/v1/vpn/ipsec`.
+    pub async fn create_ipsec_tunnel(
+        &self,
+        tunnel: &IpsecTunnelConfig,
+    ) -> Result<Answer<IpsecTunnel>, ClientError> {
+        self.enveloped(Call::new(Method::POST, &["api", "v1", "vpn", "ipsec"]).json(tunnel)).await
+    }
+
+    /// `GET /api/v1/vpn/ipsec/{id}/config`.
+    pub async fn ipsec_file(&self, id: &str) -> Result<Answer<IpsecFile>, ClientError> {
+        self.enveloped(Call::new(Method::GET, &["api", "v1", "vpn", "ipsec", id, "config"])).await
+    }
+
     /// `GET /api/v1/vpn/wg`.
     pub async fn tunnels(&self) -> Result<Answer<TunnelList>, ClientError> {
         self.enveloped(Call::new(Method::GET, &["api", "v1", "vpn", "wg"])).await

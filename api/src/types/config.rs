@@ -1,9 +1,11 @@
 //! The configuration of the whole cluster: one tree, a running and a candidate copy.
 
+mod bgp;
 mod change;
 mod check;
 mod ddns;
 mod dns;
+mod ipsec;
 mod ipv6;
 mod node;
 mod ntp;
@@ -16,6 +18,8 @@ mod reservation;
 mod route;
 mod typed;
 mod understood;
+mod updates;
+mod uplinks;
 mod vpn;
 
 pub use change::{
@@ -24,12 +28,14 @@ pub use change::{
     RollbackRequest, SetRequest,
 };
 
+pub use bgp::{BgpConfig, BgpNeighborConfig};
 pub use check::rate_text;
 pub use ddns::{DdnsConfig, DdnsRecordConfig, DdnsSource, DdnsTypes, TsigAlgorithm, is_within};
 pub use dns::{
     BlockAction, BlocklistConfig, BlocklistFormat, DnsAclAction, DnsAclConfig, DnsConfig,
     DnsDomainConfig, DnsHostConfig, DnsRecordType, Upstream, is_domain,
 };
+pub use ipsec::{IpsecConfig, IpsecTunnelConfig};
 pub use ipv6::Ipv6Config;
 pub use node::{InterfaceConfig, InterfaceLabel, NodeConfig, VlanConfig};
 pub use ntp::{TimeConfig, TimeSourceConfig, network};
@@ -46,6 +52,12 @@ pub use relay::RelayConfig;
 pub use reservation::ReservationConfig;
 pub use route::{RouteConfig, route_key};
 pub use typed::{Explanation, explain, paths, typed};
+pub use updates::UpdatesConfig;
+pub use uplinks::{
+    DEFAULT_INSTANCE, InstanceConfig, LeakConfig, LeakDirection, Packets, ProbeKind, Sharing,
+    Sticky, UplinkGatewayConfig, UplinkGroupConfig, UplinkMemberConfig, UplinkPolicyConfig,
+    UplinkProtocol, UplinksConfig,
+};
 pub use vpn::{PeerConfig, TunnelConfig, VpnConfig, wireguard_key};
 
 use crate::types::FieldError;
@@ -113,6 +125,15 @@ pub struct Configuration {
     /// Tunnels that end at the gateway.
     #[serde(skip_serializing_if = "is_default")]
     pub vpn: VpnConfig,
+    /// How the core learns where subscribers are.
+    #[serde(skip_serializing_if = "is_default")]
+    pub bgp: BgpConfig,
+    /// Several ways out, and whose packets take which.
+    #[serde(skip_serializing_if = "is_default")]
+    pub uplinks: UplinksConfig,
+    /// When machines look for updates by themselves.
+    #[serde(skip_serializing_if = "is_default")]
+    pub updates: UpdatesConfig,
 }
 
 pub(crate) fn is_default<T: Default + PartialEq>(value: &T) -> bool {

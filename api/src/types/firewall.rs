@@ -14,6 +14,7 @@ pub use nat::{NatItem, NatRedirect, NatRedirectRequest, NatRequest};
 pub use observed::{
     LoggedList, LoggedPacket, LoggedQuery, RuleHit, RuleHitList, StateTable, StateTableRequest,
 };
+pub(crate) use plan::port_range;
 pub use resource::{Item, RuleOrder, RuleStatus, item_id};
 pub use rule::{Rule, RuleMatch, RuleMatchRequest, RuleRequest, StateOptions, StateTracking};
 

@@ -98,3 +98,55 @@ pub struct TunnelStatus {
     /// Its peers there.
     pub peers: Vec<PeerState>,
 }
+
+/// A tunnel of IPsec, without its key.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct IpsecTunnel {
+    /// Its id.
+    pub id: String,
+    /// What is set.
+    #[serde(flatten)]
+    pub config: super::config::IpsecTunnelConfig,
+    /// This end: `vpn.address` of the configuration.
+    #[schema(value_type = Option<String>)]
+    pub local_addr: Option<std::net::Ipv4Addr>,
+    /// How it is.
+    pub state: IpsecState,
+}
+
+/// How a tunnel of IPsec is.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct IpsecState {
+    /// The node that is to have it.
+    pub node: Option<String>,
+    /// Whether both ends have keys for packets.
+    pub is_up: bool,
+    /// Why that node cannot set it up.
+    pub problem: Option<String>,
+    /// The cipher of packets.
+    #[schema(example = "AES_GCM_16-256")]
+    pub cipher: Option<String>,
+    /// The number that packets to this end bear (SPI).
+    pub spi: Option<u32>,
+    /// Octets that came, under the present keys.
+    pub bytes_in: u64,
+    /// Octets that went.
+    pub bytes_out: u64,
+}
+
+/// All tunnels of IPsec.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct IpsecTunnelList {
+    /// By id.
+    pub tunnels: Vec<IpsecTunnel>,
+    /// How many.
+    pub count: usize,
+}
+
+/// What the other end of a tunnel needs.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct IpsecFile {
+    /// A file for strongSwan's `/etc/swanctl/conf.d`, with the key.
+    #[schema(value_type = String, format = Password)]
+    pub swanctl: model::Secret,
+}

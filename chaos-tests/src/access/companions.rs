@@ -1,6 +1,7 @@
 //! The services beside `bngd`, as a subscriber's machine finds them at its gateway: before a takeover, after it, and after the way
 //! back; and what becomes of one that dies, and of settings that it would not start with. Likewise names in a zone, tunnels and countries.
 
+pub mod core;
 mod countries;
 mod stream;
 mod tunnel;
@@ -30,7 +31,7 @@ const LEASE_S: u32 = 600;
 /// How long anything here may take; a takeover takes much less.
 const PATIENCE: Duration = Duration::from_secs(20);
 /// Users that the Debian package makes.
-const USERS: [&str; 2] = ["tandem-time", "tandem-dns"];
+const USERS: [&str; 3] = ["tandem-time", "tandem-dns", "tandem-ipsec"];
 /// Programs, and the packages that have them.
 const NEEDED: [(&str, &str); 7] = [
     ("chronyd", "chrony"),
@@ -79,29 +80,44 @@ struct Site {
 /// # Errors
 /// What failed, or how many checks did.
 pub async fn run(args: CompanionsArgs) -> Result<()> {
+    judge(args, &NEEDED, async |checks| scenario(checks, args.json).await).await
+}
+
+/// Runs a scenario that needs these programs, and tells its checks.
+async fn judge(
+    args: CompanionsArgs,
+    needed: &[(&str, &str)],
+    scenario: impl AsyncFnOnce(&mut Checks) -> Result<()>,
+) -> Result<()> {
     let mut checks = Checks::new(args.json);
     let started = boottime_now();
-    if let Some((_, package)) = NEEDED.iter().find(|(program, _)| !is_installed(program)) {
+    let is_there = |program: &str| is_installed(program) || std::path::Path::new(program).is_file();
+    if let Some((_, package)) = needed.iter().find(|(program, _)| !is_there(program)) {
         checks.skip("run", "all", &format!("package {package} is not installed"));
         return checks.tell(boottime_now().since(started));
     }
-    let outcome = scenario(&mut checks, args.json).await;
+    let outcome = scenario(&mut checks).await;
     checks.note("run", "the scenario ran to its end", outcome.map(|()| String::new()));
     checks.tell(boottime_now().since(started))
 }
 
+impl Site {
+    /// A cluster, and a subscriber that has its address.
+    async fn start(settings: Settings, quiet: bool) -> Result<Self> {
+        USERS.into_iter().try_for_each(add_user)?;
+        let step = spinner(quiet, "cluster: starting 2 data nodes and a witness");
+        let cluster = Cluster::start(Topology { nodes: DATA_NODES + 1 }, settings).await?;
+        step.finish_with_message("cluster: 2 data nodes and a witness");
+        let client = RealClient::start(cluster.topology(), Program::Udhcpc)?;
+        let bound = || async { client.ping_at(GATEWAY.parse()?) };
+        eventually("the subscriber has an address", PATIENCE, bound).await?;
+        Ok(Self { cluster, client })
+    }
+}
+
 async fn scenario(checks: &mut Checks, quiet: bool) -> Result<()> {
-    USERS.into_iter().try_for_each(add_user)?;
-    let step = spinner(quiet, "cluster: starting 2 data nodes and a witness");
     let settings = Settings { own_tunnels: true, ..Settings::plain(1, LEASE_S, "policer")? };
-    let cluster = Cluster::start(Topology { nodes: DATA_NODES + 1 }, settings).await?;
-    step.finish_with_message("cluster: 2 data nodes and a witness");
-    let client = RealClient::start(cluster.topology(), Program::Udhcpc)?;
-    let mut site = Site { cluster, client };
-    let bound = eventually("the subscriber has an address", PATIENCE, || async {
-        site.client.ping_at(GATEWAY.parse()?)
-    });
-    bound.await?;
+    let mut site = Site::start(settings, quiet).await?;
     site.check_closed(checks);
     site.check_refused(checks).await;
     site.switch_on().await?;

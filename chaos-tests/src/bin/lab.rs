@@ -33,6 +33,8 @@ enum Task {
     Access(access::AccessArgs),
     /// The services beside `bngd`, as subscribers find them at their gateway, across a takeover.
     Companions(access::companions::CompanionsArgs),
+    /// Several uplinks, BGP and IPsec, across a takeover.
+    Core(access::companions::CompanionsArgs),
     /// Measure the gap of each fault.
     BenchFailover(bench::FailoverArgs),
     /// Measure reads and writes through the API, beside etcd.
@@ -114,6 +116,7 @@ fn run(task: Task) -> Result<()> {
         | Task::Demo(_)
         | Task::Access(_)
         | Task::Companions(_)
+        | Task::Core(_)
         | Task::BenchFailover(_)
         | Task::BenchApi(_)
         | Task::BenchSetup(_)
@@ -187,6 +190,7 @@ async fn work(task: Task) -> Result<Option<Lab>> {
         Task::Demo(args) => return demo::run(args).await,
         Task::Access(args) => access::run(args).await,
         Task::Companions(args) => access::companions::run(args).await,
+        Task::Core(args) => access::companions::core::run(args).await,
         Task::BenchFailover(args) => bench::failover(args).await,
         Task::BenchApi(args) => bench::api::run(args).await,
         Task::BenchSetup(args) => bench::setup::run(args).await,

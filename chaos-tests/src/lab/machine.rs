@@ -1,6 +1,6 @@
 //! A whole Debian machine for each node: this machine's file system under a layer of its own, with systemd as process 1.
 //!
-//! What is installed there is forgotten with it, and the real service manager applies the real unit: user,
+//! What is installed there is forgotten with the lab, and the real service manager applies the real unit: user,
 //! capabilities, system call filter, read-only paths, watchdog, restarts.
 
 use super::netns;
@@ -98,6 +98,11 @@ impl Machine {
         Ok(Self { node, outer, init: Pid::from_raw(init) })
     }
 
+    /// Whether it has gone down by itself. [`start`](Self::start) boots it again once this is dropped.
+    pub fn has_ended(&mut self) -> bool {
+        matches!(self.outer.try_wait(), Ok(Some(_)))
+    }
+
     /// A file of the machine, as this process can open it.
     #[must_use]
     pub fn path(&self, inside: &str) -> PathBuf {
@@ -153,8 +158,10 @@ impl Machine {
     /// # Errors
     /// When there is none.
     pub fn keep_journal(&self) -> Result<()> {
-        let text =
-            self.run("journalctl", &["--no-pager", "-o", "short-iso-precise", "-u", "bngd"])?;
+        let text = self.run(
+            "journalctl",
+            &["--no-pager", "-o", "short-iso-precise", "-u", "bngd", "-u", "tandem-*"],
+        )?;
         let dir = Path::new(WORK_DIR).join(format!("n{}", self.node + 1));
         fs::create_dir_all(&dir)?;
         Ok(fs::write(dir.join("bngd.log"), text)?)
@@ -164,7 +171,9 @@ impl Machine {
 impl Drop for Machine {
     fn drop(&mut self) {
         // With process 1 of a PID namespace all others in it end.
-        let _ = kill(self.init, Signal::SIGKILL);
+        if !self.has_ended() {
+            let _ = kill(self.init, Signal::SIGKILL);
+        }
         let _ = self.outer.wait();
         if let Ok(cgroup) = cgroup_of(self.node) {
             remove_cgroup(&cgroup);
@@ -234,9 +243,9 @@ pub fn init(node: usize) -> Result<()> {
     fs::create_dir_all(&base)?;
     let nothing: Option<&str> = None;
     mount(nothing, "/", nothing, MsFlags::MS_REC | MsFlags::MS_SLAVE, nothing)?;
-    fresh("tmpfs", &base, "mode=755")?;
+    // What it has written outlasts a reboot, as long as the lab's folder does.
     for dir in ["upper", "work", "root"] {
-        fs::create_dir(base.join(dir))?;
+        fs::create_dir_all(base.join(dir))?;
     }
     let root = base.join("root");
     let layers = format!(

@@ -5,14 +5,15 @@ use crate::customers::batch;
 use crate::site::Site;
 use serde_json::Value;
 
-/// Commands that print a script, or want a time server or a file of countries, or a node that is damaged, new or refused for days.
-const NOT_HERE: [&str; 10] = [
+/// Commands that print a script, or want a time server or a file of countries or a machine, or a node that is damaged, new or refused for days.
+const NOT_HERE: [&str; 11] = [
     "completions",
     "help",
     "cluster init",
     "cluster recover",
     "cluster restore",
     "firewall country",
+    "machine reboot",
     "node rejoin",
     "time restart",
     "time start",
@@ -24,7 +25,7 @@ const BEFORE: [&str; 2] = ["cluster add", "cluster join"];
 
 /// Name and arguments of each command, in an order in which all succeed. `DIR` is a folder of its own, `ID` and `VERSION` are what the
 /// command before has answered.
-const COMMANDS: [(&str, &str); 123] = [
+const COMMANDS: [(&str, &str); 134] = [
     ("login", "--username ann --password correct\u{a0}horse"),
     ("version", ""),
     ("top", "--once"),
@@ -102,6 +103,14 @@ const COMMANDS: [(&str, &str); 123] = [
     ("radius accounting", ""),
     ("radius post-auth", ""),
     ("service list", ""),
+    ("service start", "dns"),
+    ("service restart", "dns"),
+    ("service logs", "dns"),
+    ("service stop", "dns"),
+    ("machine updates", ""),
+    ("machine history", ""),
+    ("uplink status", ""),
+    ("uplink flows", ""),
     ("time status", ""),
     ("time sources", ""),
     ("time stop", ""),
@@ -129,6 +138,9 @@ const COMMANDS: [(&str, &str); 123] = [
     ("vpn file", "wg0 ID"),
     ("vpn allow", "wg0 phone"),
     ("vpn revoke", "wg0 ID"),
+    ("vpn add-site", "198.51.100.7"),
+    ("vpn site-file", "ID"),
+    ("vpn sites", ""),
     ("config set", "system.name south"),
     ("config compare", ""),
     ("config commit", ""),

@@ -160,6 +160,10 @@ impl Kernel {
         if *lock(&self.services) == *services {
             return Ok(());
         }
+        let protected = services.tunnels.iter().flat_map(|door| &door.protected);
+        let protected = protected.map(|net| ((net.prefix_len(), net.network()), 1)).collect();
+        let held = crate::guard::held(&lock(&self.maps).protected)?;
+        crate::guard::change(&mut self.change().protected, &held, &protected)?;
         lock(&self.services).clone_from(services);
         self.write_rules().await
     }

@@ -36,17 +36,18 @@ const PROTOCOL_AT: u32 = 21;
 pub(super) const FILTER: &[CbpfInsn] = &[
     (LOAD_OCTET, 0, 0, TYPE_AT),
     (JUMP_IF_EQUAL, 6, 0, DELROUTE as u32),
-    (JUMP_IF_EQUAL, 10, 0, DELADDR as u32),
-    (JUMP_IF_EQUAL, 9, 0, DELRULE as u32),
-    (JUMP_IF_EQUAL, 8, 0, DELQDISC as u32),
-    (JUMP_IF_EQUAL, 7, 0, DELTCLASS as u32),
-    (JUMP_IF_EQUAL, 6, 0, DELTFILTER as u32),
+    (JUMP_IF_EQUAL, 11, 0, DELADDR as u32),
+    (JUMP_IF_EQUAL, 10, 0, DELRULE as u32),
+    (JUMP_IF_EQUAL, 9, 0, DELQDISC as u32),
+    (JUMP_IF_EQUAL, 8, 0, DELTCLASS as u32),
+    (JUMP_IF_EQUAL, 7, 0, DELTFILTER as u32),
     (RETURN, 0, 0, 0),
     (LOAD_OCTET, 0, 0, PROTOCOL_AT),
-    (JUMP_IF_EQUAL, 3, 0, 2), // the kernel's, as routes to single subscribers have it
-    (JUMP_IF_EQUAL, 2, 0, 182),
-    (JUMP_IF_EQUAL, 1, 0, 183),
-    (JUMP_IF_EQUAL, 0, 1, 184),
+    (JUMP_IF_EQUAL, 4, 0, 2), // the kernel's, as routes to single subscribers have it
+    (JUMP_IF_EQUAL, 3, 0, 182),
+    (JUMP_IF_EQUAL, 2, 0, 183),
+    (JUMP_IF_EQUAL, 1, 0, 184),
+    (JUMP_IF_EQUAL, 0, 1, 185),
     (RETURN, 0, 0, u32::MAX),
     (RETURN, 0, 0, 0),
 ];

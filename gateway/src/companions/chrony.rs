@@ -1,6 +1,6 @@
 //! chrony: the time, for the nodes and for whoever asks them.
 
-use super::daemon::{Daemon, Places, Plan};
+use super::daemon::{Daemon, Places, Plan, Reads};
 use super::site::Site;
 use api::types::Configuration;
 use api::types::config::{TimeConfig, TimeSourceConfig, network};
@@ -22,13 +22,15 @@ const OWN_CLOCK: &str = "7F7F0101";
 /// The time service.
 pub static TIME: Daemon = Daemon {
     name: "time",
+    section: "time",
     tool: Tool { program: "chronyd", package: "chrony" },
-    version: "--version",
-    checker: (Tool { program: "chronyd", package: "chrony" }, &["-p", "-f", "/dev/stdin"]),
+    version: Some("--version"),
+    checker: Some((Tool { program: "chronyd", package: "chrony" }, &["-p", "-f", "/dev/stdin"])),
     unit: "tandem-time.service",
     other_unit: "chrony.service",
     user: "tandem-time",
     main_file: MAIN,
+    reads: Reads::Argument,
     // In the foreground, with what it knew of its sources, as that user from the start or later.
     arguments: &["-d", "-r", "-U", "-u", "tandem-time", "-f"],
     reload: None,
@@ -39,7 +41,7 @@ fn plan(config: &Configuration, site: &Site, places: &Places) -> Option<Plan> {
     let time = Some(&config.time).filter(|time| time.enabled)?;
     let text = text(time, site, places);
     // There is no line for it in the file.
-    let options = if time.clock_discipline { vec![] } else { vec!["-x"] };
+    let options = if time.clock_discipline { vec![] } else { vec!["-x".to_owned()] };
     Some(Plan {
         files: BTreeMap::from([(MAIN, text.clone())]),
         options,

@@ -16,14 +16,16 @@ const PROGRAMS: &str = "/usr/sbin";
 /// A daemon of others that runs beside ours.
 #[derive(Debug)]
 pub struct Daemon {
-    /// Its section of the configuration.
+    /// What the API calls it.
     pub name: &'static str,
+    /// Its section of the configuration, which has `enabled`.
+    pub section: &'static str,
     /// Its program.
     pub tool: Tool,
-    /// The argument for which it prints its version.
-    pub(super) version: &'static str,
+    /// The argument for which it prints its version; without one, its package is asked.
+    pub(super) version: Option<&'static str>,
     /// The program that judges its main file, and how it is asked to read that from its standard input.
-    pub(super) checker: (Tool, &'static [&'static str]),
+    pub(super) checker: Option<(Tool, &'static [&'static str])>,
     /// Its unit in our package.
     pub(super) unit: &'static str,
     /// The unit in its own package, which has the same ports.
@@ -32,12 +34,27 @@ pub struct Daemon {
     pub(super) user: &'static str,
     /// Its main file.
     pub(super) main_file: &'static str,
-    /// Its arguments, before the path of that file.
+    /// How it learns of that file.
+    pub(super) reads: Reads,
+    /// Its first arguments.
     pub(super) arguments: &'static [&'static str],
-    /// The program that lets a running one take its files over, with its last argument; `None` for one that has to start anew.
-    pub(super) reload: Option<(Tool, &'static str)>,
+    /// The program that lets a running one take its files over, with its arguments; `None` for one that has to start anew.
+    pub(super) reload: Option<(Tool, Arguments)>,
     /// What it is to run with, by no other sections than those of companions; `None` when it is off.
     pub(super) plan: fn(&Configuration, &Site, &Places) -> Option<Plan>,
+}
+
+type Arguments = fn(&Places) -> Vec<String>;
+
+/// How a daemon learns of its main file.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Reads {
+    /// Its path follows the first arguments.
+    Argument,
+    /// Its path is in this variable of the environment.
+    Variable(&'static str),
+    /// It starts empty, and is told as at a reload. So the file may have secrets: no other user reads it.
+    Nothing,
 }
 
 impl Daemon {
@@ -47,26 +64,47 @@ impl Daemon {
         self.path().exists()
     }
 
+    /// Whether a configuration wants it to run.
+    #[must_use]
+    pub fn is_enabled(&self, config: &Configuration) -> bool {
+        (self.plan)(config, &Site::default(), &Places::of(self, "")).is_some()
+    }
+
+    /// The name of its program.
+    #[must_use]
+    pub fn program(&self) -> &'static str {
+        self.tool.program.rsplit('/').next().unwrap_or_default()
+    }
+
     pub(super) fn path(&self) -> PathBuf {
         Path::new(PROGRAMS).join(self.tool.program)
     }
 
     /// What to do where it is missing.
     pub(super) fn missing(&self) -> String {
-        let Tool { program, package } = self.tool;
+        let (program, package) = (self.program(), self.tool.package);
         format!("{program} is not installed: install the Debian package {package}")
     }
 
     /// The refusal of what needs it where it is missing.
     #[must_use]
     pub fn not_installed(&self) -> ApiError {
-        let Tool { program, package } = self.tool;
+        let (program, package) = (self.program(), self.tool.package);
         ApiError::NotInstalled { program: program.to_owned(), package: package.to_owned() }
     }
 
     /// The version of the program; empty when it does not tell one.
     pub async fn version(&self) -> String {
-        let said = self.tool.run(&[self.version], "").await.unwrap_or_default();
+        const PACKAGES: Tool = Tool { program: "dpkg-query", package: "dpkg" };
+        let said = match self.version {
+            Some(argument) => self.tool.run(&[argument], "").await,
+            None => {
+                PACKAGES
+                    .run(&["-W", "-f", "${source:Upstream-Version}", self.tool.package], "")
+                    .await
+            }
+        };
+        let said = said.unwrap_or_default();
         version_in(&said).unwrap_or_default().to_owned()
     }
 }
@@ -82,7 +120,7 @@ pub(super) struct Plan {
     /// Its files by name.
     pub(super) files: BTreeMap<&'static str, String>,
     /// Arguments beside those that it always has.
-    pub(super) options: Vec<&'static str>,
+    pub(super) options: Vec<String>,
     /// The text that its checker is to judge.
     pub(super) judged: String,
     /// What it takes over only at a start.
@@ -108,7 +146,8 @@ pub(super) struct Places {
 }
 
 /// Whether this process is a service, and companions are too.
-pub(super) fn has_units() -> bool {
+#[must_use]
+pub fn has_units() -> bool {
     std::env::var_os(FOLDER_GIVEN).is_some_and(|folder| folder == FOLDER)
 }
 

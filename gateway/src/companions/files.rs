@@ -3,8 +3,8 @@
 use raft_store::files::remove_dir;
 use std::collections::BTreeMap;
 use std::fs::{self, Permissions};
-use std::io::{self, ErrorKind};
-use std::os::unix::fs::{PermissionsExt as _, symlink};
+use std::io::{self, ErrorKind, Write as _};
+use std::os::unix::fs::{OpenOptionsExt as _, PermissionsExt as _, symlink};
 use std::path::Path;
 
 /// The name under which the daemon finds the folder with the files in force.
@@ -12,11 +12,15 @@ pub(super) const IN_FORCE: &str = "now";
 /// The two folders that take turns.
 const TURNS: [&str; 2] = ["1", "2"];
 
-/// Puts files in the place of all former ones; returns whether anything is different then.
+/// Puts files in the place of all former ones; returns whether anything is different then. Other users may read all but the `secret` one.
 ///
 /// # Errors
 /// The first step that failed. The former files are in force then.
-pub(super) fn replace(folder: &Path, files: &BTreeMap<&str, String>) -> io::Result<bool> {
+pub(super) fn replace(
+    folder: &Path,
+    files: &BTreeMap<&str, String>,
+    secret: Option<&str>,
+) -> io::Result<bool> {
     let link = folder.join(IN_FORCE);
     let old = fs::read_link(&link).ok();
     if old.is_some() && is_same(&link, files)? {
@@ -29,9 +33,11 @@ pub(super) fn replace(folder: &Path, files: &BTreeMap<&str, String>) -> io::Resu
     make_folder(&place)?;
     for (name, text) in files {
         let path = place.join(name);
-        fs::write(&path, text)?;
-        // Another user reads them, whatever the mask of this process.
-        fs::set_permissions(&path, Permissions::from_mode(0o644))?;
+        let mode = if secret == Some(name) { 0o600 } else { 0o644 };
+        let mut file = fs::File::options().write(true).create_new(true).mode(mode).open(path)?;
+        // Whatever the mask of this process.
+        file.set_permissions(Permissions::from_mode(mode))?;
+        file.write_all(text.as_bytes())?;
     }
     let next = folder.join("next");
     if let Err(error) = fs::remove_file(&next)
@@ -81,10 +87,11 @@ mod tests {
             (files(&[("x", "2")]), false),
             (files(&[("x", "1"), ("y", "1")]), true),
         ] {
-            assert_eq!(replace(&folder, &now).unwrap(), is_new, "{now:?}");
+            assert_eq!(replace(&folder, &now, Some("y")).unwrap(), is_new, "{now:?}");
             assert_eq!((read("x").as_ref(), read("y").as_ref()), (now.get("x"), now.get("y")));
         }
         let mode = |path: &Path| fs::metadata(path).unwrap().permissions().mode() & 0o777;
         assert_eq!((mode(&folder), mode(&folder.join("now/x"))), (0o755, 0o644));
+        assert_eq!(mode(&folder.join("now/y")), 0o600);
     }
 }

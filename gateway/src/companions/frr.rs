@@ -1,15 +1,127 @@
-//! FRR: the machine runs and configures it itself, so it is only told of.
+//! FRR: BGP by the section `bgp` of the configuration. One that the machine runs and configures itself is only told of.
 
-use super::daemon::version_in;
+use super::daemon::{Daemon, Places, Plan, Reads, version_in};
+use super::site::Site;
+use api::types::Configuration;
+use api::types::config::BgpNeighborConfig;
 use api::types::service::ServiceInfo;
-use dataplane::{DataplaneError, VTYSH, host};
+use dataplane::{DataplaneError, Tool, VTYSH, host};
+use ipnet::Ipv4Net;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::time::Duration;
 
 /// How long it may take to answer; the others are not kept waiting.
 const PATIENCE: Duration = Duration::from_secs(1);
 
-/// How it is on this node, `None` where it is not installed. `socket` is the folder with the sockets of its daemons, when it is another than
+const MAIN: &str = "frr.conf";
+/// It changes what differs, so sessions stay up.
+const RELOAD: Tool = Tool { program: "/usr/lib/frr/frr-reload.py", package: "frr-pythontools" };
+/// No port for operators, and no file: bgpd is told, and zebra needs nothing.
+const ARGUMENTS: &[&str] = &["-P", "0", "--log", "stdout", "-f", "/dev/null"];
+
+/// What puts learned routes into the kernel.
+pub(super) static ZEBRA: Daemon = Daemon {
+    name: "zebra",
+    section: "bgp",
+    tool: Tool { program: "/usr/lib/frr/zebra", package: "frr" },
+    version: Some("--version"),
+    checker: None,
+    unit: "tandem-zebra.service",
+    other_unit: "frr.service",
+    user: "frr",
+    main_file: MAIN,
+    reads: Reads::Nothing,
+    arguments: ARGUMENTS,
+    reload: None,
+    plan: |config, site, places| {
+        config.bgp.enabled.then(|| Plan { options: options(site, places), ..Plan::default() })
+    },
+};
+
+/// What speaks BGP.
+pub(super) static BGP: Daemon = Daemon {
+    name: "bgp",
+    section: "bgp",
+    tool: Tool { program: "/usr/lib/frr/bgpd", package: "frr" },
+    version: Some("--version"),
+    checker: Some((VTYSH, &["--dryrun", "-f", "/dev/stdin"])),
+    unit: "tandem-bgp.service",
+    other_unit: "frr.service",
+    user: "frr",
+    main_file: MAIN,
+    reads: Reads::Nothing,
+    arguments: ARGUMENTS,
+    reload: Some((RELOAD, reload)),
+    plan,
+};
+
+/// Where a daemon has its sockets, and finds zebra's.
+fn options(site: &Site, places: &Places) -> Vec<String> {
+    let node = site.node.as_ref().map_or("", |(name, _)| name);
+    let (own, zebra) = (places.state.display(), Places::of(&ZEBRA, node).state);
+    let socket = format!("--socket={}/zserv.api", zebra.display());
+    vec![format!("--vty_socket={own}"), format!("--pid_file={own}/pid"), socket]
+}
+
+fn reload(places: &Places) -> Vec<String> {
+    let folders =
+        [("vty_socket", &places.state), ("rundir", &places.files), ("confdir", &places.in_force())];
+    let folders = folders.map(|(name, folder)| format!("--{name}={}", folder.display()));
+    let fixed = ["--reload", "--stdout", "--log-level=error", "--daemon=bgpd"].map(str::to_owned);
+    [&fixed[..], &folders, &[places.main_file(&BGP).display().to_string()]].concat()
+}
+
+fn plan(config: &Configuration, site: &Site, places: &Places) -> Option<Plan> {
+    let text = text(Some(config).filter(|config| config.bgp.enabled)?, site);
+    let files = BTreeMap::from([(MAIN, text.clone()), ("vtysh.conf", String::new())]);
+    Some(Plan { files, options: options(site, places), judged: text, firm: String::new() })
+}
+
+/// The file, in the words in which FRR lists it. All nodes name the core address of a group as next hop, so a takeover needs no BGP.
+fn text(config: &Configuration, site: &Site) -> String {
+    let (bgp, vpn) = (&config.bgp, &config.vpn);
+    let (mut lines, mut all) = (Vec::new(), BTreeSet::new());
+    for (place, group) in (1..).zip(&site.groups) {
+        let more = bgp.networks.iter().filter(|(_, name)| **name == group.name);
+        let has_tunnels = vpn.group.as_ref().map_or(place == 1, |name| *name == group.name);
+        let mut networks = group.public.clone();
+        networks.extend(more.filter_map(|(network, _)| network.parse::<Ipv4Net>().ok()));
+        networks.extend(vpn.address.filter(|_| has_tunnels).map(Ipv4Net::from));
+        let hop = group.core_address;
+        lines.extend(networks.iter().map(|net| format!("ip prefix-list AT-{hop} permit {net}")));
+        lines.push(format!(
+            "route-map TO-CORE permit {place}\n match ip address prefix-list AT-{hop}\n set ip next-hop {hop}\nexit"
+        ));
+        all.extend(networks);
+    }
+    let private = site.subscribers.iter().filter_map(|net| net.to_string().parse().ok());
+    for net in all.iter().copied().chain(private).collect::<BTreeSet<Ipv4Net>>() {
+        let within = if net.prefix_len() < 32 { " le 32" } else { "" };
+        lines.push(format!("ip prefix-list OURS permit {net}{within}"));
+    }
+    lines.push("route-map FROM-CORE deny 1\n match ip address prefix-list OURS\nexit".to_owned());
+    lines.push(format!("route-map FROM-CORE permit 2\nexit\nrouter bgp {}", bgp.asn));
+    lines.extend(site.node.iter().map(|(_, address)| format!(" bgp router-id {address}")));
+    lines.push(" no bgp network import-check".to_owned());
+    for BgpNeighborConfig { address, asn, password } in bgp.neighbors.values() {
+        let password = password.iter().map(|key| format!("password {}", key.expose()));
+        let settings =
+            [format!("remote-as {asn}"), "timers 10 30".into(), "timers connect 5".into()];
+        lines.extend(
+            settings.into_iter().chain(password).map(|set| format!(" neighbor {address} {set}")),
+        );
+    }
+    lines.push(" address-family ipv4 unicast".to_owned());
+    lines.extend(all.iter().map(|net| format!("  network {net}")));
+    for BgpNeighborConfig { address, .. } in bgp.neighbors.values() {
+        lines.push(format!("  neighbor {address} route-map FROM-CORE in"));
+        lines.push(format!("  neighbor {address} route-map TO-CORE out"));
+    }
+    lines.join("\n") + "\n exit-address-family\nexit\n"
+}
+
+/// How the machine's own is, `None` where it is not installed. `socket` is the folder with the sockets of its daemons, when it is another than
 /// Debian's.
 pub(super) async fn info(socket: Option<&Path>) -> Option<ServiceInfo> {
     let said = tokio::time::timeout(PATIENCE, host::ask_frr("show version", socket)).await;

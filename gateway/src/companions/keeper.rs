@@ -1,6 +1,6 @@
 //! Makes a companion what the configuration says, and keeps it so.
 
-use super::daemon::{Daemon, Places, Plan};
+use super::daemon::{Daemon, Places, Plan, Reads};
 use super::files;
 use super::has_same_settings;
 use super::log::Log;
@@ -9,7 +9,7 @@ use super::runner::Runner;
 use super::site::Site;
 use crate::clock;
 use crate::settings::{Running, replaced, running, version};
-use model::Tick;
+use model::{NodeId, Tick};
 use raft_store::{State, Store};
 use std::sync::Arc;
 use std::time::Duration;
@@ -84,11 +84,11 @@ impl Keeper {
     }
 
     /// Runs until the store stops. Daemons of units outlive this process: whoever they serve goes on.
-    pub(super) async fn run(mut self, store: Store) {
+    pub(super) async fn run(mut self, store: Store, me: NodeId) {
         loop {
             let state = store.state();
             let now = version(&state);
-            let wanted = self.wanted(&state);
+            let wanted = self.wanted(&state, me);
             drop(state);
             let enabled = wanted.is_some();
             let done = match wanted {
@@ -114,9 +114,9 @@ impl Keeper {
     }
 
     /// What the daemon is to run with. It is worked out anew only when something of it has changed: there may be many names to block.
-    fn wanted(&mut self, state: &State) -> Option<Arc<Plan>> {
+    fn wanted(&mut self, state: &State, me: NodeId) -> Option<Arc<Plan>> {
         let config = running(state);
-        let site = Site::whole(state, &config.config.dns);
+        let site = Site::whole(state, me, &config.config.dns);
         let is_known = |seen: &Seen| {
             has_same_settings(&seen.config.config, &config.config) && seen.site == site
         };
@@ -144,17 +144,24 @@ impl Keeper {
         if clock::now() < self.rest {
             return self.still_dead();
         }
-        let folder = &self.places.files;
-        let is_new = files::replace(folder, &plan.written()).map_err(|error| {
+        let (folder, is_told) = (&self.places.files, self.daemon.reads == Reads::Nothing);
+        let secret = is_told.then_some(self.daemon.main_file);
+        let is_new = files::replace(folder, &plan.written(), secret).map_err(|error| {
             format!("its files in {} cannot be written: {error}", folder.display())
         })?;
         let is_firm = self.plan.as_ref().is_some_and(|old| old.firm == plan.firm);
-        if is_running && is_new && is_firm && !self.anew && self.runner.reload().await {
+        if is_running
+            && is_new
+            && is_firm
+            && !is_told
+            && !self.anew
+            && self.runner.reload().await.is_ok()
+        {
             self.plan = Some(plan);
             return Ok(());
         }
         // One that a former process has started goes on with the same files.
-        if !is_running || is_new || self.anew {
+        if !is_running || (is_new && !is_told) || self.anew {
             self.anew = false;
             let started = self.runner.start(&plan.options).await;
             if started.is_err() {
@@ -169,6 +176,11 @@ impl Keeper {
                 self.died().await;
                 return self.still_dead();
             }
+        }
+        if is_told && self.daemon.reload.is_some() {
+            // What fails is told again at the next look.
+            self.plan = None;
+            self.runner.reload().await?;
         }
         self.plan = Some(plan);
         Ok(())
@@ -202,7 +214,7 @@ impl Keeper {
         warn!(
             event = "TANDEM-COMPANION-DIED",
             service = self.daemon.name,
-            program = self.daemon.tool.program,
+            program = self.daemon.program(),
             why,
             again_in_s = pause.as_secs(),
             "a daemon beside this one has ended by itself; it is started again"
@@ -215,7 +227,7 @@ impl Keeper {
 
     /// Says what is new about it.
     fn tell(&self, enabled: bool, problem: Option<String>) {
-        let (service, program) = (self.daemon.name, self.daemon.tool.program);
+        let (service, program) = (self.daemon.name, self.daemon.program());
         let before = self.condition.borrow().clone();
         let running = enabled && problem.is_none() && self.plan.is_some();
         if let Some(why) = problem.as_ref().filter(|_| before.problem != problem) {

@@ -1,6 +1,6 @@
 //! Who runs the program of a companion: systemd where it runs `bngd`, by a unit of the package, else this process.
 
-use super::daemon::{Daemon, Places, has_units};
+use super::daemon::{Daemon, Places, Reads, has_units};
 use super::log::Log;
 use dataplane::{DataplaneError, Tool};
 use std::process::Stdio;
@@ -50,9 +50,9 @@ impl Runner {
     }
 
     /// Starts it, anew if it runs; what it says then is in its log.
-    pub(super) async fn start(&mut self, options: &[&str]) -> Result<(), String> {
+    pub(super) async fn start(&mut self, options: &[String]) -> Result<(), String> {
         match &mut self.by {
-            By::Unit => systemctl(&["restart", self.daemon.unit]).await,
+            By::Unit => systemctl(&["restart", self.daemon.unit]).await.map(drop),
             By::Own(own) => {
                 end(own.take()).await?;
                 *own = Some(spawn(self.daemon, &self.places, options, &self.log)?);
@@ -61,13 +61,12 @@ impl Runner {
         }
     }
 
-    /// Lets a running daemon take over its new files; whether it can, and did.
-    pub(super) async fn reload(&self) -> bool {
-        let file = self.places.main_file(self.daemon);
-        let (Some((tool, order)), Some(file)) = (self.daemon.reload, file.to_str()) else {
-            return false;
-        };
-        tool.run(&["-c", file, order], "").await.is_ok()
+    /// Lets a running daemon take over its files.
+    pub(super) async fn reload(&self) -> Result<(), String> {
+        let (tool, arguments) = self.daemon.reload.ok_or("it reads its files at a start alone")?;
+        let arguments = arguments(&self.places);
+        let arguments: Vec<_> = arguments.iter().map(String::as_str).collect();
+        tool.run(&arguments, "").await.map(drop).map_err(|error| error.to_string())
     }
 
     /// Ends it, and gives its place back to the unit of its own package, if that is wanted at boot.
@@ -103,9 +102,13 @@ async fn end(own: Option<Own>) -> Result<(), String> {
     Ok(())
 }
 
-async fn systemctl(args: &[&str]) -> Result<(), String> {
+/// Asks systemd.
+///
+/// # Errors
+/// What it says, and what is needed for what it does not allow.
+pub async fn systemctl(args: &[&str]) -> Result<String, String> {
     let args = [&["--no-ask-password"][..], args].concat();
-    SYSTEMCTL.run(&args, "").await.map(drop).map_err(|error| refused(&error))
+    SYSTEMCTL.run(&args, "").await.map_err(|error| refused(&error))
 }
 
 /// What systemd does not allow, with what is needed for it.
@@ -120,13 +123,16 @@ fn refused(error: &DataplaneError) -> String {
     )
 }
 
-fn spawn(daemon: &Daemon, places: &Places, options: &[&str], log: &Log) -> Result<Own, String> {
-    let mut child = Command::new("/bin/sh")
-        .args(["-c", SCRIPT, "sh", daemon.user])
-        .arg(&places.state)
-        .arg(daemon.path())
-        .args(daemon.arguments)
-        .arg(places.main_file(daemon))
+fn spawn(daemon: &Daemon, places: &Places, options: &[String], log: &Log) -> Result<Own, String> {
+    let mut command = Command::new("/bin/sh");
+    command.args(["-c", SCRIPT, "sh", daemon.user]).arg(&places.state);
+    command.arg(daemon.path()).args(daemon.arguments);
+    match daemon.reads {
+        Reads::Argument => command.arg(places.main_file(daemon)),
+        Reads::Variable(name) => command.env(name, places.main_file(daemon)),
+        Reads::Nothing => &mut command,
+    };
+    let mut child = command
         .args(options)
         .stdin(Stdio::piped())
         .stdout(Stdio::piped())

@@ -1,7 +1,7 @@
 //! unbound: names, for subscribers at their gateway.
 
 use super::blocked;
-use super::daemon::{Daemon, Places, Plan};
+use super::daemon::{Daemon, Places, Plan, Reads};
 use super::site::Site;
 use api::types::Configuration;
 use api::types::config::{
@@ -36,15 +36,19 @@ const CONTROL: Tool = Tool { program: "unbound-control", package: "unbound" };
 /// The name service.
 pub static DNS: Daemon = Daemon {
     name: "dns",
+    section: "dns",
     tool: Tool { program: "unbound", package: "unbound" },
-    version: "-V",
-    checker: (Tool { program: "unbound-checkconf", package: "unbound" }, &["/dev/stdin"]),
+    version: Some("-V"),
+    checker: Some((Tool { program: "unbound-checkconf", package: "unbound" }, &["/dev/stdin"])),
     unit: "tandem-dns.service",
     other_unit: "unbound.service",
     user: "tandem-dns",
     main_file: MAIN,
+    reads: Reads::Argument,
     arguments: &["-d", "-c"],
-    reload: Some((CONTROL, "reload")),
+    reload: Some((CONTROL, |places| {
+        vec!["-c".into(), places.main_file(&DNS).display().to_string(), "reload".into()]
+    })),
     plan,
 };
 
@@ -281,6 +285,7 @@ mod tests {
             subscribers: ["100.64.0.0/16".parse().unwrap()].into(),
             members: ["10.255.0.1".parse().unwrap()].into(),
             blocklists: BTreeMap::from([("a".to_owned(), Arc::from(&b"ads.example"[..]))]),
+            ..Site::default()
         };
         let places = Places { files: "/run/tandem/dns".into(), state: "/var/lib/d".into() };
         plan(&config, &site, &places)

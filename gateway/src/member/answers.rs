@@ -84,6 +84,8 @@ impl Member {
             peer::Request::Tunnel { name } => {
                 serde_json::to_vec(&self.tunnels.status(&name, &self.local).await)
             }
+            peer::Request::Ipsec => serde_json::to_vec(&self.tunnels.ipsec(&self.local).await),
+            peer::Request::Uplinks { about } => return self.answer_of_uplinks(about).await,
             peer::Request::Refused => serde_json::to_vec(&self.counters.refused.list()),
             peer::Request::Radius => serde_json::to_vec(&self.radius.status()),
             peer::Request::Waiting { group } => serde_json::to_vec(&self.waiting_here(group)?),
@@ -100,10 +102,24 @@ impl Member {
                 serde_json::to_vec(&self.companions.restart(&name))
             }
             peer::Request::Status => serde_json::to_vec(&self.local.status()),
-            peer::Request::Authority => {
-                let ca = self.ca.get().ok_or("this node does not hold the cluster's authority")?;
-                serde_json::to_vec(&(ca.cert_pem.clone(), ca.key_pem.expose().to_owned()))
-            }
+            peer::Request::Authority => serde_json::to_vec(&self.authority()?),
+        };
+        encoded.map_err(|e| e.to_string())
+    }
+
+    fn authority(&self) -> Result<(&str, &str), String> {
+        let ca = self.ca.get().ok_or("this node does not hold the cluster's authority")?;
+        Ok((&ca.cert_pem, ca.key_pem.expose()))
+    }
+
+    async fn answer_of_uplinks(&self, about: peer::AboutUplinks) -> Result<Vec<u8>, String> {
+        use peer::AboutUplinks::{Flows, History, Probe, Status};
+        let (uplinks, local) = (&self.uplinks, &self.local);
+        let encoded = match about {
+            Status => serde_json::to_vec(&uplinks.status(local)),
+            History(id, window) => serde_json::to_vec(&uplinks.history(local, &id, window)),
+            Probe(id) => serde_json::to_vec(&uplinks.probe_now(local, &id).await),
+            Flows(preview) => serde_json::to_vec(&uplinks.flows(local, preview).await?),
         };
         encoded.map_err(|e| e.to_string())
     }

@@ -11,6 +11,7 @@ use super::store::{self, ConfigStore};
 use super::stored::{self, CANDIDATE, CONFIRM, Confirm, candidate, running_tree, unchanged_since};
 use super::tree::{self, Tree};
 use super::tunnels::refused_tunnels;
+use super::uplinks::refused_uplinks;
 use crate::audit::{Act, Who, Write};
 use crate::caller::Meta;
 use crate::version::Subject;
@@ -83,6 +84,7 @@ async fn refused_here(local: &Local, state: &State, compiled: &Compiled) -> Vec<
     errors.extend(refused_interfaces(local, state, &compiled.config).await);
     errors.extend(refused_by_companions(local, state, &compiled.config).await);
     errors.extend(refused_tunnels(local, state, &compiled.config.vpn).await);
+    errors.extend(refused_uplinks(local, state, &compiled.config.uplinks));
     errors
 }
 
@@ -434,7 +436,7 @@ fn running_text(tree: &Tree) -> Vec<u8> {
 
 /// Whether that place of the tree is for the kernels of machines, each of which leaves out what it cannot have.
 fn is_of_machines(path: &str) -> bool {
-    matches!(path.split('.').next(), Some("nodes" | "routes" | "time" | "dns"))
+    matches!(path.split('.').next(), Some("nodes" | "routes" | "time" | "dns" | "bgp" | "uplinks"))
 }
 
 pub(super) fn delete_confirm(expect: Expect) -> DocumentOp {

@@ -25,7 +25,7 @@ pub(super) async fn refused_by_companions(
     let mut errors = Vec::new();
     for change in changes(&settings::running(state).config, config, state, local) {
         let refusal = change.refusal().await;
-        errors.extend(refusal.map(|why| FieldError::new(change.daemon.name, why)));
+        errors.extend(refusal.map(|why| FieldError::new(change.daemon.section, why)));
     }
     errors
 }
@@ -67,11 +67,11 @@ pub(super) async fn lacking_companions(
         if there == 0 {
             return Err(daemon.not_installed());
         }
-        let (program, package) = (daemon.tool.program, daemon.tool.package);
+        let (program, package) = (daemon.program(), daemon.tool.package);
         let nodes = gone.join(" and ");
         let why =
             format!("{program} is missing on {nodes}: install the Debian package {package} there");
-        lacking.push(FieldError::new(daemon.name, why));
+        lacking.push(FieldError::new(daemon.section, why));
     }
     Ok(lacking)
 }
@@ -82,7 +82,10 @@ impl ConfigStore {
         let (Some(candidate), Ok(running)) = (stored::candidate(state), running_tree(state)) else {
             return Vec::new();
         };
-        let is_same = |d: &&Daemon| candidate.tree.at(&[d.name]) == running.at(&[d.name]);
+        let is_same = |daemon: &&Daemon| {
+            let keys: Vec<_> = daemon.section.split('.').collect();
+            candidate.tree.at(&keys) == running.at(&keys)
+        };
         if DAEMONS.iter().all(is_same) {
             return Vec::new();
         }

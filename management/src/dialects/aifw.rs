@@ -11,6 +11,7 @@ mod dhcp;
 mod dns;
 mod forms;
 mod interfaces;
+mod ipsec;
 mod live;
 mod nat;
 mod ntp;
@@ -19,6 +20,8 @@ mod schedules;
 mod static_routes;
 mod status;
 mod system;
+mod updates;
+mod uplinks;
 mod users;
 mod vlans;
 mod vpn;
@@ -46,7 +49,14 @@ pub(crate) const MORE: [(&str, &str, &str); 2] = [
 ];
 
 /// Paths that only the API declines.
-const ANSWERED: [&str; 1] = ["dns/blocklists/schedule"];
+const ANSWERED: [&str; 6] = [
+    "dns/blocklists/schedule",
+    "multiwan/fibs",
+    "multiwan/enable-fibs",
+    "multiwan/apply",
+    "multiwan/flows/{label}/migrate",
+    "multiwan/leaks/seed-mgmt",
+];
 
 /// What most handlers give.
 pub(crate) type Answer<T> = Result<T, Wrong>;
@@ -181,6 +191,7 @@ pub(crate) fn router(app: App) -> Router {
         dhcp::routes(),
         dns::routes(),
         interfaces::routes(),
+        ipsec::routes(),
         live::routes(),
         nat::routes(),
         ntp::routes(),
@@ -189,6 +200,8 @@ pub(crate) fn router(app: App) -> Router {
         static_routes::routes(),
         status::routes(),
         system::routes(),
+        updates::routes(),
+        uplinks::routes(),
         users::routes(),
         vlans::routes(),
         vpn::routes(),

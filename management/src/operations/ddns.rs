@@ -21,7 +21,7 @@ use std::time::Duration;
 
 const SECTION: &str = "ddns";
 const RECORDS: Items<DdnsRecordConfig> =
-    Items { at: [SECTION, "records"], of: |all| &all.ddns.records };
+    Items { at: &[SECTION, "records"], of: |all| &all.ddns.records };
 /// How long a caller waits for the node that writes.
 const WRITTEN_WITHIN: Duration = Duration::from_secs(8);
 

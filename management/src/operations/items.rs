@@ -22,8 +22,8 @@ pub(super) fn new_id(api: &Api, caller: &Caller, label: &str) -> Result<String, 
 
 /// A map in the configuration.
 pub(super) struct Items<T> {
-    /// Section and key.
-    pub(super) at: [&'static str; 2],
+    /// Its place.
+    pub(super) at: &'static [&'static str],
     pub(super) of: fn(&Configuration) -> &BTreeMap<String, T>,
 }
 
@@ -32,8 +32,8 @@ impl<T: Clone + Serialize + Send + Sync> Items<T> {
         format!("{}.{id}", self.at.join("."))
     }
 
-    fn put(&self, id: &str, item: &T) -> Result<Vec<Amendment>, ApiError> {
-        Ok(vec![Amendment::put(&[self.at[0], self.at[1], id], item)?])
+    pub(super) fn put(&self, id: &str, item: &T) -> Result<Vec<Amendment>, ApiError> {
+        Ok(vec![Amendment::put(&[self.at, &[id]].concat(), item)?])
     }
 
     pub(super) fn all(&self, state: &State) -> BTreeMap<String, T> {
@@ -52,7 +52,7 @@ impl<T: Clone + Serialize + Send + Sync> Items<T> {
         item: &T,
         caller: &Caller,
     ) -> Result<(String, Meta), ApiError> {
-        let id = new_id(api, caller, self.at[1])?;
+        let id = new_id(api, caller, self.at.last().unwrap_or(&""))?;
         let meta = amend(api, &format!("{} made", self.name(&id)), caller, |_| self.put(&id, item))
             .await?;
         Ok((id, meta))
@@ -96,7 +96,7 @@ impl<T: Clone + Serialize + Send + Sync> Items<T> {
         caller: &Caller,
     ) -> Result<Meta, ApiError> {
         let plan = |state: &State| {
-            self.one(state, id).map(|_| vec![Amendment::remove(&[self.at[0], self.at[1], id])])
+            self.one(state, id).map(|_| vec![Amendment::remove(&[self.at, &[id]].concat())])
         };
         amend(api, &format!("{} removed", self.name(id)), caller, plan).await
     }

@@ -232,8 +232,8 @@ pub async fn overhead_profiles(_: State<Arc<Api>>, _: Read<NoQuery>) -> Answer<O
 )]
 pub async fn bgp_summary(State(api): State<Arc<Api>>, _: Read<NoQuery>) -> Answer<BgpStatus> {
     let node = api.process.config.name.clone();
-    let plane = api.process.config.dataplane.as_ref();
-    let summary = match host::bgp_summary(plane.and_then(|p| p.frr_socket.as_deref())).await {
+    let socket = gateway::companions::frr_socket(&api.member()?.local);
+    let summary = match host::bgp_summary(socket.as_deref()).await {
         Ok(summary) => summary,
         Err(error) => {
             let reason = Some(no_frr(&error));

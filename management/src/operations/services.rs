@@ -2,27 +2,30 @@
 
 use crate::audit::Act;
 use crate::caller::{Caller, Meta};
-use crate::http::extract::{Answer, Enveloped, NoQuery, Read, Told, check_limit};
+use crate::http::extract::{Answer, Enveloped, NoQuery, PathArg, Read, Told, check_limit};
 use crate::http::routes::{Routes, routes};
 use crate::moves::STATUS_TIMEOUT;
-use crate::operations::config::configuration;
+use crate::operations::config::{Refusals, configuration};
 use crate::operations::dhcp::caught_up;
 use crate::service::Api;
 use api::ApiError;
-use api::types::Envelope;
 use api::types::config::SetRequest;
 use api::types::service::{
     NodeServices, ServiceInfo, ServiceList, ServiceLog, ServiceLogQuery, ServiceSwitched,
 };
+use api::types::{Envelope, ErrorBody};
 use axum::extract::State;
 use futures::future::join_all;
-use gateway::companions::{Daemon, has_companions};
+use gateway::companions::{DAEMONS, Daemon, has_companions};
 use gateway::peer::Request;
 use model::{Node, NodeRole};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::json;
 use std::sync::Arc;
+
+/// How long a node may take that has to ask other programs first.
+const PROGRAMS_TIMEOUT: std::time::Duration = std::time::Duration::from_millis(2500);
 
 /// Asks every data node, this one included; what each answers, by name.
 pub(super) async fn ask_all<T: DeserializeOwned>(
@@ -31,9 +34,10 @@ pub(super) async fn ask_all<T: DeserializeOwned>(
 ) -> Result<Vec<(String, Option<T>)>, ApiError> {
     let local = &api.member()?.local;
     let state = local.store.state();
-    let ask = async |node: &Node| {
-        (node.name.clone(), local.ask(node.id, request, STATUS_TIMEOUT).await.ok())
-    };
+    let asks_others = matches!(request, Request::Services | Request::Ipsec);
+    let within = if asks_others { PROGRAMS_TIMEOUT } else { STATUS_TIMEOUT };
+    let ask =
+        async |node: &Node| (node.name.clone(), local.ask(node.id, request, within).await.ok());
     let data = state.nodes().filter(|node| node.role == NodeRole::Data);
     Ok(join_all(data.map(ask)).await)
 }
@@ -77,7 +81,7 @@ pub(super) async fn switch(
     enabled: bool,
     caller: &Caller,
 ) -> Result<Told<ServiceSwitched>, ApiError> {
-    let value = SetRequest { path: format!("{}.enabled", daemon.name), value: json!(enabled) };
+    let value = SetRequest { path: format!("{}.enabled", daemon.section), value: json!(enabled) };
     let (warnings, meta) = change(api, &[value], caller).await?;
     let done = if enabled { "On for every data node" } else { "Off on every data node" };
     let text = sentence(done, &warnings);
@@ -93,7 +97,7 @@ pub(super) async fn restart(
 ) -> Result<Told<ServiceSwitched>, ApiError> {
     let name = daemon.name.to_owned();
     if !enabled {
-        let why = format!("{name}.enabled is false: there is nothing to restart");
+        let why = format!("{}.enabled is false: there is nothing to restart", daemon.section);
         return Err(ApiError::conflict(why));
     }
     let journal = api.journal()?;
@@ -106,7 +110,7 @@ pub(super) async fn restart(
         match answer {
             Some(Some(false)) => {
                 lacking += 1;
-                warnings.push(format!("{} is not installed on {node}", daemon.tool.program));
+                warnings.push(format!("{} is not installed on {node}", daemon.program()));
             }
             None => warnings.push(format!("{node} does not answer")),
             // It has one, or is simulated.
@@ -158,6 +162,80 @@ pub async fn list_services(State(api): State<Arc<Api>>, _: Read<NoQuery>) -> Ans
     Ok(Enveloped(ServiceList { count: nodes.len(), nodes }, Meta::default()))
 }
 
+fn named(name: &str) -> Result<&'static Daemon, ApiError> {
+    let daemon = DAEMONS.into_iter().find(|daemon| daemon.name == name);
+    daemon.ok_or_else(|| ApiError::not_found(format!("service {name}")))
+}
+
+/// Run a daemon on every data node
+#[utoipa::path(
+    post, path = "/api/v1/services/{name}/start", tag = "system",
+    params(("name" = String, Path, description = "As the list has it: `time`, `dns`, `bgp`, `zebra` or `ipsec`")),
+    responses((status = 200, description = "It is switched on", body = Envelope<ServiceSwitched>),
+        (status = 404, description = "No such service", body = ErrorBody), Refusals),
+    security(("jwt" = ["settings:write"])),
+)]
+pub async fn start_service(
+    caller: Caller,
+    State(api): State<Arc<Api>>,
+    PathArg(name): PathArg<String>,
+) -> Result<Told<ServiceSwitched>, ApiError> {
+    switch(&api, named(&name)?, true, &caller).await
+}
+
+/// End a daemon on every data node
+#[utoipa::path(
+    post, path = "/api/v1/services/{name}/stop", tag = "system",
+    params(("name" = String, Path, description = "As the list has it: `time`, `dns`, `bgp`, `zebra` or `ipsec`")),
+    responses((status = 200, description = "It is switched off", body = Envelope<ServiceSwitched>),
+        (status = 404, description = "No such service", body = ErrorBody), Refusals),
+    security(("jwt" = ["settings:write"])),
+)]
+pub async fn stop_service(
+    caller: Caller,
+    State(api): State<Arc<Api>>,
+    PathArg(name): PathArg<String>,
+) -> Result<Told<ServiceSwitched>, ApiError> {
+    switch(&api, named(&name)?, false, &caller).await
+}
+
+/// Start a daemon anew on every data node
+///
+/// All do so at once: with `bgp`, the core loses the routes to subscribers for some seconds.
+#[utoipa::path(
+    post, path = "/api/v1/services/{name}/restart", tag = "system",
+    params(("name" = String, Path, description = "As the list has it: `time`, `dns`, `bgp`, `zebra` or `ipsec`")),
+    responses((status = 200, description = "They were told", body = Envelope<ServiceSwitched>),
+        (status = 404, description = "No such service", body = ErrorBody),
+        (status = 409, description = "It is off", body = ErrorBody)),
+    security(("jwt" = ["settings:write"])),
+)]
+pub async fn restart_service(
+    caller: Caller,
+    State(api): State<Arc<Api>>,
+    PathArg(name): PathArg<String>,
+) -> Result<Told<ServiceSwitched>, ApiError> {
+    let (daemon, state) = (named(&name)?, api.read(api::ReadLevel::Linearizable).await?);
+    restart(&api, daemon, daemon.is_enabled(&gateway::settings::running(&state).config), &caller)
+        .await
+}
+
+/// Show what a daemon has said on the node that answers
+#[utoipa::path(
+    get, path = "/api/v1/services/{name}/logs", tag = "system",
+    params(("name" = String, Path, description = "As the list has it: `time`, `dns`, `bgp`, `zebra` or `ipsec`"), ServiceLogQuery),
+    responses((status = 200, description = "Its newest lines", body = Envelope<ServiceLog>),
+        (status = 404, description = "No such service", body = ErrorBody)),
+    security(("jwt" = ["settings:read"])),
+)]
+pub async fn service_log(
+    State(api): State<Arc<Api>>,
+    PathArg(name): PathArg<String>,
+    read: Read<ServiceLogQuery>,
+) -> Answer<ServiceLog> {
+    log(&api, named(&name)?, read.query).await
+}
+
 pub(crate) fn routes() -> Routes {
-    routes![list_services]
+    routes![list_services, start_service, stop_service, restart_service, service_log]
 }

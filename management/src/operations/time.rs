@@ -20,7 +20,7 @@ use gateway::settings::running;
 use std::sync::Arc;
 
 const SOURCES: Items<TimeSourceConfig> =
-    Items { at: ["time", "sources"], of: |all| &all.time.sources };
+    Items { at: &["time", "sources"], of: |all| &all.time.sources };
 
 fn config(state: &raft_store::State) -> TimeConfig {
     running(state).config.time.clone()

@@ -1,9 +1,10 @@
 //! Tunnels of WireGuard.
 
+pub mod ipsec;
 pub mod peers;
 
 use crate::caller::{Caller, Meta};
-use crate::config::{Amendment, meta_of_running};
+use crate::config::meta_of_running;
 use crate::http::extract::{Answer, Body, Enveloped, NoQuery, PathArg, Read};
 use crate::http::routes::{Routes, routes};
 use crate::operations::config::{Refusals, amend};
@@ -28,7 +29,7 @@ use std::sync::Arc;
 use utoipa::IntoResponses;
 
 const TUNNELS: Items<TunnelConfig> =
-    Items { at: ["vpn", "wireguard"], of: |all| &all.vpn.wireguard };
+    Items { at: &["vpn", "wireguard"], of: |all| &all.vpn.wireguard };
 
 /// No such tunnel or peer
 #[derive(IntoResponses)]
@@ -104,10 +105,7 @@ pub async fn create_tunnel(
         let all = TUNNELS.all(state);
         let free =
             (0..=all.len()).map(|n| format!("wg{n}")).find(|device| !all.contains_key(device));
-        Ok(vec![Amendment::put(
-            &[TUNNELS.at[0], TUNNELS.at[1], &free.unwrap_or_default()],
-            &tunnel,
-        )?])
+        TUNNELS.put(&free.unwrap_or_default(), &tunnel)
     };
     let meta = amend(&api, "tunnel made", &caller, plan).await?;
     // No two have one port.
@@ -239,7 +237,7 @@ pub(crate) fn routes() -> Routes {
         stop_tunnel,
         tunnel_status
     ];
-    tunnels.merge(peers::routes())
+    tunnels.merge(peers::routes()).merge(ipsec::routes())
 }
 
 #[cfg(test)]

@@ -31,7 +31,8 @@ const ANYBODY: [&str; 6] = [
 ];
 
 /// What a caller who may do it is told all the same, by a node that is alone and has just been started.
-const REFUSED: [(&str, u16, &str); 9] = [
+const REFUSED: [(&str, u16, &str); 10] = [
+    ("POST /api/v1/services/{name}/restart", 409, "nothing to restart"),
     ("GET /api/v1/dns/stream", 400, "WebSocket"),
     ("POST /api/v1/ddns/records/{id}/update", 409, "switched off"),
     ("PUT /api/v1/dhcp/ha/config", 409, "all members"),
@@ -139,11 +140,18 @@ async fn with_nothing_but_its_permission_every_operation_is_done_and_an_operator
         let (row, needs) = (operation.name(), operation.needs().unwrap());
         let is_operators = operator.contains(&json!(needs.as_str()));
         // A peer's files have its keys.
-        let reads = operation.method == "GET" && !row.ends_with("{peer}/config");
+        let reads =
+            operation.method == "GET" && !(row.contains("/vpn/") && row.ends_with("/config"));
         assert_eq!(is_operators, reads, "{row}");
         let done = node.perform(&operation, &keys[&needs], &[]).await;
         if operation.is_declined() {
             assert_eq!((done.status, refusal(&done).1), (501, "not_provided"), "{row}");
+        } else if operation.is_for_the_machine() {
+            assert!(
+                done.status == 409 && refusal(&done).2.contains("not its own"),
+                "{row}: {}",
+                done.body
+            );
         } else if let Some((_, status, why)) = REFUSED.iter().find(|(name, ..)| *name == row) {
             let (got, _, words) = refusal(&done);
             assert!(got == *status && words.contains(why), "{row}: {}", done.body);

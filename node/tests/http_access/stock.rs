@@ -29,6 +29,13 @@ impl Operation {
         self.document["tags"][0] == "declined"
     }
 
+    /// Needs root on a machine, which a simulated node has none of.
+    pub(crate) fn is_for_the_machine(&self) -> bool {
+        let (method, path) = (self.method.as_str(), self.path.trim_start_matches("/api/v1/"));
+        matches!((method, path), (_, "system/ssh") | ("PUT", "system/console" | "dns"))
+            || (method == "POST" && path.starts_with("updates/"))
+    }
+
     /// Takes a version in `If-Match`.
     pub(crate) fn is_versioned(&self) -> bool {
         self.document["responses"].get("412").is_some()
@@ -40,7 +47,9 @@ impl Operation {
 pub(crate) fn in_order() -> Vec<Operation> {
     let mut all = operations();
     let lists = all.iter().filter_map(|Operation { path, .. }| {
-        path.strip_suffix("/{id}").or(path.strip_suffix("/{peer}"))
+        ["/{id}", "/{peer}", "/{interface}", "/{gateway}"]
+            .iter()
+            .find_map(|end| path.strip_suffix(end))
     });
     let lists: Vec<String> = lists.map(str::to_owned).collect();
     all.retain(|operation| operation.needs().is_some());
@@ -84,6 +93,8 @@ impl Stock {
             ("ddns", zone),
             ("firewall.countries_file", json!(countries)),
             ("vpn.address", json!("198.51.100.250")),
+            ("uplinks.gateways.spare.next_hop", json!("192.0.2.9")),
+            ("uplinks.instances.blue.fib_number", json!(9)),
         ];
         let site = Site::start(&settings).await;
         let token = site.token("admin", "tandem-dev").await;
@@ -135,6 +146,7 @@ impl Stock {
             "/api/v1/radius/users" => &self.radius_user,
             "/api/v1/radius/batches" => "wifi",
             "/api/v1/groups" => "dev",
+            "/api/v1/services" => "dns",
             "/api/v1/geoip/lookup" => "198.51.100.7",
             "/api/v1/interfaces" | "/api/v1/interfaces/config" => "lo",
             "/api/v1/pools" => "dhcp",
@@ -147,6 +159,8 @@ impl Stock {
             ("{network}", "198.51.100.7"),
             ("{peer}", self.made.get("/api/v1/vpn/wg/{id}/peers").map_or("1", String::as_str)),
             ("{scope}", "all"),
+            ("{gateway}", "spare"),
+            ("{interface}", "eth9"),
             ("{username}", if list.ends_with("radius/users") { of_list } else { "alice" }),
         ];
         let path = known.iter().fold(path.to_owned(), |path, (name, id)| path.replace(name, id));
@@ -302,6 +316,35 @@ impl Stock {
             (_, "vpn/wg/{id}/peers" | "vpn/wg/{id}/peers/{peer}") => {
                 json!({ "allowed_ips": ["10.10.0.9"] })
             }
+            (_, "vpn/ipsec" | "vpn/ipsec/{id}") => json!({ "remote_addr": "198.51.100.7" }),
+            (_, "multiwan/instances" | "multiwan/instances/{id}") => {
+                json!({ "fib_number": 7, "interfaces": ["eth9"] })
+            }
+            ("POST", "multiwan/instances/{id}/members") => json!({ "interface": "eth8" }),
+            (_, "multiwan/gateways" | "multiwan/gateways/{id}") => {
+                json!({ "next_hop": "192.0.2.1" })
+            }
+            (_, "multiwan/groups" | "multiwan/groups/{id}") => {
+                json!({ "members": { "spare": {} } })
+            }
+            ("POST", "multiwan/groups/{id}/members") => json!({ "gateway_id": "spare", "tier": 2 }),
+            (_, "multiwan/policies" | "multiwan/policies/{id}") => json!({ "target_id": "spare" }),
+            ("PUT", "multiwan/policies/reorder") => {
+                json!({ "policy_ids": [made("multiwan/policies")] })
+            }
+            ("PUT", "multiwan/policies/{id}/toggle" | "updates/schedule") => {
+                json!({ "enabled": false })
+            }
+            (_, "multiwan/leaks" | "multiwan/leaks/{id}") => {
+                json!({ "src_instance_id": "blue", "dst_instance_id": "default", "prefix": "192.0.2.0/24" })
+            }
+            ("POST", "multiwan/preview") => json!({ "policies": {} }),
+            ("POST", "multiwan/apply-yaml") => json!({ "groups": { "more": {} } }),
+            ("PUT", "system/ssh") => {
+                json!({ "enabled": true, "port": 22, "password_auth": false, "permit_root_login": false })
+            }
+            ("PUT", "system/console") => json!({ "kind": "dual", "baud": 9600 }),
+            ("PUT", "dns") => json!({ "servers": ["192.0.2.53"] }),
             ("POST", "webhooks") => json!({ "url": NOWHERE, "events": ["session.up"] }),
             _ => Value::Null,
         }

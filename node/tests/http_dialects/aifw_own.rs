@@ -11,6 +11,8 @@ mod network;
 mod rules;
 mod services;
 mod status;
+mod updates;
+mod uplinks;
 mod users;
 mod vpn;
 

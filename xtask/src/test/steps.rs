@@ -43,6 +43,7 @@ pub(super) fn packages(_: &mut Notes) -> Result<Done> {
         debian::VM,
         debian::GUESTS,
         debian::PACKAGE,
+        debian::MACHINES,
     ];
     debian::ensure(&sets, Chatter::Stdout).map(|()| passed())
 }
@@ -211,6 +212,10 @@ pub(super) fn setup(built: bool, notes: &mut Notes) -> Result<Done> {
     let size =
         ["--pppoe", "300", "--dialling", "100", "--offered", "500", "--rounds", "1", "--in-memory"];
     in_lab(built, &[&["bench-setup"], &size[..]].concat(), notes, setup_verdict)
+}
+
+pub(super) fn core(built: bool, notes: &mut Notes) -> Result<Done> {
+    in_lab(built, &["core"], notes, access_verdict)
 }
 
 pub(super) fn aaa(built: bool, notes: &mut Notes) -> Result<Done> {

@@ -83,12 +83,31 @@ pub(super) fn check(tree: &Value) -> Result<Configuration, Vec<FieldError>> {
     errors.extend(config.dns.errors());
     errors.extend(config.vpn_errors(&pools));
     errors.extend(config.ddns.errors());
+    errors.extend(too_many(&config));
+    errors.extend(config.bgp.errors(&config.groups));
+    errors.extend(config.uplinks.errors());
     if !is_zone(&config.system.timezone) {
         let message = "is no time zone such as Europe/Berlin";
         errors.push(FieldError::new("system.timezone", message));
     }
     errors.truncate(ERRORS_MAX);
     if errors.is_empty() { Ok(config) } else { Err(errors) }
+}
+
+/// Maps with more items than the kernel's tables and rules for them have room for.
+fn too_many(Configuration { bgp, uplinks, vpn, .. }: &Configuration) -> Vec<FieldError> {
+    let maps = [
+        ("bgp.neighbors", bgp.neighbors.len(), 32),
+        ("bgp.networks", bgp.networks.len(), 256),
+        ("uplinks.gateways", uplinks.gateways.len(), 32),
+        ("uplinks.groups", uplinks.groups.len(), 32),
+        ("uplinks.instances", uplinks.instances.len(), 32),
+        ("uplinks.leaks", uplinks.leaks.len(), 32),
+        ("uplinks.policies", uplinks.policies.len(), 100),
+        ("vpn.ipsec.tunnels", vpn.ipsec.tunnels.len(), 64),
+    ];
+    let full = maps.into_iter().filter(|(_, count, most)| count > most);
+    full.map(|(path, _, most)| FieldError::new(path, format!("has at most {most}"))).collect()
 }
 
 fn field_error(error: &jsonschema::ValidationError<'_>) -> FieldError {

@@ -1,6 +1,6 @@
 //! Tunnels that end at the gateway.
 
-use super::{Configuration, network};
+use super::{Configuration, IpsecConfig, network};
 use crate::types::FieldError;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -30,6 +30,9 @@ pub struct VpnConfig {
     /// Tunnels of WireGuard, by the names of their devices: `wg0`, `wg1` and so on.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub wireguard: BTreeMap<String, TunnelConfig>,
+    /// Tunnels of IPsec.
+    #[serde(skip_serializing_if = "super::is_default")]
+    pub ipsec: IpsecConfig,
 }
 
 /// A tunnel of WireGuard.
@@ -213,16 +216,22 @@ impl VpnConfig {
     pub fn diverts(&self, others: &[(IpNet, String)]) -> Vec<FieldError> {
         let mut taken = others.to_vec();
         let mut errors = Vec::new();
-        for (device, tunnel) in &self.wireguard {
-            let own: Vec<_> =
-                tunnel.own().map(|own| own.trunc()).into_iter().chain(tunnel.routes()).collect();
+        let wireguard = self.wireguard.iter().map(|(device, tunnel)| {
+            let own = tunnel.own().map(|own| own.trunc()).into_iter().chain(tunnel.routes());
+            (vec!["vpn", "wireguard", device], device, own.collect::<Vec<_>>())
+        });
+        let ipsec = self.ipsec.tunnels.iter().map(|(id, tunnel)| {
+            let [_, theirs] = tunnel.networks(Ipv4Addr::UNSPECIFIED);
+            (vec!["vpn", "ipsec", "tunnels", id], id, theirs.into_iter().map(IpNet::V4).collect())
+        });
+        for (keys, id, own) in wireguard.chain(ipsec) {
             for net in &own {
                 if let Some((other, whose)) = taken.iter().find(|(other, _)| overlap(net, other)) {
                     let why = format!("its network {net} overlaps {other} of {whose}");
-                    errors.push(FieldError::new(super::path(&["vpn", "wireguard", device]), why));
+                    errors.push(FieldError::new(super::path(&keys), why));
                 }
             }
-            taken.extend(own.into_iter().map(|net| (net, format!("tunnel {device}"))));
+            taken.extend(own.into_iter().map(|net| (net, format!("tunnel {id}"))));
         }
         errors
     }
@@ -230,7 +239,11 @@ impl VpnConfig {
 
 impl Configuration {
     /// Networks that are somebody's.
-    fn taken_networks(&self, pools: &[Pool]) -> Vec<(IpNet, String)> {
+    #[must_use]
+    pub fn taken_networks<'a>(
+        &self,
+        pools: impl IntoIterator<Item = &'a Pool>,
+    ) -> Vec<(IpNet, String)> {
         let mut all = Vec::new();
         for pool in pools {
             let v4 = pool.network().map(|net| net.to_string());
@@ -266,7 +279,7 @@ impl Configuration {
                 tell(&["address"], &format!("belongs to {whose}"));
             }
             taken.push((address.into(), "vpn.address".to_owned()));
-        } else if vpn.enabled().next().is_some() {
+        } else if vpn.enabled().next().is_some() || vpn.ipsec.in_force().next().is_some() {
             tell(
                 &["address"],
                 "is missing: peers dial it, and the core routes it to the group's core address",
@@ -296,6 +309,7 @@ impl Configuration {
                 }
             }
         }
+        errors.extend(vpn.ipsec.errors());
         errors.extend(vpn.diverts(&taken));
         errors
     }
@@ -333,6 +347,10 @@ mod tests {
     fn what_would_divert_packets_or_reach_the_tools_as_more_than_a_value_is_refused() {
         let (tunnel, peer) = ("/vpn/wireguard/wg0", "/vpn/wireguard/wg0/peers/a");
         let twin = good().pointer(peer).cloned().unwrap();
+        let site = |net: &str, key: &str| {
+            let b = json!({ "remote_addr": "198.51.100.7", "preshared_key": key, "remote_networks": [net] });
+            json!({ "tunnels": { "b": b } })
+        };
         for (at, name, value, want) in [
             (peer, "allowed_ips", json!(["0.0.0.0/0"]), "vpn.wireguard.wg0"),
             (tunnel, "address", json!("10.254.0.9/24"), "vpn.wireguard.wg0"),
@@ -352,6 +370,9 @@ mod tests {
             ("/vpn", "address", json!("10.254.0.9"), "vpn.address"),
             ("/vpn", "address", Value::Null, "vpn.address"),
             ("/vpn", "group", json!("north"), "vpn.group"),
+            ("/vpn", "ipsec", site("10.10.0.0/16", &key(3)), "vpn.ipsec.tunnels.b"),
+            ("/vpn", "ipsec", site("192.0.2.0/24", "short"), "vpn.ipsec.tunnels.b.preshared_key"),
+            ("/vpn", "ipsec", site("a,b", &key(3)), "vpn.ipsec.tunnels.b.remote_networks"),
         ] {
             let mut tree = good();
             tree.pointer_mut(at).unwrap()[name] = value;

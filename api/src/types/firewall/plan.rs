@@ -427,7 +427,7 @@ fn network(text: &str) -> Result<IpNet, String> {
     })
 }
 
-fn port_range(text: &str) -> Result<PortRange, String> {
+pub(crate) fn port_range(text: &str) -> Result<PortRange, String> {
     let (first, last) = text.split_once('-').unwrap_or((text, text));
     let port = |text: &str| text.trim().parse::<u16>().ok().filter(|port| *port > 0);
     match (port(first), port(last)) {

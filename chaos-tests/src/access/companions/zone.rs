@@ -3,7 +3,7 @@
 use super::{GATEWAY, PATIENCE, Site};
 use crate::access::checks::{Checks, until};
 use crate::access::clients::{Program, RealClient};
-use crate::lab::cluster::pause;
+use crate::lab::cluster::eventually;
 use crate::lab::netns::run;
 use crate::lab::topology::WORK_DIR;
 use anyhow::{Context as _, Result, ensure};
@@ -14,7 +14,6 @@ use std::fs::{self, File};
 use std::net::Ipv4Addr;
 use std::path::Path;
 use std::process::{Child, Command};
-use std::time::Duration;
 
 /// On the management network.
 const SERVER: &str = "10.255.0.254";
@@ -22,8 +21,6 @@ const SECRET: &str = "b2YgdGhlIGxhYiwgYW5kIG9mIG5vYm9keSBlbHNl";
 const ZONES: [&str; 2] = ["dyn.example", "65.100.in-addr.arpa"];
 /// What the lab's udhcpc calls itself, as a name.
 const NAME: &str = "kitchen-box.dyn.example";
-/// Within this time a client that is answered has an address.
-const DISCOVERS: Duration = Duration::from_secs(3);
 
 /// The name server. Dropping it ends its process.
 pub(super) struct Zone(Child);
@@ -115,8 +112,13 @@ impl Site {
         self.set("dhcp.stopped", json!(true)).await?;
         let mac = MacAddr([2, 0x75, 0, 0, 1, 1]);
         let twin = RealClient::start_as(self.cluster.topology(), Program::Udhcpc, "twin", mac)?;
-        pause(DISCOVERS).await;
         let waits = async {
+            eventually("its question is dropped", PATIENCE, || async {
+                let metrics = self.cluster.client(self.cluster.owner().await?).metrics().await?;
+                ensure!(metrics.contains("\"stopped\""), "none is counted");
+                Ok(())
+            })
+            .await?;
             ensure!(self.address_of(&twin).await.is_err(), "it has an address");
             self.client.ping_at(GATEWAY.parse()?).map(|()| String::new())
         };

@@ -353,7 +353,7 @@ async fn remove_acl(caller: Caller, api: State<Arc<Api>>, id: PathArg<String>) -
 
 pub(super) fn routes() -> Router<App> {
     Router::new()
-        .route("/api/v1/dns", get(machine))
+        .route("/api/v1/dns", get(machine).put(super::updates::set_name_servers))
         .route("/api/v1/dns/stats", get(stats))
         .route("/api/v1/dns/stream", get(socket))
         .route("/api/v1/dns/resolver/status", get(status))

@@ -25,10 +25,10 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 const LISTS: Items<BlocklistConfig> =
-    Items { at: [SECTION, "blocklists"], of: |all| &all.dns.blocklists };
+    Items { at: &[SECTION, "blocklists"], of: |all| &all.dns.blocklists };
 const BLOCKED: Items<String> =
-    Items { at: [SECTION, "customblocks"], of: |all| &all.dns.customblocks };
-const ALLOWED: Items<String> = Items { at: [SECTION, "whitelist"], of: |all| &all.dns.whitelist };
+    Items { at: &[SECTION, "customblocks"], of: |all| &all.dns.customblocks };
+const ALLOWED: Items<String> = Items { at: &[SECTION, "whitelist"], of: |all| &all.dns.whitelist };
 
 fn shown(id: &str, config: BlocklistConfig, known: ListState) -> Blocklist {
     let is_known = known.updated_at > 0;

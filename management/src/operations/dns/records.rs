@@ -17,10 +17,10 @@ use axum::http::StatusCode;
 use gateway::settings::running;
 use std::sync::Arc;
 
-const HOSTS: Items<DnsHostConfig> = Items { at: [SECTION, "hosts"], of: |all| &all.dns.hosts };
+const HOSTS: Items<DnsHostConfig> = Items { at: &[SECTION, "hosts"], of: |all| &all.dns.hosts };
 const DOMAINS: Items<DnsDomainConfig> =
-    Items { at: [SECTION, "domains"], of: |all| &all.dns.domains };
-const ACLS: Items<DnsAclConfig> = Items { at: [SECTION, "acls"], of: |all| &all.dns.acls };
+    Items { at: &[SECTION, "domains"], of: |all| &all.dns.domains };
+const ACLS: Items<DnsAclConfig> = Items { at: &[SECTION, "acls"], of: |all| &all.dns.acls };
 
 /// List names of our own
 #[utoipa::path(

@@ -61,3 +61,43 @@ async fn a_tunnel_is_made_gets_peers_and_gives_their_secrets_out_in_their_files_
     firewall.done("DELETE", "vpn/wg/wg0", &Value::Null).await;
     assert_eq!(firewall.get("vpn/wg").await["data"], json!([]));
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_tunnel_of_ipsec_gets_a_key_that_only_its_file_shows() {
+    let firewall = Firewall::start().await;
+    let form = json!({ "name": "north", "local_addr": "198.51.100.250", "remote_addr": "192.0.2.7", "protocol": "esp", "mode": "tunnel" });
+    assert!(firewall.refusal("POST", "vpn/ipsec", &form).await.contains("vpn.address"));
+    firewall.set("vpn.address", form["local_addr"].clone()).await;
+    for (name, value) in [("protocol", "ah"), ("mode", "transport"), ("local_addr", "198.51.100.9")]
+    {
+        let mut wrong = form.clone();
+        wrong[name] = json!(value);
+        assert!(firewall.refusal("POST", "vpn/ipsec", &wrong).await.contains(name));
+    }
+    let made = firewall.done("POST", "vpn/ipsec", &form).await["data"].take();
+    assert_fields(
+        &made,
+        "id name src_addr dst_addr protocol mode spi enc_algo auth_algo status local_networks remote_networks created_at updated_at",
+    );
+    let path = format!("vpn/ipsec/{}", made["id"].as_str().unwrap());
+    let file = async || {
+        let answer = firewall
+            .site
+            .ask(&firewall.token, "GET", &format!("{path}/config"), &[], &Value::Null)
+            .await;
+        answer.body["data"]["swanctl"].as_str().unwrap().to_owned()
+    };
+    let first = file().await;
+    assert!(
+        first.contains("local_ts = 192.0.2.7/32\n")
+            && first.contains("remote_ts = 198.51.100.250/32\n"),
+        "{first}"
+    );
+    firewall.done("PUT", &path, &json!({ "remote_networks": ["192.168.7.1/24"] })).await;
+    assert_eq!(file().await, first.replace("192.0.2.7/32", "192.168.7.0/24"), "the key stays");
+    assert!(
+        firewall.get("config/export").await.to_string().contains(r#""preshared_key":"********""#)
+    );
+    firewall.done("DELETE", &path, &Value::Null).await;
+    assert_eq!(firewall.get("vpn/ipsec").await["data"], json!([]));
+}

@@ -1,0 +1,26 @@
+use super::{Answer, Call, Client, ClientError};
+use crate::types::uplinks::{PreviewRequest, UplinkFlowList, UplinkStatus};
+use reqwest::Method;
+
+/// Several ways out. Every method fails with [`ClientError`] as described there.
+#[allow(clippy::missing_errors_doc, reason = "said once, above")]
+impl Client {
+    /// `GET /api/v1/multiwan/status`.
+    pub async fn uplinks(&self) -> Result<Answer<UplinkStatus>, ClientError> {
+        self.enveloped(Call::new(Method::GET, &["api", "v1", "multiwan", "status"])).await
+    }
+
+    /// `GET /api/v1/multiwan/flows`.
+    pub async fn uplink_flows(&self) -> Result<Answer<UplinkFlowList>, ClientError> {
+        self.enveloped(Call::new(Method::GET, &["api", "v1", "multiwan", "flows"])).await
+    }
+
+    /// `POST /api/v1/multiwan/preview`.
+    pub async fn preview_uplinks(
+        &self,
+        request: &PreviewRequest,
+    ) -> Result<Answer<UplinkFlowList>, ClientError> {
+        let call = Call::new(Method::POST, &["api", "v1", "multiwan", "preview"]);
+        self.enveloped(call.json(request)).await
+    }
+}

@@ -1,0 +1,112 @@
+//! BGP by the configuration, as FRR on the core router finds it.
+
+use super::PUBLIC;
+use crate::access::checks::{Checks, until};
+use crate::access::companions::{PATIENCE, Service, Site};
+use crate::lab::cluster::{DATA_NODES, eventually};
+use crate::lab::frr::Frr;
+use crate::lab::netns::run;
+use crate::lab::topology::{CORE_VIP, TARGET, WORK_DIR, node_ns};
+use anyhow::{Result, ensure};
+use serde_json::{Value, json};
+use std::path::Path;
+
+/// The router tells where the target is, and that it has a part of our own network.
+const ROUTER: &str = "\
+router bgp 65000
+ bgp router-id 10.254.0.254
+ no bgp ebgp-requires-policy
+ no bgp network import-check
+ neighbor NODES peer-group
+ neighbor NODES remote-as 65001
+ neighbor NODES password both-know-it
+ neighbor 10.254.0.11 peer-group NODES
+ neighbor 10.254.0.12 peer-group NODES
+ address-family ipv4 unicast
+  network 198.51.100.1/32
+  network 100.65.7.0/24
+";
+const MORE: &str = "192.0.2.0/24";
+
+fn shown(router: &Frr, what: &str) -> Result<Value> {
+    Ok(serde_json::from_str(&router.show(&format!("show bgp ipv4 unicast {what} json"), "bgpd")?)?)
+}
+
+/// Waits until the router has a network from so many nodes, with the group as next hop.
+async fn learned(router: &Frr, network: &str, from: usize) -> Result<String> {
+    let is_there = || {
+        let shown = shown(router, network)?;
+        let paths = shown["paths"].as_array().cloned().unwrap_or_default();
+        let is_ours = |path: &Value| path["nexthops"][0]["ip"] == CORE_VIP.to_string();
+        ensure!(paths.len() == from && paths.iter().all(is_ours), "{network}: {shown}");
+        Ok(())
+    };
+    until("the router knows the way", PATIENCE, is_there).await.map(|()| String::new())
+}
+
+impl Site {
+    pub(super) async fn check_bgp(&self, checks: &mut Checks) -> Result<()> {
+        let router = Frr::start("tdm-core", &Path::new(WORK_DIR).join("frr-core"), ROUTER).await?;
+        let neighbor =
+            json!({ "address": "10.254.0.254", "asn": 65000, "password": "both-know-it" });
+        self.set(
+            "bgp",
+            json!({ "enabled": true, "asn": 65001, "neighbors": { "core": neighbor } }),
+        )
+        .await?;
+        let public = async {
+            learned(&router, PUBLIC.1, DATA_NODES).await?;
+            learned(&router, "100.64.0.0/16", DATA_NODES).await?;
+            learned(&router, "100.65.0.0/16", 0).await
+        };
+        checks.note("bgp", "the core learns the public networks, and no private one", public.await);
+        let taken = eventually("the nodes have the router's route", PATIENCE, || async {
+            let routes = run("ip", &["-n", &node_ns(0), "route", "show", "proto", "bgp"])?;
+            ensure!(
+                routes.contains(&TARGET.to_string()) && !routes.contains("100.65."),
+                "{routes}"
+            );
+            let status = self.cluster.ask(async |c| c.bgp().await).await?;
+            ensure!(status.neighbors.iter().any(|one| one.state == "Established"), "{status:?}");
+            Ok(String::new())
+        });
+        checks.note(
+            "bgp",
+            "a node takes the core's routes, but none to its subscribers",
+            taken.await,
+        );
+        let changed = async {
+            let group = self.cluster.status().await?.groups.remove(0).name;
+            self.set("bgp.networks", json!({ MORE: group })).await?;
+            learned(&router, MORE, DATA_NODES).await?;
+            self.set("bgp.networks", json!({})).await?;
+            learned(&router, MORE, 0).await?;
+            let peers = shown(&router, "summary")?["peers"].take();
+            let mut dropped = peers
+                .as_object()
+                .into_iter()
+                .flatten()
+                .map(|(_, peer)| &peer["connectionsDropped"]);
+            ensure!(dropped.all(|count| *count == 0), "{peers}");
+            Ok(String::new())
+        };
+        checks.note("bgp", "a network comes and goes, and no session ends", changed.await);
+        let again = async {
+            self.kill(&Service { name: "bgp", program: "bgpd", ask: |_| Ok(()) }).await?;
+            learned(&router, PUBLIC.1, DATA_NODES).await
+        };
+        checks.note(
+            "bgp",
+            "a daemon that dies is started again, and told its settings",
+            again.await,
+        );
+        let off = async {
+            self.cluster
+                .ask(async |c| c.service_action(&["services", "bgp"], "stop").await)
+                .await?;
+            learned(&router, PUBLIC.1, 0).await
+        };
+        checks.note("bgp", "it ends when it is switched off", off.await);
+        Ok(())
+    }
+}

@@ -1,0 +1,120 @@
+//! Another site: strongSwan with the file that the API has given out. Both ends encrypt outside the kernel, which may have no ESP.
+
+use crate::access::checks::{Checks, until};
+use crate::access::clients::inside;
+use crate::access::companions::{PATIENCE, Site};
+use crate::lab::cluster::eventually;
+use crate::lab::netns::{ip_batch, run};
+use crate::lab::topology::{CORE_VIP, WORK_DIR};
+use anyhow::{Result, ensure};
+use api::types::config::IpsecTunnelConfig;
+use dataplane::boottime_now;
+use serde_json::json;
+use std::fs::{self, File};
+use std::net::Ipv4Addr;
+use std::process::Child;
+
+const DIALLED: &str = "203.0.113.250";
+const GATEWAY: Ipv4Addr = Ipv4Addr::new(10, 254, 0, 250);
+/// A host behind it.
+const HOST: Ipv4Addr = Ipv4Addr::new(192, 168, 7, 1);
+
+/// Its daemon. Dropping it ends that.
+pub(super) struct Peer {
+    daemon: Child,
+    id: String,
+}
+
+impl Drop for Peer {
+    fn drop(&mut self) {
+        let _ = self.daemon.kill();
+        let _ = self.daemon.wait();
+    }
+}
+
+impl Site {
+    pub(super) async fn check_ipsec(&self, checks: &mut Checks) -> Result<Peer> {
+        let ns = self.cluster.topology().add_host("core", "site", &format!("{GATEWAY}/24"))?;
+        ip_batch(
+            Some(&ns),
+            &format!("addr add {HOST}/24 dev acc\nroute add {DIALLED} via {CORE_VIP}\n"),
+        )?;
+        self.set("vpn", json!({ "address": DIALLED, "ipsec": { "userspace": true } })).await?;
+        let tunnel = IpsecTunnelConfig {
+            remote_addr: GATEWAY,
+            local_networks: vec!["100.65.0.0/16".into()],
+            remote_networks: vec![format!("{HOST}/24")],
+            ..IpsecTunnelConfig::default()
+        };
+        let id = self.cluster.ask(async |c| c.create_ipsec_tunnel(&tunnel).await).await?.id;
+        let given = self.cluster.ask(async |c| c.ipsec_file(&id).await).await?.swanctl;
+        let [own, file, socket, said] =
+            ["conf", "swanctl", "vici", "out"].map(|end| format!("{WORK_DIR}/site.{end}"));
+        let settings = format!(
+            "charon-systemd {{\nload = random nonce openssl aes sha1 sha2 hmac kdf gcm gmp kernel-libipsec kernel-netlink socket-default vici\n\
+             plugins {{\nvici {{\nsocket = unix://{socket}\n}}\n}}\nfilelog {{\nstdout {{\nflush_line = yes\n}}\n}}\n}}\n"
+        );
+        fs::write(&own, settings)?;
+        fs::write(&file, given.expose())?;
+        let daemon = inside(&ns)
+            .arg("charon-systemd")
+            .env("STRONGSWAN_CONF", own)
+            .stdout(File::create(said)?)
+            .spawn()?;
+        let (peer, uri) = (Peer { daemon, id }, format!("unix://{socket}"));
+        let load = || run("swanctl", &["--load-all", "--file", &file, "--uri", &uri]).map(drop);
+        until("the site takes its file", PATIENCE, load).await?;
+        checks.note(
+            "ipsec",
+            "a site connects by the file that it was given",
+            self.reaches_site().await,
+        );
+        checks.note("ipsec", "the owner tells of it", self.tells_of_site().await);
+        Ok(peer)
+    }
+
+    /// The site has no other way back to the subscriber's private address.
+    pub(super) async fn reaches_site(&self) -> Result<String> {
+        let since = boottime_now();
+        until("a host of the site answers", PATIENCE, || self.client.ping_at(HOST)).await?;
+        Ok(format!("after {} ms", boottime_now().since(since).as_millis()))
+    }
+
+    async fn tells_of_site(&self) -> Result<String> {
+        eventually("the tunnel is up", PATIENCE, || async {
+            self.client.ping_at(HOST)?;
+            let state =
+                self.cluster.ask(async |c| c.ipsec_tunnels().await).await?.tunnels.remove(0).state;
+            let owner = Some(self.cluster.owner().await?.to_string());
+            ensure!(state.is_up && state.node == owner && state.bytes_in > 0, "{state:?}");
+            Ok(state.cipher.unwrap_or_default())
+        })
+        .await
+    }
+
+    /// After a planned move.
+    pub(super) async fn check_ipsec_ends(&self, checks: &mut Checks, peer: Peer) {
+        checks.note("ipsec", "the site is reached after the way back", self.reaches_site().await);
+        checks.note("ipsec", "the tunnel has moved with its group", self.tells_of_site().await);
+        let other_key = async {
+            self.set(
+                &format!("vpn.ipsec.tunnels.{}.preshared_key", peer.id),
+                json!("what the site does not know"),
+            )
+            .await?;
+            eventually("the site is shut out", PATIENCE, || async {
+                let state = self
+                    .cluster
+                    .ask(async |c| c.ipsec_tunnels().await)
+                    .await?
+                    .tunnels
+                    .remove(0)
+                    .state;
+                ensure!(!state.is_up && self.client.ping_at(HOST).is_err(), "{state:?}");
+                Ok(String::new())
+            })
+            .await
+        };
+        checks.note("ipsec", "another key shuts the site out at once", other_key.await);
+    }
+}

@@ -1,0 +1,117 @@
+//! Several ways out: the kernel's rules and routes, and that the short way follows them.
+
+use crate::frame::{read_udp, udp};
+use crate::lab::{
+    ADDRESS, Lab, ROUTER, ROUTER_MAC, SERVER, Setup, ip, receive, run_unruled,
+    run_unruled_both_ways,
+};
+use crate::nat::{from_client, open, subscriber};
+use dataplane::StaticRoutes;
+use dataplane::uplinks::{Defaults, FIRST_TABLE, Hop, Rule, UplinkRoutes};
+use model::MacAddr;
+use model::firewall::PortRange;
+use std::net::Ipv4Addr;
+
+const OTHER: (Ipv4Addr, MacAddr) = (Ipv4Addr::new(192, 0, 2, 253), MacAddr([2, 0, 0, 0, 0, 0xfd]));
+
+/// Sends packets of one flow until one goes to that router.
+async fn goes_to(lab: &Lab, router: MacAddr) {
+    for marker in 0..200 {
+        lab.client.send(&from_client(&udp((ADDRESS, 4000), (SERVER, 5000), marker, 40))).unwrap();
+        let (frame, _) =
+            receive(&lab.core, "a packet", |f| read_udp(f).is_some_and(|udp| udp.2 == marker))
+                .await;
+        if frame[..6] == router.0 {
+            return;
+        }
+        tokio::time::sleep(std::time::Duration::from_millis(2)).await;
+    }
+    panic!("no packet went to {router}");
+}
+
+#[test]
+fn a_known_flow_follows_its_rule_and_the_route_of_its_table() {
+    run_unruled_both_ways("uplinks", Setup::default(), async |lab: &mut Lab| {
+        let (access, core) = (lab.cfg.access[0].interface.clone(), lab.cfg.core.clone().unwrap());
+        open(lab).await;
+        lab.put(subscriber()).await;
+        ip(&format!("neigh add {} lladdr {} dev {core}", OTHER.0, OTHER.1)).unwrap();
+        goes_to(lab, ROUTER_MAC).await;
+        let mut kernel = UplinkRoutes::open().unwrap();
+        let by = |address: Ipv4Addr| {
+            Defaults::from([(
+                (FIRST_TABLE, false),
+                vec![Hop { address: address.into(), interface: core.clone(), weight: 1 }],
+            )])
+        };
+        let networks = [Some("100.64.0.0/16".parse().unwrap()), None];
+        let rules = [Rule {
+            rank: 2,
+            interface: Some(access),
+            networks,
+            table: Some(FIRST_TABLE),
+            ..Rule::default()
+        }];
+        assert!(kernel.set_rules(&rules).await.unwrap());
+        lab.dp().follow_routing_rules().await.unwrap();
+        for (defaults, router) in [
+            (by(OTHER.0), OTHER.1),
+            (by(ROUTER), ROUTER_MAC),
+            (by(OTHER.0), OTHER.1),
+            (Defaults::new(), ROUTER_MAC),
+        ] {
+            assert!(kernel.set_defaults(&defaults).await.unwrap().is_empty());
+            goes_to(lab, router).await;
+        }
+        let refused = kernel.set_defaults(&by(SERVER)).await.unwrap();
+        assert_eq!(Vec::from_iter(refused.into_keys()), [FIRST_TABLE], "no neighbour");
+    });
+}
+
+#[test]
+fn rules_are_known_again_and_only_those_about_ports_of_subscribers_shut_the_short_way() {
+    run_unruled("uplink-rules", Setup::default(), async |lab| {
+        let access = lab.cfg.access[0].interface.clone();
+        open(lab).await;
+        lab.put(subscriber()).await;
+        // Every daemon has these, one of which names ICMP.
+        StaticRoutes::open_elsewhere()
+            .unwrap()
+            .set_rules(std::slice::from_ref(&access))
+            .await
+            .unwrap();
+        let before = lab.node_command("ip", "rule");
+        let kernel = UplinkRoutes::open().unwrap();
+        let stays = Rule {
+            rank: 1,
+            networks: [None, Some("100.64.0.0/10".parse().unwrap())],
+            ..Rule::default()
+        };
+        let probe = Rule {
+            interface: Some("lo".into()),
+            mark: Some(FIRST_TABLE),
+            table: Some(FIRST_TABLE),
+            ..Rule::default()
+        };
+        let ports = [None, Some(PortRange { first: 443, last: u16::MAX })];
+        let web = Rule {
+            rank: 2,
+            interface: Some(access),
+            protocol: Some(6),
+            ports,
+            table: Some(100),
+            ..Rule::default()
+        };
+        for (rules, way) in [
+            (vec![stays.clone(), probe.clone()], "fast"),
+            (vec![stays, probe, web], "stack"),
+            (vec![], "fast"),
+        ] {
+            assert!(kernel.set_rules(&rules).await.unwrap());
+            assert!(!UplinkRoutes::open().unwrap().set_rules(&rules).await.unwrap(), "{rules:?}");
+            lab.dp().follow_routing_rules().await.unwrap();
+            assert_eq!(lab.dp().forwarding(subscriber().id).unwrap().way, way, "{rules:?}");
+        }
+        assert_eq!(lab.node_command("ip", "rule"), before);
+    });
+}

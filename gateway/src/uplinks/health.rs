@@ -1,0 +1,263 @@
+//! What probes say of one gateway. No clock, no network.
+
+use api::types::config::UplinkGatewayConfig;
+use api::types::uplinks::{GatewayEvent, GatewayHealth, GatewaySample, GatewayState, SlaWindow};
+use model::{Tick, UnixMs};
+use std::collections::VecDeque;
+use std::time::Duration;
+
+/// Probes by which loss and time are judged.
+const RECENT: usize = 20;
+const EVENTS_MAX: usize = 100;
+const MINUTE_S: u64 = 60;
+const HOUR_S: u64 = 3600;
+
+/// The time to the answer, or why there was none.
+pub(super) type Outcome = Result<Duration, String>;
+
+/// Times of probes in milliseconds; `None` for one that failed.
+#[derive(Clone, Debug, Default)]
+struct Times(VecDeque<Option<f64>>);
+
+fn mean(values: impl Iterator<Item = f64>) -> Option<f64> {
+    let (sum, count) = values.fold((0.0, 0_u32), |(sum, count), value| (sum + value, count + 1));
+    (count > 0).then(|| sum / f64::from(count))
+}
+
+impl Times {
+    fn answered(&self) -> impl Iterator<Item = f64> {
+        self.0.iter().flatten().copied()
+    }
+
+    fn jitter(&self) -> Option<f64> {
+        mean(self.answered().zip(self.answered().skip(1)).map(|(a, b)| (a - b).abs()))
+    }
+
+    fn loss_pct(&self) -> Option<f64> {
+        mean(self.0.iter().map(|time| if time.is_some() { 0.0 } else { 100.0 }))
+    }
+
+    /// Why they are worse than these bounds.
+    fn beyond(&self, loss_pct: u32, latency_ms: Option<u32>) -> Option<String> {
+        let loss = self.loss_pct().filter(|loss| *loss > f64::from(loss_pct));
+        let slow =
+            mean(self.answered()).filter(|ms| latency_ms.is_some_and(|most| *ms > f64::from(most)));
+        let loss = loss.map(|loss| format!("{loss:.0} % of the probes are lost"));
+        loss.or_else(|| slow.map(|ms| format!("probes take {ms:.0} ms")))
+    }
+}
+
+/// Probes summed up by spans of one length.
+#[derive(Debug)]
+struct Spans {
+    length_s: u64,
+    most: usize,
+    past: VecDeque<GatewaySample>,
+    /// The present one: when it began, its probes, and for how many milliseconds the gateway was used.
+    now: (u64, Times, u64),
+}
+
+impl Spans {
+    fn new(length_s: u64, most: usize) -> Self {
+        Self { length_s, most, past: VecDeque::new(), now: Default::default() }
+    }
+
+    fn present(&self) -> Option<GatewaySample> {
+        let (at, times, up_ms) = &self.now;
+        let mut sorted: Vec<_> = times.answered().collect();
+        sorted.sort_by(f64::total_cmp);
+        let at_most = |percent: usize| {
+            sorted.get((sorted.len() * percent).div_ceil(100).checked_sub(1)?).copied()
+        };
+        Some(GatewaySample {
+            at: *at,
+            samples: u32::try_from(times.0.len()).unwrap_or(u32::MAX),
+            rtt_avg: mean(times.answered()),
+            rtt_p95: at_most(95),
+            rtt_p99: at_most(99),
+            jitter_avg: times.jitter(),
+            loss_pct: times.loss_pct()?,
+            up_seconds: (up_ms / 1000).min(self.length_s),
+        })
+    }
+
+    fn note(&mut self, now_s: u64, time: Option<f64>, up_ms: u32) {
+        let at = now_s - now_s % self.length_s;
+        if at != self.now.0 {
+            self.past.extend(self.present());
+            self.past.drain(..self.past.len().saturating_sub(self.most));
+            self.now = (at, Times::default(), 0);
+        }
+        self.now.1.0.push_back(time);
+        self.now.2 += u64::from(up_ms);
+    }
+}
+
+/// One gateway as one node finds it.
+#[derive(Debug)]
+pub(super) struct Health {
+    pub(super) state: GatewayState,
+    /// Since when it has been down, or not down.
+    pub(super) since: Tick,
+    recent: Times,
+    /// How many probes in a row have ended as the last one.
+    in_a_row: u32,
+    last: Option<(u64, Option<String>)>,
+    pub(super) events: VecDeque<GatewayEvent>,
+    minutes: Spans,
+    hours: Spans,
+}
+
+impl Health {
+    pub(super) fn new(now: Tick) -> Self {
+        Self {
+            state: GatewayState::Unknown,
+            since: now,
+            recent: Times::default(),
+            in_a_row: 0,
+            last: None,
+            events: VecDeque::new(),
+            minutes: Spans::new(MINUTE_S, 24 * 60),
+            hours: Spans::new(HOUR_S, 30 * 24),
+        }
+    }
+
+    /// Takes in a probe; returns the change of state that it brings.
+    pub(super) fn note(
+        &mut self,
+        config: &UplinkGatewayConfig,
+        outcome: Outcome,
+        (now, wall): (Tick, UnixMs),
+    ) -> Option<&GatewayEvent> {
+        let time = outcome.as_ref().ok().map(|time| time.as_secs_f64() * 1000.0);
+        let is_as_last = self.recent.0.back().is_some_and(|last| last.is_some() == time.is_some());
+        self.in_a_row = if is_as_last { self.in_a_row.saturating_add(1) } else { 1 };
+        if self.state == GatewayState::Down && time.is_some() && self.is_silent(config) {
+            // The loss of an outage says nothing of the time after it.
+            self.recent.0.clear();
+        }
+        self.recent.0.push_back(time);
+        self.recent.0.drain(..self.recent.0.len().saturating_sub(RECENT));
+        self.last = Some((wall.as_secs(), outcome.err()));
+        let (from, (to, reason)) = (self.state, self.judge(config, now));
+        self.state = to;
+        let up_ms = if to == GatewayState::Down { 0 } else { config.interval_ms };
+        self.minutes.note(wall.as_secs(), time, up_ms);
+        self.hours.note(wall.as_secs(), time, up_ms);
+        if to == from {
+            return None;
+        }
+        if from == GatewayState::Down || to == GatewayState::Down {
+            self.since = now;
+        }
+        self.events.truncate(EVENTS_MAX - 1);
+        self.events.push_front(GatewayEvent { at: wall.as_secs(), from, to, reason });
+        self.events.front()
+    }
+
+    /// Whether so many of the newest probes have failed that it is down by that alone.
+    fn is_silent(&self, config: &UplinkGatewayConfig) -> bool {
+        let failed = self.recent.0.iter().rev().take_while(|time| time.is_none()).count();
+        failed >= usize::try_from(config.consec_fail_down).unwrap_or(RECENT).min(RECENT)
+    }
+
+    fn judge(&self, config: &UplinkGatewayConfig, now: Tick) -> (GatewayState, String) {
+        let problem = self.last.as_ref().and_then(|(_, problem)| problem.as_ref());
+        let flaw =
+            self.recent.beyond(config.loss_pct_up, config.latency_ms_up.or(config.latency_ms_down));
+        if self.state == GatewayState::Down {
+            let has_rested = now.since(self.since).as_secs() >= u64::from(config.dampening_secs);
+            let is_good =
+                problem.is_none() && self.in_a_row >= config.consec_ok_up && flaw.is_none();
+            let state = if has_rested && is_good { GatewayState::Up } else { GatewayState::Down };
+            return (state, format!("{} answers in a row", self.in_a_row));
+        }
+        let bad = self.recent.beyond(config.loss_pct_down, config.latency_ms_down);
+        match (problem, bad.filter(|_| self.recent.0.len() == RECENT), flaw) {
+            (Some(why), _, _) if self.in_a_row >= config.consec_fail_down => (
+                GatewayState::Down,
+                format!("{} probes in a row have failed: {why}", self.in_a_row),
+            ),
+            (_, Some(why), _) => (GatewayState::Down, why),
+            (_, None, Some(why)) => (GatewayState::Warning, why),
+            (_, None, None) => (GatewayState::Up, "probes are answered".to_owned()),
+        }
+    }
+
+    pub(super) fn shown(&self) -> GatewayHealth {
+        let (probed_at, problem) = self.last.clone().unzip();
+        GatewayHealth {
+            state: self.state,
+            rtt_ms: mean(self.recent.answered()),
+            jitter_ms: self.recent.jitter(),
+            loss_pct: self.recent.loss_pct(),
+            probed_at,
+            problem: problem.flatten(),
+        }
+    }
+
+    pub(super) fn samples(&self, window: SlaWindow, wall: UnixMs) -> Vec<GatewaySample> {
+        let (spans, days) = match window {
+            SlaWindow::Day => (&self.minutes, 1),
+            SlaWindow::Week => (&self.hours, 7),
+            SlaWindow::Month => (&self.hours, 30),
+        };
+        let from = wall.as_secs().saturating_sub(days * 24 * HOUR_S);
+        spans
+            .past
+            .iter()
+            .copied()
+            .chain(spans.present())
+            .filter(|sample| sample.at >= from)
+            .collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// A probe each half second: `.` takes 10 ms, `s` 300 ms, `x` fails. Returns the first letter of the state after each.
+    fn states(config: &UplinkGatewayConfig, probes: &str) -> (String, Health) {
+        let mut health = Health::new(Tick::ZERO);
+        let state = |(n, probe): (u64, char)| {
+            let time = Duration::from_millis(if probe == 's' { 300 } else { 10 });
+            let outcome = if probe == 'x' { Err("no answer".to_owned()) } else { Ok(time) };
+            health.note(config, outcome, (Tick::from_ms(n * 500), UnixMs(n * 500)));
+            health.state.label().chars().next().unwrap()
+        };
+        ((0..).zip(probes.chars()).map(state).collect(), health)
+    }
+
+    #[test]
+    fn a_gateway_goes_down_at_once_and_comes_back_when_it_has_been_good_for_a_while() {
+        let quick = UplinkGatewayConfig {
+            dampening_secs: 0,
+            latency_ms_down: Some(100),
+            ..Default::default()
+        };
+        let rested = UplinkGatewayConfig { dampening_secs: 5, ..quick.clone() };
+        for (config, probes, want) in [
+            (&quick, "..xxx......", "uuwwddddduu"),
+            (&quick, "xxx...x.....", "wwdddddddddd"),
+            (&rested, "xxx...........", "wwdddddddddduu"),
+            // One loss in twenty is none, and every other one is too many without three in a row.
+            (&quick, "...................x.", "uuuuuuuuuuuuuuuuuuuuu"),
+            (&quick, ".x.x.x.x.x.x.x.x.x.x.", "uwwwwwwwwwwwwwwwwwwdd"),
+            (&quick, "ssssssssssssssssssss", "wwwwwwwwwwwwwwwwwwwd"),
+        ] {
+            assert_eq!(states(config, probes).0, want, "{probes}");
+        }
+    }
+
+    #[test]
+    fn a_minute_has_its_loss_its_slowest_probes_and_its_time_in_use() {
+        let probes = [".".repeat(110), "s".repeat(4), "x".repeat(7)].concat();
+        let (_, health) = states(&UplinkGatewayConfig::default(), &probes);
+        let [first, second] = health.samples(SlaWindow::Day, UnixMs(60_000))[..] else { panic!() };
+        assert_eq!((first.samples, first.loss_pct, first.up_seconds), (120, 5.0, 58));
+        assert_eq!((first.rtt_p95, first.rtt_p99), (Some(10.0), Some(300.0)));
+        assert_eq!((second.at, second.rtt_avg, second.loss_pct), (60, None, 100.0));
+        assert_eq!(health.events[0].reason, "3 probes in a row have failed: no answer");
+    }
+}

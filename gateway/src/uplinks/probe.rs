@@ -1,0 +1,179 @@
+//! One question through one gateway. The mark of its socket leads it there, whatever the routes of the machine say.
+
+use super::health::Outcome;
+use crate::clock;
+use api::types::config::{ProbeKind, UplinkGatewayConfig};
+use socket2::{Domain, Protocol, Socket, Type};
+use std::io;
+use std::net::{IpAddr, SocketAddr};
+use std::time::Duration;
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+use tokio::net::{TcpSocket, TcpStream, UdpSocket};
+
+/// What is read of an answer.
+const ANSWER_OCTETS: usize = 4096;
+
+/// All that a probe needs.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct Probe {
+    pub(super) config: UplinkGatewayConfig,
+    pub(super) next_hop: IpAddr,
+    /// Its Linux name.
+    pub(super) interface: String,
+    pub(super) mark: u32,
+}
+
+/// A ping with a number in the place of identifier and sequence. The kernel makes the checksum of ICMPv6. RFC 792, RFC 4443 §4.1.
+fn echo(is_v6: bool, number: [u8; 4]) -> [u8; 8] {
+    let ([a, b, c, d], kind) = (number, if is_v6 { 128 } else { 8 });
+    let sum: u32 =
+        [[kind, 0], [a, b], [c, d]].map(|word| u32::from(u16::from_be_bytes(word))).iter().sum();
+    let sum = (sum & 0xffff) + (sum >> 16);
+    let [.., high, low] = (!(sum + (sum >> 16))).to_be_bytes();
+    [kind, 0, high, low, a, b, c, d]
+}
+
+/// Whether a packet answers it; one of IPv4 comes with its header.
+fn is_echoed(is_v6: bool, number: [u8; 4], packet: &[u8]) -> bool {
+    let header =
+        if is_v6 { 0 } else { packet.first().map_or(0, |first| usize::from(first & 15) * 4) };
+    let icmp = packet.get(header..).unwrap_or_default();
+    icmp.first() == Some(if is_v6 { &129 } else { &0 }) && icmp.get(4..8) == Some(&number)
+}
+
+/// Whether the beginning of an answer of HTTP is good.
+fn is_good(answer: &str, expected: Option<&str>) -> bool {
+    let status = answer
+        .strip_prefix("HTTP/")
+        .and_then(|rest| rest.split(' ').nth(1)?.get(..3)?.parse::<u16>().ok());
+    match expected.map(|text| (text, text.parse::<u16>())) {
+        None => status.is_some_and(|status| status < 400),
+        Some((_, Ok(wanted))) => status == Some(wanted),
+        Some((text, Err(_))) => answer.contains(text),
+    }
+}
+
+impl Probe {
+    pub(super) async fn send(&self) -> Outcome {
+        let (begin, patience) =
+            (clock::now(), Duration::from_millis(self.config.timeout_ms.into()));
+        match tokio::time::timeout(patience, self.ask()).await {
+            Ok(Ok(())) => Ok(clock::now().since(begin)),
+            Ok(Err(error)) => Err(error.to_string()),
+            Err(_) => Err(format!("no answer within {} ms", self.config.timeout_ms)),
+        }
+    }
+
+    fn target(&self, port: u16) -> SocketAddr {
+        let address = self.config.monitor_target.unwrap_or(self.next_hop);
+        SocketAddr::new(address, self.config.monitor_port.unwrap_or(port))
+    }
+
+    fn socket(&self, kind: Type, protocol: Option<Protocol>) -> io::Result<Socket> {
+        let socket = Socket::new(Domain::for_address(self.target(0)), kind, protocol)?;
+        socket.set_nonblocking(true)?;
+        socket.set_mark(self.mark)?;
+        socket.bind_device(Some(self.interface.as_bytes()))?;
+        let class = u32::from(self.config.dscp_tag.unwrap_or(0)) << 2;
+        if self.next_hop.is_ipv6() {
+            socket.set_tclass_v6(class)
+        } else {
+            socket.set_tos_v4(class)
+        }?;
+        Ok(socket)
+    }
+
+    async fn connect(&self, port: u16) -> io::Result<TcpStream> {
+        TcpSocket::from_std_stream(self.socket(Type::STREAM, None)?.into())
+            .connect(self.target(port))
+            .await
+    }
+
+    async fn ask(&self) -> io::Result<()> {
+        let (number, is_v6) = (rand::random::<[u8; 4]>(), self.next_hop.is_ipv6());
+        match self.config.monitor_kind {
+            ProbeKind::Icmp => {
+                let protocol = if is_v6 { Protocol::ICMPV6 } else { Protocol::ICMPV4 };
+                let (socket, to) = (
+                    self.socket(Type::RAW, Some(protocol))?,
+                    SocketAddr::new(self.target(0).ip(), 0),
+                );
+                exchange(socket, to, &echo(is_v6, number), |packet| {
+                    is_echoed(is_v6, number, packet)
+                })
+                .await
+            }
+            ProbeKind::Dns => {
+                // The servers of the root; any answer shows that the way is open. RFC 1035 §4.1.
+                let question = [number[0], number[1], 1, 0, 0, 1, 0, 0, 0, 0, 0, 0, 0, 0, 2, 0, 1];
+                let is_answer = |packet: &[u8]| packet.starts_with(&number[..2]);
+                exchange(self.socket(Type::DGRAM, None)?, self.target(53), &question, is_answer)
+                    .await
+            }
+            ProbeKind::Tcp => self.connect(443).await.map(drop),
+            ProbeKind::Http => self.get().await,
+        }
+    }
+
+    async fn get(&self) -> io::Result<()> {
+        let mut stream = self.connect(80).await?;
+        let request =
+            format!("GET / HTTP/1.1\r\nHost: {}\r\nConnection: close\r\n\r\n", self.target(80));
+        stream.write_all(request.as_bytes()).await?;
+        let (mut answer, mut stream) = (Vec::new(), stream.take(ANSWER_OCTETS as u64));
+        while stream.read_buf(&mut answer).await? > 0 {
+            if is_good(&String::from_utf8_lossy(&answer), self.config.monitor_expect.as_deref()) {
+                return Ok(());
+            }
+        }
+        Err(io::Error::other("the answer is not the one that is expected"))
+    }
+}
+
+async fn exchange(
+    socket: Socket,
+    to: SocketAddr,
+    question: &[u8],
+    is_answer: impl Fn(&[u8]) -> bool,
+) -> io::Result<()> {
+    socket.connect(&to.into())?;
+    let socket = UdpSocket::from_std(socket.into())?;
+    socket.send(question).await?;
+    let mut packet = vec![0; ANSWER_OCTETS];
+    loop {
+        let octets = socket.recv(&mut packet).await?;
+        if is_answer(&packet[..octets]) {
+            return Ok(());
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_answer_to_this_ping_counts() {
+        let number = [0xff, 0xff, 0xf8, 0x00];
+        assert_eq!(echo(false, number), [8, 0, 0xff, 0xfe, 0xff, 0xff, 0xf8, 0]);
+        let reply = [&[0x45; 20][..], &[0; 4], &number].concat();
+        assert!(is_echoed(false, number, &reply) && !is_echoed(false, [0; 4], &reply));
+        assert!((0..reply.len()).all(|cut| !is_echoed(false, number, &reply[..cut])));
+        assert!(!is_echoed(true, number, &echo(true, number)), "the question itself");
+    }
+
+    #[test]
+    fn a_page_is_good_by_its_status_or_by_what_is_expected() {
+        for (answer, expected, want) in [
+            ("HTTP/1.1 204 No Content\r\n", None, true),
+            ("HTTP/1.1 503\r\n", None, false),
+            ("HTTP/1.1 2", None, false),
+            ("SSH-2.0 200", None, false),
+            ("HTTP/1.1 200 OK\r\n\r\nlog in first", Some("Success"), false),
+            ("HTTP/1.1 404 Not Found\r\n", Some("404"), true),
+            ("HTTP/1.1 503 Busy\r\nContent-Length: 200\r\n", Some("200"), false),
+        ] {
+            assert_eq!(is_good(answer, expected), want, "{answer}");
+        }
+    }
+}

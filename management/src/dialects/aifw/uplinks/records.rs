@@ -1,0 +1,124 @@
+//! Items of uplinks as AiFw's records, and back. Most fields have the same names.
+
+use crate::dialects::aifw::forms::{Form, check, fields};
+use crate::dialects::aifw::{Answer, refused, time};
+use api::types::config::{DEFAULT_INSTANCE, UplinksConfig};
+use api::types::uplinks::GatewayHealth;
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+use serde_json::{Value, json};
+
+/// Fields that the settings leave out while they say nothing, by kind.
+fn optional(kind: &str) -> &'static [&'static str] {
+    match kind {
+        "gateways" => &[
+            "monitor_target",
+            "monitor_port",
+            "monitor_expect",
+            "dscp_tag",
+            "latency_ms_down",
+            "latency_ms_up",
+        ],
+        "policies" => &["iface_in", "src_port", "dst_port", "fallback_target_id"],
+        "leaks" => &["ports"],
+        _ => &[],
+    }
+}
+
+/// How a call would sound through a gateway, from 1 to 4.5: a simple form of the E-model of ITU-T G.107.
+pub(super) fn mos(rtt_ms: Option<f64>, jitter_ms: Option<f64>, loss_pct: f64) -> Option<f64> {
+    let delay = rtt_ms? / 2.0 + 2.0 * jitter_ms.unwrap_or(0.0);
+    let r = (93.2
+        - 0.024 * delay
+        - 0.11 * (delay - 177.3).max(0.0)
+        - 95.0 * loss_pct / (loss_pct + 25.1))
+        .max(0.0);
+    Some((1.0 + 0.035 * r + 7e-6 * r * (r - 60.0) * (100.0 - r)).max(1.0))
+}
+
+pub(super) fn default_instance() -> Value {
+    json!({
+        "id": DEFAULT_INSTANCE, "name": DEFAULT_INSTANCE, "fib_number": 0, "description": "The routes of the machine",
+        "mgmt_reachable": true, "status": "active", "created_at": time(0), "updated_at": time(0),
+    })
+}
+
+/// The record of an item that an operation has shown.
+pub(super) fn record(kind: &str, item: &impl Serialize, all: &UplinksConfig) -> Value {
+    let mut record: Form =
+        optional(kind).iter().map(|name| ((*name).to_owned(), Value::Null)).collect();
+    record.extend(fields(json!(item)));
+    let text = |name: &str| record.get(name).and_then(Value::as_str).unwrap_or_default().to_owned();
+    let status = if record.get("enabled") == Some(&json!(true)) { "active" } else { "disabled" };
+    let more = match kind {
+        "gateways" => {
+            let version = if text("next_hop").contains(':') { "v6" } else { "v4" };
+            let health =
+                record.remove("health").and_then(|health| serde_json::from_value(health).ok());
+            let GatewayHealth { state, rtt_ms, jitter_ms, loss_pct, probed_at, .. } =
+                health.unwrap_or_default();
+            json!({
+                "ip_version": version, "state": state, "last_rtt_ms": rtt_ms, "last_jitter_ms": jitter_ms, "last_loss_pct": loss_pct,
+                "last_mos": mos(rtt_ms, jitter_ms, loss_pct.unwrap_or(0.0)), "last_probe_ts": probed_at.map(time),
+            })
+        }
+        "policies" => {
+            let version = VERSIONS
+                .iter()
+                .find(|(ours, _)| *ours == text("ip_version"))
+                .map(|(_, theirs)| theirs);
+            let target = text("target_id");
+            let kinds = [
+                ("set_gateway", all.gateways.contains_key(&target)),
+                ("set_group", all.groups.contains_key(&target)),
+            ];
+            let action = kinds
+                .into_iter()
+                .find(|(_, is_it)| *is_it)
+                .map_or("set_instance", |(action, _)| action);
+            json!({
+                "status": status, "ip_version": version, "action_kind": action, "dscp_in": null, "geoip_country": null, "schedule_id": null,
+            })
+        }
+        // The interface lets nobody change an instance that reaches the management.
+        "instances" => json!({ "status": status, "mgmt_reachable": false }),
+        "groups" => json!({ "kill_states_on_failover": false }),
+        _ => json!({}),
+    };
+    if more.get("status").is_some() {
+        record.remove("enabled");
+    }
+    record.extend(fields(more));
+    record.extend(fields(json!({ "created_at": time(0), "updated_at": time(0) })));
+    Value::Object(record)
+}
+
+const VERSIONS: [(&str, &str); 3] = [("inet", "v4"), ("inet6", "v6"), ("both", "both")];
+
+/// What a form makes of an item: what is absent stays, and what is empty goes.
+pub(super) fn item<T: Serialize + DeserializeOwned>(
+    kind: &str,
+    now: &T,
+    mut form: Form,
+) -> Answer<T> {
+    check(&form, &fields(json!({ "dscp_in": null, "geoip_country": null, "schedule_id": null })))?;
+    if let Some(status) = form.get("status").and_then(Value::as_str) {
+        form.insert("enabled".to_owned(), json!(status != "disabled"));
+    }
+    let version = VERSIONS
+        .iter()
+        .find(|(_, theirs)| form.get("ip_version").is_some_and(|given| given == theirs));
+    form.extend(version.map(|(ours, _)| ("ip_version".to_owned(), json!(ours))));
+    let mut item = fields(json!(now));
+    form.retain(|name, _| item.contains_key(name) || optional(kind).contains(&name.as_str()));
+    for (name, value) in form {
+        // Fields for percent and milliseconds take fractions there.
+        let whole = value.as_f64().and_then(|number| format!("{number:.0}").parse::<u64>().ok());
+        if value.is_null() || value == "" {
+            item.remove(&name);
+        } else {
+            item.insert(name, whole.map_or(value, Value::from));
+        }
+    }
+    serde_json::from_value(Value::Object(item)).map_err(|error| refused(error.to_string()))
+}
