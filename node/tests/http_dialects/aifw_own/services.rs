@@ -1,7 +1,10 @@
 //! The pages about names and time.
 
 use super::{Firewall, assert_fields};
+use axum::Router;
+use axum::routing::get;
 use serde_json::{Value, json};
+use tokio::net::TcpListener;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn forms_save_what_they_have_read_and_change_what_can_be() {
@@ -57,7 +60,55 @@ async fn entries_come_are_switched_off_with_their_record_and_go() {
         assert_eq!(firewall.get(path).await["data"], json!([]));
     }
     let acl = json!({ "network": "198.51.100.0/24", "action": "allow", "description": null });
-    assert_eq!(firewall.ask("POST", "dns/resolver/acls", &acl).await.status, 201);
+    let acl = firewall.done("POST", "dns/resolver/acls", &acl).await["data"].take();
+    assert_eq!(firewall.get("dns/resolver/acls").await["data"], json!([acl]));
+    let one = format!("dns/resolver/acls/{}", acl["id"].as_str().unwrap());
+    assert_fields(&firewall.done("DELETE", &one, &Value::Null).await, "message");
+    assert_eq!(firewall.get("dns/resolver/acls").await["data"], json!([]));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn buttons_switch_the_services_on_and_off() {
+    let firewall = Firewall::start().await;
+    firewall.done("POST", "time/sources", &json!({ "address": "192.0.2.123" })).await;
+    let report = "backend enabled probe_udp probe_tcp rolled_back previous message";
+    for (service, answer) in [("dns/resolver", report), ("time", "message")] {
+        for (button, is_on) in
+            [("start", true), ("apply", true), ("restart", true), ("stop", false)]
+        {
+            let said = firewall.done("POST", &format!("{service}/{button}"), &Value::Null).await;
+            assert_fields(&said, answer);
+            let form = firewall.get(&format!("{service}/config")).await;
+            assert_eq!(form["enabled"], is_on, "{service}/{button}");
+        }
+        let log = firewall.get(&format!("{service}/logs")).await;
+        assert_eq!(log, json!({ "data": [] }), "this node runs no daemons");
+    }
+    let stats = firewall.get("dns/stats").await;
+    assert_fields(&stats, "ts cache rpz");
+    assert_fields(
+        &stats["cache"],
+        "entries max_entries hits misses insertions evictions hit_rate_pct",
+    );
+    assert_fields(&stats["rpz"], "rules zones hits per_zone");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn block_lists_are_fetched_one_by_one_or_all() {
+    let firewall = Firewall::start().await;
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let url = format!("http://{}/", listener.local_addr().unwrap());
+    let names = Router::new().route("/", get(async || "0.0.0.0 ads.example\n"));
+    tokio::spawn(async move { axum::serve(listener, names).await });
+    let form = json!({ "name": "ads", "category": "ads", "url": url, "format": "hosts" });
+    let list = firewall.done("POST", "dns/blocklists", &form).await;
+    let one = format!("dns/blocklists/{}", list["id"].as_str().unwrap());
+    let came = firewall.done("POST", &format!("{one}/refresh"), &Value::Null).await;
+    assert_fields(&came, "source_id ok rule_count bytes sha256");
+    assert_eq!((&came["ok"], &came["rule_count"]), (&json!(true), &json!(1)));
+    assert_eq!(firewall.get(&one).await["rule_count"], 1);
+    let all = firewall.done("POST", "dns/blocklists/refresh-all", &Value::Null).await;
+    assert_eq!(all, json!([came]));
 }
 
 #[tokio::test(flavor = "multi_thread")]

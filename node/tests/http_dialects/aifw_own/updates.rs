@@ -51,9 +51,9 @@ async fn the_page_loads_and_saves_and_a_machine_that_is_not_the_nodes_is_left_al
         ("system/console", console),
         ("dns", json!({ "servers": ["192.0.2.53"] })),
     ];
-    for (method, path, body) in
-        orders.into_iter().chain(settings.map(|(path, body)| ("PUT", path.to_owned(), body)))
-    {
+    let settings = settings.map(|(path, body)| ("PUT", path.to_owned(), body));
+    let look = ("GET", "system/ssh".to_owned(), Value::Null);
+    for (method, path, body) in orders.into_iter().chain(settings).chain([look]) {
         let told = firewall.ask(method, &path, &body).await;
         assert!(
             told.status == 409 && told.body.to_string().contains("not its own"),

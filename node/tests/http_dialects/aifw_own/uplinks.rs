@@ -15,6 +15,7 @@ impl Firewall {
         let path = format!("{kind}/{}", made["id"].as_str().unwrap());
         assert_eq!(self.uplink("PUT", &path, &made).await, made);
         assert_eq!(self.uplink("GET", &path, &Value::Null).await, made);
+        assert!(self.uplink("GET", kind, &Value::Null).await.as_array().unwrap().contains(&made));
         made
     }
 

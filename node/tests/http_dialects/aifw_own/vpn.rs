@@ -57,6 +57,9 @@ async fn a_tunnel_is_made_gets_peers_and_gives_their_secrets_out_in_their_files_
         false,
         "this node has no kernel"
     );
+    assert_eq!(firewall.get(&path).await["data"], changed);
+    assert_fields(&firewall.done("POST", "vpn/wg/wg0/stop", &Value::Null).await, "message");
+    assert_eq!(firewall.get("vpn/wg/wg0").await["data"]["status"], "down");
     firewall.done("DELETE", &path, &Value::Null).await;
     firewall.done("DELETE", "vpn/wg/wg0", &Value::Null).await;
     assert_eq!(firewall.get("vpn/wg").await["data"], json!([]));
