@@ -2,11 +2,14 @@
 
 use crate::error::DataplaneError;
 use crate::monitor;
+use std::path::{Path, PathBuf};
 use std::process::Stdio;
 use std::time::Duration;
 use tokio::io::AsyncWriteExt;
 use tokio::process::Command;
 
+/// Where Debian puts programs.
+const PATH: &str = "/usr/sbin:/usr/bin:/sbin:/bin:/usr/local/sbin:/usr/local/bin";
 /// A batch must finish within this; 10,000 HTB classes on veth take 5 s, and that is the slow end.
 const TOOL_TIMEOUT_S: u64 = 60;
 /// Octets of a tool's complaint that go into an error.
@@ -30,6 +33,13 @@ pub(crate) const TIMEDATECTL: Tool = Tool { program: "timedatectl", package: "sy
 pub(crate) const NFT: Tool = Tool { program: "nft", package: "nftables" };
 
 impl Tool {
+    /// Finds its file, if it is installed.
+    fn path(self) -> Option<PathBuf> {
+        PATH.split(':')
+            .map(|folder| Path::new(folder).join(self.program))
+            .find(|path| path.is_file())
+    }
+
     /// Runs the tool, feeds it `script` and returns what it printed.
     ///
     /// # Errors
@@ -40,9 +50,12 @@ impl Tool {
             package: self.package,
             source,
         };
-        let mut child = Command::new(self.program)
+        // A bare name with a `PATH` of its own is started by `fork`, which holds all threads of the daemon while it copies their page tables.
+        let path = self.path().ok_or_else(|| missing(nix::errno::Errno::ENOENT.into()))?;
+        let mut child = Command::new(path)
+            .arg0(self.program)
             .args(args)
-            .env("PATH", "/usr/sbin:/usr/bin:/sbin:/bin:/usr/local/sbin:/usr/local/bin")
+            .env("PATH", PATH)
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())
             .stderr(Stdio::piped())
@@ -76,5 +89,41 @@ impl Tool {
         }
         detail.truncate(cut);
         Err(DataplaneError::Tool { program: self.program, detail })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Minor page faults of this thread so far: proc_pid_stat(5).
+    fn faults() -> usize {
+        let stat = std::fs::read_to_string("/proc/thread-self/stat").unwrap();
+        stat.rsplit_once(") ").unwrap().1.split(' ').nth(7).unwrap().parse().unwrap()
+    }
+
+    #[tokio::test]
+    async fn a_tool_starts_without_a_copy_of_the_daemons_memory() {
+        const PAGES: usize = 256;
+        let mut memory = std::hint::black_box(vec![1_u8; PAGES * 4096]);
+        let cat = Tool { program: "cat", package: "coreutils" };
+        assert_eq!(cat.run(&[], "words").await.unwrap(), "words");
+        // After a `fork`, the first write to each page is a fault.
+        let before = faults();
+        memory.fill(2);
+        std::hint::black_box(&memory);
+        let faults = faults() - before;
+        assert!(faults < PAGES / 2, "{faults} faults");
+    }
+
+    #[tokio::test]
+    async fn a_tool_that_is_not_there_names_its_package() {
+        for program in ["no-such-tool", "/usr/lib/no-such-tool"] {
+            let error = Tool { program, package: "tools" }.run(&[], "").await.unwrap_err();
+            assert!(
+                matches!(error, DataplaneError::ToolMissing { package: "tools", .. }),
+                "{error}"
+            );
+        }
     }
 }
