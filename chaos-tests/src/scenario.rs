@@ -178,10 +178,10 @@ impl Lab {
     }
 
     fn silent(&self, since: Tick) -> String {
-        let seen = &self.subscribers.shared().seen;
-        let up = seen.iter().filter(|s| s.up.last() <= since).count();
-        let down = seen.iter().filter(|s| s.down.last() <= since).count();
-        format!("silent since then: {up} up, {down} down, of {}", seen.len())
+        let seen = || self.subscribers.probed().filter(|s| s.address().is_some());
+        let up = seen().filter(|s| s.up.last() <= since).count();
+        let down = seen().filter(|s| s.down.last() <= since).count();
+        format!("silent since then: {up} up, {down} down, of {}", seen().count())
     }
 
     /// Waits until the cluster is whole.

@@ -314,7 +314,7 @@ async fn open_packets(
 /// Starts what a data node needs to own groups and serve them.
 fn spawn_serving(member: &Arc<Member>, sockets: GroupSockets) {
     let Member { local, manager, .. } = &**member;
-    local.lease.run_beside(ownership::follow(local.clone()));
+    local.lease.run_beside(ownership::follow(local.clone(), lease_timing(local.config.profile)));
     supervisor::keep(peer::watch_carrier(local.clone()));
     keep_links(local, &member.recheck, &sockets);
     supervisor::keep(drain::watch(local.clone(), manager.clone()));

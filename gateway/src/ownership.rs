@@ -474,7 +474,7 @@ impl Drop for Moving {
 ///
 /// What the state says at start is not taken up: after a restart a node becomes owner only by a new
 /// entry, since its former promises may have ended.
-pub async fn follow(local: Local) {
+pub async fn follow(local: Local, timing: Timing) {
     let mut from = local.store.state().applied();
     loop {
         let Ok(mut feed) = local.store.changes(from) else {
@@ -485,7 +485,11 @@ pub async fn follow(local: Local) {
             from = batch.revision;
             for change in &batch.changes {
                 if let Change::OwnerChanged { group, owner, epoch, previous } = change {
-                    on_owner(&local, *group, *owner, *epoch, *previous);
+                    if *owner == local.me {
+                        local.lease.acquire(*group, *epoch);
+                    } else if *previous == Some(local.me) {
+                        local.lease.hand_over(*group, timing.renew).await;
+                    }
                 } else if let Change::GroupChanged(group) = change
                     && local.store.state().group(*group).and_then(|g| g.owner) != Some(local.me)
                 {
@@ -499,14 +503,6 @@ pub async fn follow(local: Local) {
         if local.store.status().has_changed().is_err() {
             return;
         }
-    }
-}
-
-fn on_owner(local: &Local, group: GroupId, owner: NodeId, epoch: Epoch, previous: Option<NodeId>) {
-    if owner == local.me {
-        local.lease.acquire(group, epoch);
-    } else if previous == Some(local.me) {
-        local.lease.release(group);
     }
 }
 

@@ -411,17 +411,20 @@ impl Subscribers {
     /// Begins a measurement.
     #[must_use]
     pub fn mark(&self) -> Mark {
-        for seen in &self.shared.seen {
-            seen.up.arm();
-            seen.down.arm();
-            seen.ipv6.arm();
-        }
         let sessions = self
             .shared
             .seen
             .iter()
             .map(|s| (s.address(), s.lost.load(Ordering::Acquire)))
             .collect();
+        // Gaps count from the end of the walks over all sessions, which keep a processor from the probes.
+        if self.plan.ipv6 {
+            self.shared.seen.iter().for_each(|seen| seen.ipv6.arm());
+        }
+        for seen in self.probed() {
+            seen.up.arm();
+            seen.down.arm();
+        }
         Mark { sessions }
     }
 
@@ -475,8 +478,10 @@ impl Subscribers {
         (of(|s| &s.up), of(|s| &s.down))
     }
 
-    fn probed(&self) -> impl Iterator<Item = &Seen> {
-        self.shared.seen.iter().enumerate().filter(|(i, _)| self.plan.is_probed(*i)).map(|(_, s)| s)
+    /// Those that are probed all the time.
+    pub fn probed(&self) -> impl Iterator<Item = &Seen> {
+        let (pppoe, dhcp) = self.shared.seen.split_at(self.plan.pppoe);
+        [pppoe, dhcp].into_iter().flat_map(|kind| kind.iter().take(self.plan.probed_each))
     }
 }
 

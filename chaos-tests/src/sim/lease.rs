@@ -225,9 +225,14 @@ impl World {
         let Some(process) = self.process(to) else { return };
         match &message {
             Message::Renew { .. } | Message::Seal { .. } | Message::Release { .. } => {
-                if let Some(reply) = process.voter.on_message(from, &message, now) {
+                for group in process.holder.overhear(from, &message, now) {
+                    self.give_up(to, group);
+                }
+                let reply = self.process(to).and_then(|p| p.voter.on_message(from, &message, now));
+                if let Some(reply) = reply {
                     self.send(to, [from], &reply);
                 }
+                self.arm(to);
             }
             Message::RenewAck { .. } => {
                 for (group, until) in process.holder.on_ack(from, &message, now) {

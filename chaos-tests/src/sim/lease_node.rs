@@ -144,6 +144,11 @@ impl SimHolder {
         self.inner.on_ack(from, msg, now).into_iter().map(fence).collect()
     }
 
+    /// See [`Holder::overhear`].
+    pub fn overhear(&mut self, from: NodeId, msg: &Message, now: Tick) -> Vec<GroupId> {
+        self.inner.overhear(from, msg, now)
+    }
+
     /// See [`Holder::epoch`].
     #[must_use]
     pub fn epoch(&self, group: GroupId) -> Option<Epoch> {

@@ -10,6 +10,7 @@ use std::future::Future;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
 use tokio::runtime;
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::task::{AbortHandle, JoinSet};
@@ -37,7 +38,6 @@ enum Command {
     Groups(BTreeSet<GroupId>),
     Acquire { group: GroupId, epoch: Epoch },
     Release { group: GroupId },
-    Abandon { group: GroupId },
     Seal { group: GroupId, epoch: Epoch, done: oneshot::Sender<Result<(), Epoch>> },
     Ping { done: oneshot::Sender<()> },
 }
@@ -119,9 +119,13 @@ impl Handle {
         self.send(Command::Release { group });
     }
 
-    /// Shuts the fence; another node owns the group by now.
-    pub fn abandon(&self, group: GroupId) {
-        self.send(Command::Abandon { group });
+    /// The same as soon as the next owner asks for the group, or when it has not done so in time. Until then this node's kernel forwards.
+    pub async fn hand_over(&self, group: GroupId, within: Duration) {
+        let mut status = self.status();
+        // The thread hears the next owner, and releases by itself.
+        let _ =
+            tokio::time::timeout(within, status.wait_for(|s| !s.open.contains_key(&group))).await;
+        self.release(group);
     }
 
     /// Seals `epoch` at a quorum and waits for the longest promise left.
@@ -265,10 +269,6 @@ impl Actor {
                 }
             }
             Command::Release { group } => self.release(group, now),
-            Command::Abandon { group } => {
-                self.shut(group);
-                self.holder.abandon(group);
-            }
             Command::Seal { group, epoch, done } => {
                 self.seal_seq += 1;
                 let sealer = Sealer::new(
@@ -297,6 +297,9 @@ impl Actor {
         let now = clock::now();
         match message {
             Message::Renew { .. } | Message::Seal { .. } | Message::Release { .. } => {
+                for group in self.holder.overhear(from, message, now) {
+                    self.release(group, now);
+                }
                 let logged = self.logged_membership.load(Ordering::Acquire);
                 self.voter.set_membership_index(logged.max(self.newest_index));
                 if let Message::Renew { grants, .. } = message

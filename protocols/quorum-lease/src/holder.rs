@@ -268,6 +268,34 @@ impl Holder {
         events
     }
 
+    /// Overhears what a node asks of this node's voter, before the voter does. Returns the groups whose next owner asks for them: the caller
+    /// releases these first, so that the voter agrees at once.
+    ///
+    /// A release makes the renewal of a group due that waits for it. So a planned move waits for datagrams only, and for no timer.
+    pub fn overhear(&mut self, from: NodeId, msg: &Message, now: Tick) -> Vec<GroupId> {
+        match msg {
+            Message::Renew { grants, .. } if from != self.me => {
+                let is_newer = |(group, epoch): &&(GroupId, Epoch)| {
+                    self.epoch(*group).is_some_and(|own| own < *epoch)
+                };
+                return grants.iter().filter(is_newer).map(|(group, _)| *group).collect();
+            }
+            Message::Release { group, epoch, .. } => {
+                if let Some(held) = self.held.get_mut(group)
+                    && held.epoch > *epoch
+                    && !held.is_open(now)
+                {
+                    held.due = held.due.min(now);
+                }
+            }
+            Message::Renew { .. }
+            | Message::RenewAck { .. }
+            | Message::Seal { .. }
+            | Message::SealAck { .. } => {}
+        }
+        Vec::new()
+    }
+
     /// The group's fence: `None` or past means shut.
     #[must_use]
     pub fn deadline(&self, group: GroupId) -> Option<Tick> {

@@ -234,3 +234,40 @@ fn remembered_send_times_are_bounded() {
     h.step(at(2_000));
     assert_eq!(h.sent.len(), 1);
 }
+
+#[test]
+fn only_another_node_at_a_newer_epoch_is_the_next_owner() {
+    let renew =
+        |epoch| Message::Renew { seq: 1, grants: vec![(GroupId(2), Epoch(9)), (G, Epoch(epoch))] };
+    // A seal may come to nothing.
+    let seal = Message::Seal { seq: 1, group: G, epoch: Epoch(5) };
+    for (from, message, want) in [
+        (2, renew(5), vec![G]),
+        (2, renew(4), vec![]),
+        (2, renew(3), vec![]),
+        (1, renew(5), vec![]),
+        (2, seal, vec![]),
+    ] {
+        assert_eq!(
+            acquired().overhear(NodeId(from), &message, at(1_001)),
+            want,
+            "{from}: {message:?}"
+        );
+    }
+}
+
+#[test]
+fn the_former_owners_release_brings_one_renewal_at_once() {
+    let release = |epoch| Message::Release { seq: 1, group: G, epoch: Epoch(epoch) };
+    let mut h = acquired();
+    send(&mut h, 1_000);
+    h.overhear(NodeId(2), &release(4), at(1_001));
+    assert!(h.step(at(1_001)).is_empty(), "that one is not from before");
+    h.overhear(NodeId(2), &release(3), at(1_001));
+    let seq = send(&mut h, 1_001);
+    assert!(h.step(at(1_001)).is_empty());
+    h.on_ack(NodeId(1), &promised(seq), at(1_002));
+    assert_eq!(h.on_ack(NodeId(2), &promised(seq), at(1_002)), until(1_191));
+    h.overhear(NodeId(2), &release(3), at(1_003));
+    assert!(h.step(at(1_003)).is_empty(), "it came twice");
+}
