@@ -142,6 +142,8 @@ pub async fn run(args: PolicyArgs) -> Result<()> {
     run.row("nothing dropped passed in the takeover", true, leaked);
     let counted = run.count_hits().await;
     run.row("rules tell what they have matched", true, counted);
+    let kept = run.keep_hits().await;
+    run.row("a reservation leaves their counters alone", true, kept);
     let lifted = run.lift().await;
     run.row("lifted at the new owner", true, lifted);
     let shut = run.shut_everything().await;

@@ -137,6 +137,10 @@ struct InForce {
     members: Option<AliasMembers>,
 }
 
+/// The groups as the kernel took them last. Taking them writes all rules anew, with counters at zero, and most changes of a pool, such as a
+/// reservation, are nothing to the kernel.
+type Taken = Option<(Vec<GroupConfig>, Strangers)>;
+
 /// The programming side of a data node.
 pub struct Programmer<P = Dataplane> {
     /// Replicated state.
@@ -161,10 +165,17 @@ impl<P: Plane> Programmer<P> {
     /// Runs until the store stops.
     pub async fn run(self) {
         let raft = self.store.status();
-        let mut refusals = 0;
+        let (mut refusals, mut taken, mut compared) = (0, None, 0);
         while raft.has_changed().is_ok() {
             let asked = self.recheck.asked();
-            let pause = match self.follow(&mut refusals).await {
+            if std::mem::replace(&mut compared, asked) != asked {
+                taken = None;
+            }
+            let followed = self.follow(asked, &mut refusals, &mut taken).await;
+            if followed.is_err() {
+                taken = None;
+            }
+            let pause = match followed {
                 Ok(()) => ANEW_PAUSE,
                 Err(error) if is_about_interface(&error) => {
                     // Who watches the interfaces says so, and asks for a comparison when they are back.
@@ -201,11 +212,15 @@ impl<P: Plane> Programmer<P> {
     }
 
     /// Compares once, then follows the change feed until something fails or the feed has a gap.
-    async fn follow(&self, refusals: &mut u32) -> Result<(), DataplaneError> {
-        let asked = self.recheck.asked();
+    async fn follow(
+        &self,
+        asked: u64,
+        refusals: &mut u32,
+        taken: &mut Taken,
+    ) -> Result<(), DataplaneError> {
         let state = self.store.state();
         let mut firewall = self.set_firewall(&state).await?;
-        self.set_groups(&state).await?;
+        self.set_groups(&state, taken).await?;
         let mut audit_by = self.audit(&state).await?;
         self.recheck.complete(asked);
         self.programmed.send_replace(state.applied());
@@ -259,7 +274,7 @@ impl<P: Plane> Programmer<P> {
             if before {
                 firewall = self.set_firewall(&self.store.state()).await?;
             }
-            self.apply(&batches).await?;
+            self.apply(&batches, taken).await?;
             if after && !before {
                 firewall = self.set_firewall(&self.store.state()).await?;
             }
@@ -272,9 +287,13 @@ impl<P: Plane> Programmer<P> {
         }
     }
 
-    async fn set_groups(&self, state: &State) -> Result<(), DataplaneError> {
-        let strangers = strangers(state, &self.ports);
-        self.dataplane.set_groups(&group_configs(state, &self.ports), strangers).await
+    async fn set_groups(&self, state: &State, taken: &mut Taken) -> Result<(), DataplaneError> {
+        let wanted = (group_configs(state, &self.ports), strangers(state, &self.ports));
+        if taken.as_ref() != Some(&wanted) {
+            self.dataplane.set_groups(&wanted.0, wanted.1.clone()).await?;
+            *taken = Some(wanted);
+        }
+        Ok(())
     }
 
     /// Brings the operators' rules into the kernel as they are in force now, and opens the services of the node to subscribers.
@@ -306,7 +325,11 @@ impl<P: Plane> Programmer<P> {
         Ok(InForce { until, members })
     }
 
-    async fn apply(&self, batches: &[Arc<ChangeBatch>]) -> Result<(), DataplaneError> {
+    async fn apply(
+        &self,
+        batches: &[Arc<ChangeBatch>],
+        taken: &mut Taken,
+    ) -> Result<(), DataplaneError> {
         let Some(last) = batches.last() else { return Ok(()) };
         // They end when the kernel has everything.
         let _spans: Vec<Span> = batches.iter().map(|b| self.span(b)).collect();
@@ -335,7 +358,7 @@ impl<P: Plane> Programmer<P> {
             }
         }
         if settings {
-            self.set_groups(&self.store.state()).await?;
+            self.set_groups(&self.store.state(), taken).await?;
         }
         if !sessions.is_empty() {
             self.dataplane.apply(&sessions).await?;

@@ -375,7 +375,7 @@ mod tests {
             lease_s: 60,
             nat: None,
             rate: Rate::default(),
-            reservations: BTreeMap::new(),
+            reservations: Default::default(),
             ipv6: None,
             relays: BTreeMap::new(),
         };

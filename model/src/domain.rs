@@ -3,6 +3,7 @@ use crate::{
     Authorisation, Epoch, GroupId, Ipv4Range, MacAddr, NodeId, PoolIpv6, PortId, Relay,
     Reservation, Revision, Secret, SessionId, SessionIpv6, StaticSession, UnixMs, Vlans,
 };
+use imbl::OrdMap;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::fmt;
@@ -135,8 +136,8 @@ pub struct Pool {
     pub nat: Option<NatPool>,
     /// Rate of sessions whose user has none.
     pub rate: Rate,
-    /// Addresses of its network that only one DHCP client gets, inside the range or outside.
-    pub reservations: BTreeMap<Ipv4Addr, Reservation>,
+    /// Addresses of its network that only one DHCP client gets, inside the range or outside. Copies share them: there may be thousands.
+    pub reservations: OrdMap<Ipv4Addr, Reservation>,
     /// IPv6 for the same subscribers.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ipv6: Option<Box<PoolIpv6>>,

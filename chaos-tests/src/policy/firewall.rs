@@ -5,6 +5,7 @@ use super::{ALICE, IVAN, KATE, LEO, PATIENCE, Run, WITNESSED};
 use crate::lab::cluster::{GROUP, eventually};
 use crate::lab::stalls::Stalls;
 use anyhow::{Context as _, Result, ensure};
+use api::types::ClusterStatus;
 use api::types::config::{CommitRequest, SetRequest};
 use api::types::firewall::{NatRequest, NatType, RuleAction, RuleRequest};
 use serde_json::json;
@@ -51,6 +52,29 @@ impl Run {
             Ok(())
         })
         .await
+    }
+
+    /// A reservation is nothing to the kernel, so its rules stay with what they have counted.
+    pub(super) async fn keep_hits(&self) -> Result<()> {
+        let hits = async || anyhow::Ok(self.cluster.ask(async |c| c.hits("nat").await).await?.hits);
+        let before = hits().await?;
+        let wanted = json!({ "ip_address": "100.65.200.1", "mac_address": "02:00:00:09:00:01" });
+        let wanted = serde_json::from_value(wanted)?;
+        self.cluster.ask(async |c| c.reserve(&wanted).await).await?;
+        let made = self.cluster.status().await?.revision;
+        let is_programmed = |status: &ClusterStatus| {
+            status.groups.iter().all(|group| {
+                let owner =
+                    group.nodes.iter().find(|node| Some(&node.name) == group.owner.as_ref());
+                owner.is_some_and(|node| node.programmed_revision >= Some(made))
+            })
+        };
+        self.cluster.wait("the owner has come to it", PATIENCE, is_programmed).await?;
+        let after = hits().await?;
+        let is_kept = |(id, hit)| after.get(id).is_some_and(|now| now.packets >= hit);
+        let mut counted = before.iter().map(|(id, hit)| (id, hit.packets));
+        ensure!(counted.all(is_kept), "{before:?}, then {after:?}");
+        Ok(())
     }
 
     /// A rule against everything, and one for the nodes themselves: the cluster goes on, with the same owner and for

@@ -62,7 +62,13 @@ pub async fn dry_run_here(
 async fn tried_here(local: &Local, tree: &Tree, state: &State) -> Result<(), Vec<FieldError>> {
     let compiled = compiled(tree, state)?;
     let errors = refused_here(local, state, &compiled).await;
-    if errors.is_empty() { Ok(()) } else { Err(errors) }
+    if !errors.is_empty() {
+        return Err(errors);
+    }
+    // The entry with this text is about to come, and need not be read then.
+    let running = Running { config: compiled.config, left_out: Vec::new() };
+    settings::parsed::remember(running_text(tree).into(), Arc::new(running));
+    Ok(())
 }
 
 /// The same of changes of the `version` that the asking node has. `None` when this node does not have it or does not understand

@@ -146,7 +146,9 @@ pub(super) type ReservationsGone = BTreeMap<String, Vec<Ipv4Addr>>;
 fn change_of(old: Option<&Pool>, mut new: Pool, gone: &ReservationsGone) -> Option<Command> {
     match (old, gone.get(&new.name)) {
         (Some(old), Some(gone)) => {
-            new.reservations.retain(|address, new| old.reservations.get(address) != Some(new));
+            let is_new = |(address, new): &(_, _)| old.reservations.get(address) != Some(new);
+            new.reservations =
+                std::mem::take(&mut new.reservations).into_iter().filter(is_new).collect();
             let has_same = new.reservations.is_empty() && gone.is_empty();
             let (pool, gone) = (Box::new(new), gone.clone());
             (!has_same || !pool.has_settings_of(old)).then_some(Command::EditPool { pool, gone })

@@ -9,11 +9,11 @@ use api::types::Configuration;
 use api::types::config::{GroupConfig, ReservationConfig};
 use api::types::firewall::{ById, FirewallConfig};
 use gateway::settings::{self, Running};
+use imbl::OrdMap;
 use imbl::ordmap::DiffItem;
 use model::{GroupId, Pool};
 use raft_store::State;
 use serde_json::Result;
-use std::cmp::Ordering;
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
 
@@ -85,17 +85,11 @@ fn put(tree: &mut Tree, keys: &[&str], section: Tree) {
 fn settings(config: &Configuration, before: &Shown) -> Result<Tree> {
     let firewall = FirewallConfig { rules: ById::new(), ..config.firewall.clone() };
     let mut tree = Tree::of(&Configuration { firewall, ..config.clone() })?;
-    let rules = before.tree.at(&["firewall", "rules"]).and_then(Tree::members);
-    let mut rules = rules.cloned().unwrap_or_default();
-    for item in before.running.config.firewall.rules.diff(&config.firewall.rules) {
-        match item {
-            DiffItem::Remove(id, _) => rules.remove(id.as_str()),
-            DiffItem::Add(id, rule) | DiffItem::Update { new: (id, rule), .. } => {
-                rules.insert(Arc::from(id.as_str()), Tree::of(rule)?)
-            }
-        };
-    }
-    put(&mut tree, &["firewall", "rules"], rules.into());
+    let old = before
+        .tree
+        .at(&["firewall", "rules"])
+        .map(|tree| (&before.running.config.firewall.rules, tree));
+    put(&mut tree, &["firewall", "rules"], members(old, &config.firewall.rules, Tree::of)?);
     Ok(tree)
 }
 
@@ -109,34 +103,22 @@ fn pool_tree(state: &State, pool: &Pool, before: Option<(&Arc<Pool>, &Tree)>) ->
 
 /// What a map is as a section: what is as it was before keeps the tree that it had.
 fn members<K: Ord + ToString, V: PartialEq>(
-    before: Option<(&BTreeMap<K, V>, &Tree)>,
-    now: &BTreeMap<K, V>,
+    before: Option<(&OrdMap<K, V>, &Tree)>,
+    now: &OrdMap<K, V>,
     show: impl Fn(&V) -> Result<Tree>,
 ) -> Result<Tree> {
-    let none = BTreeMap::new();
+    let none = OrdMap::new();
     let (before, mut members) = match before {
         Some((before, tree)) => (before, tree.members().cloned().unwrap_or_default()),
         None => (&none, Members::new()),
     };
-    let (mut old, mut new) = (before.iter().peekable(), now.iter().peekable());
-    loop {
-        let order = match (old.peek(), new.peek()) {
-            (Some((old, _)), Some((new, _))) => old.cmp(new),
-            (Some(_), None) => Ordering::Less,
-            (None, Some(_)) => Ordering::Greater,
-            (None, None) => return Ok(members.into()),
+    for item in before.diff(now) {
+        match item {
+            DiffItem::Remove(key, _) => members.remove(&*key.to_string()),
+            DiffItem::Add(key, value) | DiffItem::Update { new: (key, value), .. } => {
+                members.insert(Arc::from(key.to_string()), show(value)?)
+            }
         };
-        let was = if order.is_le() { old.next() } else { None };
-        let is = if order.is_ge() { new.next() } else { None };
-        match (was, is) {
-            (Some((_, was)), Some((_, is))) if was == is => {}
-            (_, Some((key, is))) => {
-                members.insert(Arc::from(key.to_string()), show(is)?);
-            }
-            (Some((key, _)), None) => {
-                members.remove(&*key.to_string());
-            }
-            (None, None) => {}
-        }
     }
+    Ok(members.into())
 }

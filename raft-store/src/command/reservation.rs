@@ -3,11 +3,11 @@
 use super::field::Field;
 use super::proto::reservation::Client;
 use super::{CommandError, proto};
+use imbl::OrdMap;
 use model::{ClientMark, Reservation};
-use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
 
-impl Field<Vec<proto::Reservation>> for BTreeMap<Ipv4Addr, Reservation> {
+impl Field<Vec<proto::Reservation>> for OrdMap<Ipv4Addr, Reservation> {
     fn written(&self) -> Vec<proto::Reservation> {
         let message = |(address, reservation): (&Ipv4Addr, &Reservation)| proto::Reservation {
             address: address.written(),
@@ -31,7 +31,7 @@ impl Field<Vec<proto::Reservation>> for BTreeMap<Ipv4Addr, Reservation> {
                 None => return Err(CommandError::UnknownVariant("reservation.client")),
             };
             let (hostname, description) = (message.hostname, message.description);
-            Ok((message.address.into(), Reservation { client, hostname, description }))
+            Ok((Ipv4Addr::from(message.address), Reservation { client, hostname, description }))
         };
         messages.into_iter().map(one).collect()
     }

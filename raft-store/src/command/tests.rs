@@ -70,7 +70,7 @@ fn pool() -> Pool {
             ports_per_block: 1024,
         }),
         rate: Rate { down_bps: 100_000_000, up_bps: 20_000_000 },
-        reservations: std::collections::BTreeMap::new(),
+        reservations: imbl::OrdMap::new(),
         ipv6: None,
         relays: std::collections::BTreeMap::new(),
     }
@@ -79,7 +79,10 @@ fn pool() -> Pool {
 fn edit_pool() -> Pool {
     let (client, hostname) = (ClientMark::Mac(attachment().mac), "printer".to_owned());
     let reservation = Reservation { client, hostname, description: String::new() };
-    Pool { reservations: [(Ipv4Addr::new(100, 64, 0, 9), reservation)].into(), ..pool() }
+    Pool {
+        reservations: [(Ipv4Addr::new(100, 64, 0, 9), reservation)].into_iter().collect(),
+        ..pool()
+    }
 }
 
 fn subscriber() -> Subscriber {

@@ -12,8 +12,9 @@ use super::pool::admits;
 use super::session::OPTION_MAX;
 use crate::change::Change;
 use crate::command::Refusal;
+use imbl::OrdMap;
 use model::{ClientMark, DhcpClient, GroupId, GroupService, Pool, Reservation, Session};
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::net::Ipv4Addr;
 use std::sync::Arc;
 
@@ -89,11 +90,11 @@ impl State {
         let known = self.pools.get(&edit.name).ok_or(Refusal::UnknownPool)?;
         let mut old = Pool::clone(&known.pool);
         let mut reservations = std::mem::take(&mut old.reservations);
-        let settings = Pool { reservations: BTreeMap::new(), ..edit.clone() };
+        let settings = Pool { reservations: OrdMap::new(), ..edit.clone() };
         let has_other_settings = settings != old;
         let changed: BTreeSet<_> = gone.iter().chain(edit.reservations.keys()).copied().collect();
         let before: Vec<_> =
-            changed.iter().filter_map(|address| reservations.remove_entry(address)).collect();
+            changed.iter().filter_map(|address| reservations.remove_with_key(address)).collect();
         reservations.extend(edit.reservations.clone());
         let pool = Pool { reservations, ..settings };
         if has_other_settings {
@@ -113,7 +114,7 @@ impl State {
         &mut self,
         pool: Pool,
         before: &[(Ipv4Addr, Reservation)],
-        after: &BTreeMap<Ipv4Addr, Reservation>,
+        after: &OrdMap<Ipv4Addr, Reservation>,
     ) -> Result<(), Refusal> {
         check_count(&pool, pool.reservations.len())?;
         let name = pool.name.clone();

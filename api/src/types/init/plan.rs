@@ -416,7 +416,7 @@ impl Check {
             lease_s: p.lease_s,
             nat,
             rate,
-            reservations: BTreeMap::new(),
+            reservations: imbl::OrdMap::new(),
             ipv6: ipv6.ok()?,
             relays: BTreeMap::new(),
         };

@@ -92,7 +92,7 @@ fn pool(name: &str, service: GroupService, net: u8, last: u8) -> Pool {
         lease_s: 60,
         nat: None,
         rate: Rate::default(),
-        reservations: std::collections::BTreeMap::new(),
+        reservations: Default::default(),
         ipv6: None,
         relays: std::collections::BTreeMap::new(),
     }

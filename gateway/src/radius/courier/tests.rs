@@ -207,7 +207,7 @@ fn bootstrap() -> Bootstrap {
         lease_s: 3600,
         nat: None,
         rate: Rate::default(),
-        reservations: BTreeMap::new(),
+        reservations: Default::default(),
         ipv6: None,
         relays: BTreeMap::new(),
     };

@@ -12,7 +12,7 @@ fn the_bytes_of_every_form_of_a_reservation_are_frozen() {
     let reserved = |(name, client)| {
         let (hostname, description) = ("nas".to_owned(), "contract 17".to_owned());
         let reservation = Reservation { client, hostname, description };
-        let reservations = [(Ipv4Addr::new(100, 64, 0, 9), reservation)].into();
+        let reservations = [(Ipv4Addr::new(100, 64, 0, 9), reservation)].into_iter().collect();
         (format!("put_pool.{name}"), Command::PutPool(Pool { reservations, ..pool() }))
     };
     assert_frozen(clients.map(reserved).into(), Command::encode, Command::decode);

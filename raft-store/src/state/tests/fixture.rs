@@ -64,7 +64,7 @@ pub(super) fn pool(name: &str, service: GroupService, range: &str, gateway: &str
         lease_s: 600,
         nat: None,
         rate: Rate { down_bps: 10, up_bps: 1 },
-        reservations: std::collections::BTreeMap::new(),
+        reservations: imbl::OrdMap::new(),
         ipv6: None,
         relays: std::collections::BTreeMap::new(),
     }

@@ -112,7 +112,7 @@ fn edit() -> impl Strategy<Value = Edit> {
     (new, prop::collection::vec(0..24_u8, 0..3), prop::bool::weighted(0.2))
 }
 
-fn reservations(all: &BTreeMap<u8, u8>) -> BTreeMap<std::net::Ipv4Addr, Reservation> {
+fn reservations(all: &BTreeMap<u8, u8>) -> imbl::OrdMap<std::net::Ipv4Addr, Reservation> {
     let one = |(address, client): (&u8, &u8)| {
         let (hostname, description) = (String::new(), String::new());
         let reservation = Reservation { client: by_mac(*client), hostname, description };
@@ -137,7 +137,7 @@ proptest! {
             let lease_s = old.lease_s + u32::from(other_lease);
             let edit = Pool { reservations: reservations(&new), lease_s, ..old.clone() };
             let mut whole = Pool { lease_s, ..old };
-            whole.reservations.retain(|address, _| !gone.contains(address));
+            gone.iter().for_each(|address| drop(whole.reservations.remove(address)));
             whole.reservations.extend(edit.reservations.clone());
             let mut by_hand = cluster.clone();
             let want = by_hand.run(Command::PutPool(whole));

@@ -22,7 +22,10 @@ fn clients_get_on_in_the_second_pool_when_the_first_is_full_and_where_their_rese
     let mac = MacAddr([2, 0, 0, 0, 0, 30]);
     let (hostname, description) = (String::new(), String::new());
     let reservation = Reservation { client: ClientMark::Mac(mac), hostname, description };
-    bench.run(Command::PutPool(Pool { reservations: [(kept, reservation)].into(), ..later }));
+    bench.run(Command::PutPool(Pool {
+        reservations: [(kept, reservation)].into_iter().collect(),
+        ..later
+    }));
     bench.take_over();
     assert_eq!(client(&mut bench, 30).address(), Some(kept), "also while the first has room");
     let got = [10, 11, 12].map(|last| client(&mut bench, last).address().expect("bound").octets());
