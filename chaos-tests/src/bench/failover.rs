@@ -71,7 +71,7 @@ pub async fn failover(args: FailoverArgs) -> Result<()> {
     ensure!(args.connections <= most, "--connections is a number up to {most}");
     ensure!(args.then == 0 || args.then > args.sessions, "--then is more than --sessions");
     let (pppoe, dhcp) = halves(args.sessions.max(args.then));
-    let plan = Plan::new(pppoe, dhcp);
+    let plan = Plan { is_punctual: true, ..Plan::new(pppoe, dhcp) };
     let plain = Settings::plain(plan.pppoe, 3600, "policer")?;
     let mut settings = Settings { profile: args.profile, ..plain };
     if args.connections > 0 {

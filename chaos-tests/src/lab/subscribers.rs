@@ -101,6 +101,9 @@ pub struct Plan {
     pub ipv6: bool,
     /// What the names of users and hosts end with.
     pub suffix: &'static str,
+    /// Whether their threads run in real time. Real subscribers have processors of their own: a probe that waits here for a busy daemon would
+    /// count as a gap.
+    pub is_punctual: bool,
 }
 
 impl Plan {
@@ -120,6 +123,7 @@ impl Plan {
             private: 0,
             ipv6: false,
             suffix: "",
+            is_punctual: false,
         }
     }
 
@@ -133,6 +137,15 @@ impl Plan {
     #[must_use]
     pub fn total(&self) -> usize {
         self.pppoe + self.dhcp
+    }
+
+    /// Gives the calling thread the priority that they should have.
+    fn set_priority(&self) {
+        if self.is_punctual && !dataplane::raise_thread_priority() {
+            eprintln!(
+                "lab: no real-time scheduling here, so gaps include the time that probes wait for a processor"
+            );
+        }
     }
 
     fn is_probed(&self, i: usize) -> bool {
@@ -286,10 +299,14 @@ impl Subscribers {
         let (wishes, inbox) = mpsc::channel();
         let line_shared = shared.clone();
         let line = netns::thread_in("tdm-sub", "subscribers", move || {
+            plan.set_priority();
             Line::run(plan, line_shared, inbox)
         })?;
         let core_shared = shared.clone();
-        let core = netns::thread_in("tdm-core", "core", move || core::run(plan, core_shared))?;
+        let core = netns::thread_in("tdm-core", "core", move || {
+            plan.set_priority();
+            core::run(plan, core_shared)
+        })?;
         let mut threads = vec![line, core];
         if plan.ipv6 {
             let shared = shared.clone();

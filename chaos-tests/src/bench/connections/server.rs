@@ -1,13 +1,13 @@
 //! The server on the core: what a connection is for, its first octets say.
 
-use super::{Kind, MESSAGE_OCTETS, POLL, Shared};
+use super::{Kind, MAX, MESSAGE_OCTETS, POLL, Shared};
 use crate::lab::topology::TARGET;
 use anyhow::Result;
 use std::collections::BTreeMap;
 use std::net::{Ipv4Addr, SocketAddr, SocketAddrV4};
 use std::sync::Arc;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
-use tokio::net::{TcpListener, TcpStream, UdpSocket};
+use tokio::net::{TcpSocket, TcpStream, UdpSocket};
 use tokio::sync::oneshot;
 use tokio::task::LocalSet;
 
@@ -20,7 +20,11 @@ pub(super) fn address(ip: Ipv4Addr) -> SocketAddr {
 
 /// Runs until the connections are to end.
 pub(super) async fn run(shared: Arc<Shared>, ready: oneshot::Sender<()>) -> Result<()> {
-    let listener = TcpListener::bind(address(TARGET)).await?;
+    let listener = TcpSocket::new_v4()?;
+    listener.set_reuseaddr(true)?;
+    listener.bind(address(TARGET))?;
+    // All come at once, and one that a full queue sends the way of SYN cookies may lose its first octets.
+    let listener = listener.listen(u32::try_from(MAX)?)?;
     let socket = UdpSocket::bind(address(TARGET)).await?;
     let _ = ready.send(());
     LocalSet::new()
