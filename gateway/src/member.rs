@@ -3,36 +3,36 @@
 mod answers;
 mod waiting;
 
-use crate::access::{Access, EventCounters, Ports, follow_tags};
 use crate::clock;
-use crate::companions::Companions;
+use crate::cluster::disk;
+use crate::cluster::drain;
+use crate::cluster::ownership::{self, Manager};
+use crate::cluster::step_down;
+use crate::cluster::time;
 use crate::config::{Config, DataplaneConfig, Profile};
-use crate::counters::Traffic;
-use crate::counters::last::LastCounts;
-use crate::countries;
-use crate::disk;
-use crate::drain;
-use crate::fitness::Fitness;
-use crate::foreign_groups;
-use crate::give_up;
+use crate::eligibility::Fitness;
+use crate::kernel::firewall_log::Logged;
+use crate::kernel::geoip;
+use crate::kernel::intergroup_routes;
+use crate::kernel::links;
+use crate::kernel::nat_sync::{self, Mappings};
+use crate::kernel::programmer::Programmer;
+use crate::kernel::repair;
+use crate::kernel::vrid_conflicts::{self, Strangers};
 use crate::lease;
-use crate::lines::Lines;
-use crate::links;
-use crate::logged::Logged;
-use crate::mappings::{self, Mappings};
-use crate::mend;
-use crate::network;
-use crate::ownership::{self, Manager};
-use crate::peer::{self, Local};
-use crate::programmer::Programmer;
-use crate::radius::Radius;
-use crate::recheck::Recheck;
-use crate::strangers::{self, Strangers};
+use crate::peer::{self, NodeContext};
+use crate::resync::Recheck;
+use crate::routing::interfaces;
+use crate::routing::uplinks::Uplinks;
+use crate::services::Companions;
+use crate::subscribers::access::{Access, EventCounters, Ports, follow_tags};
+use crate::subscribers::counters::Traffic;
+use crate::subscribers::counters::last::LastCounts;
+use crate::subscribers::line_history::Lines;
+use crate::subscribers::pending_hosts::{WaitingList, tell};
+use crate::subscribers::radius::Radius;
 use crate::supervisor;
-use crate::timekeeper;
-use crate::tunnels::Tunnels;
-use crate::uplinks::Uplinks;
-use crate::waiting::{WaitingList, tell};
+use crate::vpn::wireguard::Tunnels;
 use dataplane::{Dataplane, DataplaneError, Interfaces, Link, PacketSocket};
 use futures::future::BoxFuture;
 use model::{GroupId, NodeId, PortId, Revision, Tick};
@@ -89,7 +89,7 @@ pub type Above = Arc<
 /// The running parts that the API needs.
 pub struct Member {
     /// What this node knows of itself.
-    pub local: Local,
+    pub local: NodeContext,
     /// Decides ownership while this node leads.
     pub manager: Manager,
     /// Certificates of this node.
@@ -219,7 +219,7 @@ impl Member {
         let (programmed_tx, programmed) = watch::channel(Revision(0));
         let (drift_tx, drift) = watch::channel(0);
         let ports = ports_by_group(config);
-        let local = Local {
+        let local = NodeContext {
             me: identity.node,
             store: store.clone(),
             lease,
@@ -259,7 +259,7 @@ impl Member {
         answers::answer_requests(&member, above);
         spawn_common(&local, manager);
         if let (Some(plane), Some(sockets)) = (plane, sockets) {
-            tokio::spawn(mend::keep(plane.clone(), drift_tx.clone()));
+            tokio::spawn(repair::keep(plane.clone(), drift_tx.clone()));
             let programmer = Programmer {
                 store,
                 dataplane: plane,
@@ -319,7 +319,7 @@ fn spawn_serving(member: &Arc<Member>, sockets: GroupSockets) {
     keep_links(local, &member.recheck, &sockets);
     supervisor::keep(drain::watch(local.clone(), manager.clone()));
     spawn_beside(member);
-    supervisor::keep(give_up::watch(local.clone(), manager.clone()));
+    supervisor::keep(step_down::watch(local.clone(), manager.clone()));
     supervisor::keep(serve_groups(member.clone(), sockets));
 }
 
@@ -328,25 +328,25 @@ fn spawn_beside(member: &Member) {
     let local = || member.local.clone();
     tokio::spawn(tell::run(local(), member.waiting.clone()));
     tokio::spawn(member.mappings.clone().run(local()));
-    tokio::spawn(mappings::full::watch(local()));
-    tokio::spawn(foreign_groups::keep(local()));
-    tokio::spawn(countries::watch(local().store, member.recheck.clone()));
+    tokio::spawn(nat_sync::full::watch(local()));
+    tokio::spawn(intergroup_routes::keep(local()));
+    tokio::spawn(geoip::watch(local().store, member.recheck.clone()));
     tokio::spawn(member.logged.clone().run(local()));
     tokio::spawn(member.tunnels.clone().run(local()));
     tokio::spawn(member.uplinks.clone().run(local()));
-    tokio::spawn(strangers::watch(local(), member.strangers.clone()));
+    tokio::spawn(vrid_conflicts::watch(local(), member.strangers.clone()));
     tokio::spawn(ownership::tell_gaps(local()));
 }
 
 /// Starts what every member does, whether it forwards or only votes.
-fn spawn_common(local: &Local, manager: Manager) {
+fn spawn_common(local: &NodeContext, manager: Manager) {
     let store = &local.store;
     supervisor::keep(ownership::feed_lease(local.clone()));
     supervisor::keep(manager.run());
     supervisor::keep(disk::watch(store.clone(), local.fitness.clone(), local.config.disk_slow));
-    supervisor::keep(timekeeper::run(local.clone()));
+    supervisor::keep(time::run(local.clone()));
     if local.has_kernel() {
-        tokio::spawn(network::keep(store.clone(), local.config.clone()));
+        tokio::spawn(interfaces::keep(store.clone(), local.config.clone()));
     }
 }
 
@@ -410,7 +410,7 @@ async fn management(own: &Config, cfg: &DataplaneConfig) -> Result<Option<String
 }
 
 /// Follows what becomes of the interfaces, and how the access network marks its frames.
-fn keep_links(local: &Local, recheck: &Recheck, sockets: &GroupSockets) {
+fn keep_links(local: &NodeContext, recheck: &Recheck, sockets: &GroupSockets) {
     supervisor::keep(links::keep(local.clone(), recheck.clone(), sockets.clone()));
     for ports in sockets.values().cloned() {
         supervisor::keep(follow_tags(local.clone(), recheck.clone(), ports));

@@ -6,7 +6,7 @@ pub mod waiting;
 
 use crate::clock;
 use crate::config::{AccessConfig, Config};
-use crate::fitness::{Fault, Fitness};
+use crate::eligibility::{Fault, Fitness};
 use crate::lease;
 use counts::Frame;
 use dataplane::Dataplane;
@@ -74,7 +74,7 @@ pub enum Request {
         /// The session.
         session: SessionId,
     },
-    /// To the owner of a session's group: how do you deal with its packets? Answered with a [`crate::serving::Serving`] or `null`.
+    /// To the owner of a session's group: how do you deal with its packets? Answered with a [`crate::subscribers::forwarding_status::Serving`] or `null`.
     Serving {
         /// The session.
         session: SessionId,
@@ -90,7 +90,7 @@ pub enum Request {
         /// Since it told last.
         echoes: Vec<counts::Echo>,
     },
-    /// What do you know of this customer's line? Answered with a [`crate::lines::Day`] or `null`.
+    /// What do you know of this customer's line? Answered with a [`crate::subscribers::line_history::Day`] or `null`.
     Line {
         /// What accounting calls it.
         name: String,
@@ -119,7 +119,7 @@ pub enum Request {
         /// What.
         about: AboutUplinks,
     },
-    /// Whom have you refused? Answered with a list of [`crate::access::Refused`].
+    /// Whom have you refused? Answered with a list of [`crate::subscribers::access::Refused`].
     Refused,
     /// Which RADIUS servers answer you? Answered with a list of [`api::types::radius::RadiusServerStatus`].
     Radius,
@@ -211,7 +211,7 @@ pub struct Status {
 
 /// What this node knows of itself.
 #[derive(Clone)]
-pub struct Local {
+pub struct NodeContext {
     /// This node.
     pub me: NodeId,
     /// Replicated state.
@@ -246,7 +246,7 @@ fn octets(ports: &[AccessConfig]) -> Option<(u64, u64)> {
     Some(sum)
 }
 
-impl Local {
+impl NodeContext {
     /// Whether the settings of this machine are this node's to change: those below a simulated node are not.
     #[must_use]
     pub fn has_kernel(&self) -> bool {
@@ -365,7 +365,7 @@ impl Local {
 }
 
 /// Notices at once when an interface loses its carrier: nobody can be served through it.
-pub async fn watch_carrier(local: Local) {
+pub async fn watch_carrier(local: NodeContext) {
     /// Reading it is one system call per interface.
     const POLL: Duration = Duration::from_millis(10);
     let Some(dataplane) = local.dataplane.clone() else { return };

@@ -6,7 +6,7 @@ use crate::caller::{Caller, IfMatch, Origin};
 use crate::errors::{propose_error, refused};
 use api::ApiError;
 use api::types::{AuditEntry, AuditQuery, CredentialKind};
-use gateway::peer::Local;
+use gateway::peer::NodeContext;
 use gateway::settings::document;
 use model::{Collection, NodeId, Revision};
 use raft_store::{
@@ -83,7 +83,7 @@ impl Who {
     }
 
     /// Somebody whose password was checked just now, or who gave a name only.
-    pub(crate) fn arriving(username: &str, role: &str, origin: &Origin) -> Self {
+    pub fn arriving(username: &str, role: &str, origin: &Origin) -> Self {
         Self {
             username: username.to_owned(),
             role: role.to_owned(),
@@ -95,7 +95,7 @@ impl Who {
     }
 
     /// A node that asks for something by itself; a repetition of the same key is done once.
-    pub(crate) fn node(name: &str, idempotency_key: Option<String>) -> Self {
+    pub fn node(name: &str, idempotency_key: Option<String>) -> Self {
         Self { username: format!("node {name}"), idempotency_key, ..Self::system() }
     }
 
@@ -121,7 +121,7 @@ impl Who {
 }
 
 /// A repeated `Idempotency-Key` of the same user for the same thing is the same client.
-pub(crate) fn client(username: &str, key: Option<&str>, what: &str) -> Option<u64> {
+pub fn client(username: &str, key: Option<&str>, what: &str) -> Option<u64> {
     let digest = Sha256::digest(format!("{username}\0{what}\0{}", key?));
     Some(u64::from_be_bytes(*digest.first_chunk()?))
 }
@@ -167,7 +167,7 @@ impl Act {
     }
 
     /// What is there now.
-    pub(crate) fn after(mut self, after: Value) -> Self {
+    pub fn after(mut self, after: Value) -> Self {
         self.after = after;
         self
     }
@@ -175,20 +175,20 @@ impl Act {
 
 /// Changes that go into one entry.
 #[derive(Debug, Default)]
-pub(crate) struct Write {
+pub struct Write {
     /// Changes of documents.
-    pub(crate) ops: Vec<DocumentOp>,
+    pub ops: Vec<DocumentOp>,
     /// Commands beside them.
-    pub(crate) also: Vec<Command>,
+    pub also: Vec<Command>,
     /// How often it was tried before, on another version of what it changes.
-    pub(crate) attempt: u64,
+    pub attempt: u64,
     /// What the version in `If-Match` is the version of.
-    pub(crate) subject: Subject,
+    pub subject: Subject,
 }
 
 impl Write {
     /// Tried again.
-    pub(crate) fn attempt(self, attempt: u64) -> Self {
+    pub fn attempt(self, attempt: u64) -> Self {
         Self { attempt, ..self }
     }
 }
@@ -207,7 +207,7 @@ impl From<Vec<DocumentOp>> for Write {
 
 /// Why a write was not done.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub(crate) enum WriteError {
+pub enum WriteError {
     /// The log refused it: nothing was changed.
     #[error(transparent)]
     Refused(Refusal),
@@ -218,7 +218,7 @@ pub(crate) enum WriteError {
 
 impl WriteError {
     /// Whether somebody else changed, in between, what the write is about.
-    pub(crate) fn is_conflict(&self) -> bool {
+    pub fn is_conflict(&self) -> bool {
         matches!(
             self,
             Self::Refused(
@@ -230,7 +230,7 @@ impl WriteError {
     }
 
     /// Whether what the write is about does not exist.
-    pub(crate) fn is_unknown(&self) -> bool {
+    pub fn is_unknown(&self) -> bool {
         matches!(self, Self::Refused(Refusal::DocumentUnknown { .. } | Refusal::UnknownApiUser))
     }
 }
@@ -344,7 +344,7 @@ pub struct Journal {
 
 impl Journal {
     /// Over the store of this node.
-    pub fn new(local: &Local) -> Self {
+    pub fn new(local: &NodeContext) -> Self {
         Self { store: local.store.clone(), me: local.me }
     }
 
@@ -355,14 +355,14 @@ impl Journal {
     }
 
     /// Writes documents that no caller has asked for, and so without a record.
-    pub(crate) async fn write(&self, ops: Vec<DocumentOp>) -> Result<(), ApiError> {
+    pub async fn write(&self, ops: Vec<DocumentOp>) -> Result<(), ApiError> {
         self.propose(Command::Documents(DocumentBatch { ops, also: Vec::new() }), None).await?;
         Ok(())
     }
 
     /// Proposes a command; without a client of its own each is one, and only retries inside the store
     /// repeat it.
-    pub(crate) async fn propose(
+    pub async fn propose(
         &self,
         command: Command,
         client: Option<(u64, u64)>,
@@ -378,7 +378,7 @@ impl Journal {
 
     /// Carries out a write together with its audit record, or neither, and only on the version that the
     /// caller named, if it did. A write that the log refuses is recorded as refused, unless it only came too late.
-    pub(crate) async fn commit(
+    pub async fn commit(
         &self,
         who: &Who,
         write: impl Into<Write> + Send,
@@ -422,7 +422,7 @@ impl Journal {
     }
 
     /// Notes that something is about to be done that is no entry of the log.
-    pub(crate) async fn begin(&self, who: &Who, act: Act) -> Note {
+    pub async fn begin(&self, who: &Who, act: Act) -> Note {
         let record = AuditDoc::new(who, &self.node(), act.clone(), "requested");
         let committed = self.record(record.op(DocKey::FromRevision, Expect::Any)).await;
         let key = committed.and_then(|c| written(&c.reply).last().cloned());
@@ -436,7 +436,7 @@ impl Journal {
     }
 
     /// Completes the note of [`Journal::begin`].
-    pub(crate) async fn end(&self, note: Note, outcome: &str, after: Value) {
+    pub async fn end(&self, note: Note, outcome: &str, after: Value) {
         let Note { who, act, key: Some(key) } = note else { return };
         let record = AuditDoc::new(&who, &self.node(), Act { after, ..act }, outcome);
         self.record(record.op(DocKey::Named(key), Expect::Present)).await;
@@ -479,7 +479,7 @@ pub(crate) struct Note {
 }
 
 /// The newest records.
-pub(crate) fn page(state: &State, query: &AuditQuery) -> Vec<AuditEntry> {
+pub fn page(state: &State, query: &AuditQuery) -> Vec<AuditEntry> {
     let limit = usize::try_from(query.limit()).unwrap_or(usize::MAX);
     state
         .documents_rev(Collection::Audit, query.before.as_deref(), limit)

@@ -5,8 +5,8 @@ use crate::outbound::web_client;
 use api::ApiError;
 use api::types::config::{BlocklistConfig, BlocklistFormat, DnsConfig};
 use gateway::clock;
-use gateway::companions::{is_used, names_key, names_of};
-use gateway::peer::Local;
+use gateway::peer::NodeContext;
+use gateway::services::{is_used, names_key, names_of};
 use gateway::settings::{document, running, scan};
 use model::Collection;
 use raft_store::{DocKey, DocumentOp, Expect, State};
@@ -33,21 +33,21 @@ const ERROR_CHARS_MAX: usize = 200;
 
 /// What is known of a list, beside its names.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct ListState {
+pub struct ListState {
     /// Where it was looked for, and how it was read.
     from: (String, BlocklistFormat),
     /// Last look, in seconds since 1970.
     pub(crate) looked_at: u64,
     /// When its names changed last.
-    pub(crate) updated_at: u64,
+    pub updated_at: u64,
     /// Digest of its names.
-    pub(crate) sha256: String,
-    pub(crate) names: usize,
+    pub sha256: String,
+    pub names: usize,
     /// Octets of the file.
-    pub(crate) octets: usize,
+    pub octets: usize,
     /// Why the last look failed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(crate) error: Option<String>,
+    pub error: Option<String>,
 }
 
 fn state_key(id: &str) -> String {
@@ -55,13 +55,13 @@ fn state_key(id: &str) -> String {
 }
 
 /// What is known of a list; nothing before the first look.
-pub(crate) fn state_of(state: &State, id: &str) -> ListState {
+pub fn state_of(state: &State, id: &str) -> ListState {
     let known = state.document(Collection::Config, &state_key(id));
     known.and_then(document::read).unwrap_or_default()
 }
 
 /// Runs on every node, fetches on the leader.
-pub(crate) async fn run(local: Local) {
+pub async fn run(local: NodeContext) {
     let mut raft = local.store.status();
     while raft.wait_for(|r| r.leads_within(QUORUM_FRESH)).await.is_ok() {
         let state = local.store.state();
@@ -88,7 +88,7 @@ fn is_due(known: &ListState, list: &BlocklistConfig, dns: &DnsConfig, now: u64) 
 }
 
 /// Removes what is kept of lists that are gone.
-async fn remove_others(local: &Local, state: &State, dns: &DnsConfig) {
+async fn remove_others(local: &NodeContext, state: &State, dns: &DnsConfig) {
     let is_gone = |key: &&str| {
         let id = key.strip_prefix("blocklist/").or_else(|| key.strip_prefix("blocklist-state/"));
         id.is_some_and(|id| !dns.blocklists.contains_key(id))
@@ -106,8 +106,8 @@ async fn remove_others(local: &Local, state: &State, dns: &DnsConfig) {
 ///
 /// # Errors
 /// The log's refusal. What is wrong with the list is in the answer.
-pub(crate) async fn refresh(
-    local: &Local,
+pub async fn refresh(
+    local: &NodeContext,
     id: &str,
     list: &BlocklistConfig,
 ) -> Result<ListState, ApiError> {

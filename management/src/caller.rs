@@ -1,7 +1,7 @@
 //! Who asks, on which version, and what stands beside an answer.
 
 mod identity;
-pub(crate) mod jwt;
+pub mod jwt;
 
 pub use identity::{FirstStep, Hold, Identity, Origin, Presented, Refresh, Session};
 pub use jwt::Claims;

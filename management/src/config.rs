@@ -33,4 +33,4 @@ pub use confirm::watch;
 pub use direct::Wanted;
 pub use store::ConfigStore;
 pub use stored::meta_of_running;
-pub(crate) use stored::unchanged;
+pub use stored::unchanged;

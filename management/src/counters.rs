@@ -18,12 +18,12 @@ pub struct AccessCounts {
 }
 
 #[derive(Debug, Default)]
-pub(crate) struct Counters {
-    pub(crate) logins_succeeded: Counter,
-    pub(crate) logins_failed: Counter,
-    pub(crate) logins_locked: Counter,
-    pub(crate) unauthorized: Counter,
-    pub(crate) forbidden: Counter,
+pub struct Counters {
+    pub logins_succeeded: Counter,
+    pub logins_failed: Counter,
+    pub logins_locked: Counter,
+    pub unauthorized: Counter,
+    pub forbidden: Counter,
 }
 
 #[derive(Debug, Default)]
@@ -31,7 +31,7 @@ pub(crate) struct Counter(AtomicU64);
 
 impl Counter {
     /// One more.
-    pub(crate) fn add(&self) {
+    pub fn add(&self) {
         self.0.fetch_add(1, Ordering::Relaxed);
     }
 
@@ -41,7 +41,7 @@ impl Counter {
 }
 
 impl Counters {
-    pub(crate) fn counts(&self) -> AccessCounts {
+    pub fn counts(&self) -> AccessCounts {
         AccessCounts {
             logins_succeeded: self.logins_succeeded.get(),
             logins_failed: self.logins_failed.get(),

@@ -16,7 +16,7 @@ use std::iter::Peekable;
 use std::sync::Arc;
 
 /// A customer as operators see it.
-pub(crate) fn find(state: &State, name: &str) -> Option<LocalUser> {
+pub fn find(state: &State, name: &str) -> Option<LocalUser> {
     let record = state.subscriber(name);
     let login = users::find(state, name);
     if record.is_none() && login.is_none() {
@@ -37,7 +37,7 @@ pub(crate) fn find(state: &State, name: &str) -> Option<LocalUser> {
 }
 
 /// The record that a customer has, or would begin with.
-pub(crate) fn record(state: &State, name: &str) -> Option<Subscriber> {
+pub fn record(state: &State, name: &str) -> Option<Subscriber> {
     let came_in_batch = || users::find(state, name).is_some();
     let bare = || Subscriber { username: name.to_owned(), ..Subscriber::default() };
     state.subscriber(name).cloned().or_else(|| came_in_batch().then(bare))
@@ -67,7 +67,7 @@ fn merged<'a>(
 }
 
 /// Customers that are asked for, by name.
-pub(crate) fn list(state: &State, query: &LocalUserQuery, limit: usize) -> Vec<LocalUser> {
+pub fn list(state: &State, query: &LocalUserQuery, limit: usize) -> Vec<LocalUser> {
     let wanted = query.search.as_ref().map(|text| text.to_lowercase());
     let has = |user: &LocalUser, wanted: &str| {
         let address = user.address.map(|address| address.to_string()).unwrap_or_default();
@@ -84,7 +84,7 @@ pub(crate) fn list(state: &State, query: &LocalUserQuery, limit: usize) -> Vec<L
 }
 
 /// The sessions of customers, by the name in a login or by that in accounting.
-pub(crate) async fn session_ids(
+pub async fn session_ids(
     state: &Arc<State>,
     names: BTreeSet<String>,
 ) -> Result<Vec<SessionId>, ApiError> {
@@ -98,7 +98,7 @@ pub(crate) async fn session_ids(
 }
 
 /// The login of a customer that came in a batch, with another password or state.
-pub(crate) fn changed_login(
+pub fn changed_login(
     state: &State,
     name: &str,
     change: impl FnOnce(&mut UserDoc),

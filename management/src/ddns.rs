@@ -3,14 +3,14 @@
 //! The owner of the first group writes them. The other data nodes note the same changes of leases for a while, so that none is lost with it.
 
 mod leases;
-pub(crate) mod records;
+pub mod records;
 mod server;
 mod wire;
 
 use api::types::config::DdnsConfig;
 use futures::FutureExt as _;
 use gateway::clock;
-use gateway::peer::Local;
+use gateway::peer::NodeContext;
 use gateway::settings::{replaced, running, scan, version};
 use leases::{Entry, Names};
 use model::Tick;
@@ -28,20 +28,20 @@ const AT_ONCE: usize = 100;
 const KEPT_MS: u64 = 600_000;
 
 /// Starts both on a node that can own a group.
-pub(crate) fn start(local: &Local) {
+pub fn start(local: &NodeContext) {
     if local.dataplane.is_some() {
         tokio::spawn(records::run(local.clone()));
         tokio::spawn(run(local.clone()));
     }
 }
 
-fn is_writer(local: &Local, state: &State) -> bool {
+fn is_writer(local: &NodeContext, state: &State) -> bool {
     let first = state.groups().next();
     first.is_some_and(|group| local.lease.status().borrow().open.contains_key(&group.id))
 }
 
 /// Keeps the names of leases while the configuration wants them, until the store stops.
-async fn run(local: Local) {
+async fn run(local: NodeContext) {
     let mut names = Names::default();
     while local.store.status().has_changed().is_ok() {
         let state = local.store.state();
@@ -60,7 +60,7 @@ async fn run(local: Local) {
 
 /// Begins with all leases, and follows their changes until this node gets another part, the settings change, or the feed has a gap.
 async fn follow(
-    local: &Local,
+    local: &NodeContext,
     config: &DdnsConfig,
     mut server: Server,
     names: &mut Names,

@@ -4,7 +4,7 @@ use api::ApiError;
 use raft_store::{ProposeError, Refusal};
 
 /// What becomes of a write that the log did not take.
-pub(crate) fn propose_error(error: &ProposeError) -> ApiError {
+pub fn propose_error(error: &ProposeError) -> ApiError {
     match error {
         ProposeError::NoLeader { .. } => ApiError::NoLeader { retry_after_s: 1 },
         ProposeError::Timeout => ApiError::Timeout,
@@ -16,7 +16,7 @@ pub(crate) fn propose_error(error: &ProposeError) -> ApiError {
 }
 
 /// What becomes of a write that the replicated state refuses.
-pub(crate) fn refused(refusal: &Refusal) -> ApiError {
+pub fn refused(refusal: &Refusal) -> ApiError {
     match refusal {
         Refusal::UnknownSession => ApiError::not_found("subscriber"),
         Refusal::UnknownGroup => ApiError::not_found("group"),
@@ -51,7 +51,7 @@ pub(crate) fn refused(refusal: &Refusal) -> ApiError {
 
 /// Why this node could not found or enter a cluster. Whatever is wrong then is the machine's: a port in use, a full disk, an interface that is
 /// missing. Who asks has the token of the data directory, and can mend it.
-pub(crate) fn refused_here(error: ApiError) -> ApiError {
+pub fn refused_here(error: ApiError) -> ApiError {
     let ApiError::Internal { cause } = error else { return error };
     tracing::warn!(%cause, "this node could not found or enter a cluster");
     ApiError::conflict(format!("this machine does not allow it: {cause}"))

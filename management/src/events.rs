@@ -96,7 +96,7 @@ pub(crate) struct Reader {
 
 impl Reader {
     /// Begins after `seen`, or at the first place after it that is still kept, and tells which.
-    pub(crate) fn new(store: &Store, seen: EventId) -> (Self, Option<Resync>) {
+    pub fn new(store: &Store, seen: EventId) -> (Self, Option<Resync>) {
         let (feed, at) = follow(store, seen.whole());
         let missing = (at > seen.whole()).then(|| resync(EventId::all_of(at)));
         let seen = missing.as_ref().map_or(seen, |resync| resync.from);
@@ -110,7 +110,7 @@ impl Reader {
     }
 
     /// Everything up to here was returned by [`Reader::next`].
-    pub(crate) fn position(&self) -> EventId {
+    pub fn position(&self) -> EventId {
         let before = |held: &Arc<ChangeBatch>| Revision(held.revision.0.saturating_sub(1));
         let read = self.held.as_ref().map_or_else(|| self.feed.position(), before);
         self.seen.max(EventId::all_of(read))
@@ -118,7 +118,7 @@ impl Reader {
 
     /// The events of the next entry that has any the reader has not seen, or what is missing. Dropping the future loses
     /// nothing.
-    pub(crate) async fn next(&mut self) -> Result<Vec<SubscriberEvent>, Resync> {
+    pub async fn next(&mut self) -> Result<Vec<SubscriberEvent>, Resync> {
         loop {
             let batch = match &self.held {
                 Some(held) => Arc::clone(held),
@@ -196,7 +196,7 @@ struct Follow {
 /// # Errors
 /// [`ApiError::BadRequest`] when the cluster has not come to `after` yet; [`ApiError::NoLeader`] and
 /// [`ApiError::Timeout`] when this node is cut off or far behind: another one can tell.
-pub(crate) async fn stream(
+pub async fn stream(
     store: &Store,
     after: Option<EventId>,
     filter: EventFilter,

@@ -34,7 +34,7 @@ pub fn info() -> HostInfo {
 
 /// The name that the machine keeps, see hostname(5). The kernel's would be that of the daemon's start: the unit gives it a
 /// copy.
-pub(crate) fn hostname() -> String {
+pub fn hostname() -> String {
     let read = |path: &str| std::fs::read_to_string(path).unwrap_or_default().trim().to_owned();
     let kept = Some(read("/etc/hostname")).filter(|name| !name.is_empty());
     kept.unwrap_or_else(|| read("/proc/sys/kernel/hostname"))
@@ -47,15 +47,15 @@ pub(crate) fn memory_now() -> MemoryInfo {
 
 /// What interfaces have carried since they were made.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
-pub(crate) struct Carried {
-    pub(crate) bytes_in: u64,
-    pub(crate) bytes_out: u64,
-    pub(crate) packets_in: u64,
-    pub(crate) packets_out: u64,
+pub struct Carried {
+    pub bytes_in: u64,
+    pub bytes_out: u64,
+    pub packets_in: u64,
+    pub packets_out: u64,
 }
 
 /// What all interfaces but loopback have carried.
-pub(crate) fn carried() -> Carried {
+pub fn carried() -> Carried {
     sum(carried_by_interface().into_iter())
 }
 
@@ -85,18 +85,18 @@ fn ticks(stat: &str) -> (u64, u64) {
 }
 
 /// Flows that connection tracking has; 0 when it is not loaded.
-pub(crate) fn tracked_flows() -> u64 {
+pub fn tracked_flows() -> u64 {
     dataplane::tracked_flows().map_or(0, |(now, _)| now)
 }
 
 /// Memory of this process, now and at its most, in octets.
-pub(crate) fn process_memory() -> (u64, u64) {
+pub fn process_memory() -> (u64, u64) {
     let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
     (kib_field(&status, "VmRSS"), kib_field(&status, "VmHWM"))
 }
 
 /// Degrees Celsius of each thermal zone.
-pub(crate) fn temperatures() -> Vec<f64> {
+pub fn temperatures() -> Vec<f64> {
     let zones = std::fs::read_dir("/sys/class/thermal").into_iter().flatten().flatten();
     let read = |zone: std::fs::DirEntry| -> Option<f64> {
         let text = std::fs::read_to_string(zone.path().join("temp")).ok()?;
@@ -106,7 +106,7 @@ pub(crate) fn temperatures() -> Vec<f64> {
 }
 
 /// The domain behind the host's name, or the one that names are looked up in; see resolv.conf(5).
-pub(crate) fn domain(hostname: &str) -> String {
+pub fn domain(hostname: &str) -> String {
     if let Some((_, domain)) = hostname.split_once('.') {
         return domain.to_owned();
     }
@@ -120,14 +120,14 @@ pub(crate) fn domain(hostname: &str) -> String {
 }
 
 /// The machine's time zone; see localtime(5).
-pub(crate) fn timezone() -> String {
+pub fn timezone() -> String {
     let link = std::fs::read_link("/etc/localtime").unwrap_or_default();
     let link = link.to_string_lossy().into_owned();
     link.split_once("zoneinfo/").map_or_else(|| "UTC".to_owned(), |(_, zone)| zone.to_owned())
 }
 
 /// Time zones of the machine's database: names of zones and their aliases.
-pub(crate) fn timezones() -> Vec<String> {
+pub fn timezones() -> Vec<String> {
     zones(&std::fs::read_to_string("/usr/share/zoneinfo/tzdata.zi").unwrap_or_default())
 }
 

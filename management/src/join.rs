@@ -16,7 +16,7 @@ const RETURN_TTL_S: u64 = 600;
 
 /// What a token lets its holder do.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Place<'a> {
+pub enum Place<'a> {
     /// Join under any name.
     Any,
     /// Join under this name.
@@ -27,7 +27,7 @@ pub(crate) enum Place<'a> {
 
 impl Place<'_> {
     /// What a node there is unless somebody says otherwise.
-    pub(crate) fn role(self, state: &State) -> NodeRole {
+    pub fn role(self, state: &State) -> NodeRole {
         let former = match self {
             Self::Instead(name) => state.nodes().find(|node| node.name == name),
             Self::Any | Self::Named(_) => None,
@@ -47,7 +47,7 @@ fn digest(secret: &str, place: Place<'_>) -> Vec<u8> {
 }
 
 /// Makes a token and the text that a new node needs.
-pub(crate) async fn make_token(
+pub async fn make_token(
     member: &Member,
     who: &Who,
     secret: String,
@@ -105,7 +105,7 @@ fn place_of<'a>(state: &State, request: &'a AdmitRequest) -> Option<(Place<'a>, 
 ///
 /// # Errors
 /// [`ApiError::Unauthorized`] for a token that is none; what [`propose_error`] makes of a cluster without majority.
-pub(crate) async fn admit(member: &Member, request: &AdmitRequest) -> Result<NodeId, ApiError> {
+pub async fn admit(member: &Member, request: &AdmitRequest) -> Result<NodeId, ApiError> {
     // Another member may have made the token a moment ago.
     member.local.store.read_index().await.map_err(|e| propose_error(&e))?;
     let state = member.local.store.state();

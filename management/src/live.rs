@@ -1,6 +1,6 @@
 //! What this node does, second by second: recorded series, and frames for those who watch.
 
-pub(crate) mod frames;
+pub mod frames;
 mod recorder;
 mod trace;
 
@@ -20,8 +20,8 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use tokio::sync::{Semaphore, broadcast};
 use trace::Traces;
 
-pub(crate) use frames::{View, follow};
-pub(crate) use trace::Trace;
+pub use frames::{View, follow};
+pub use trace::Trace;
 
 /// Frames that a slow reader may be behind; then it misses some.
 const FRAMES_BEHIND_MAX: usize = 16;
@@ -31,7 +31,7 @@ const FLOW_LISTS_MAX: usize = 2;
 const HISTORY: usize = 600;
 
 /// The series, in the order in which [`Sampler::sample`] gives them. The first names are those of AiFw.
-pub(crate) const NAMES: [&str; 14] = [
+pub const NAMES: [&str; 14] = [
     "pf.states",
     "traffic.bps_in",
     "traffic.bps_out",
@@ -55,7 +55,7 @@ pub struct Live {
     frames: broadcast::Sender<Arc<LiveFrame>>,
     requests: AtomicU64,
     errors: AtomicU64,
-    pub(crate) flow_lists: Semaphore,
+    pub flow_lists: Semaphore,
 }
 
 impl Default for Live {
@@ -92,13 +92,13 @@ impl Live {
     }
 
     /// The newest value of a series; 0 in the first second.
-    pub(crate) fn value(&self, name: &str) -> f64 {
+    pub fn value(&self, name: &str) -> f64 {
         let newest = self.recorder().newest();
         let at = NAMES.iter().position(|n| *n == name);
         newest.zip(at).and_then(|((_, values), at)| values.get(at).copied()).unwrap_or(0.0)
     }
 
-    pub(crate) fn snapshot(&self, node: String) -> MetricsSnapshot {
+    pub fn snapshot(&self, node: String) -> MetricsSnapshot {
         let newest = self.recorder().newest();
         let (at, values) = newest
             .map_or_else(Default::default, |(at_s, values)| (Some(wall_s(at_s)), named(values)));
@@ -109,7 +109,7 @@ impl Live {
     ///
     /// # Errors
     /// [`ApiError::NotFound`] when there is none of that name.
-    pub(crate) fn series(&self, query: &SeriesQuery, node: String) -> Result<Series, ApiError> {
+    pub fn series(&self, query: &SeriesQuery, node: String) -> Result<Series, ApiError> {
         let at = NAMES.iter().position(|name| *name == query.name);
         let at = at.ok_or_else(|| ApiError::not_found("a series of that name"))?;
         let limit = usize::try_from(query.limit.unwrap_or(u32::MAX)).unwrap_or(usize::MAX);
@@ -132,7 +132,7 @@ impl Live {
     }
 
     /// Adds the values of the last second.
-    pub(crate) fn record(&self, values: [f64; SERIES]) {
+    pub fn record(&self, values: [f64; SERIES]) {
         self.recorder().add(now_s(), values);
         let trace = Trace::now(self.value("system.cpu_percent"));
         self.traces().add(trace);
@@ -143,21 +143,21 @@ impl Live {
     }
 
     /// The last minutes, second by second.
-    pub(crate) fn past(&self) -> Vec<Trace> {
+    pub fn past(&self) -> Vec<Trace> {
         self.traces().all()
     }
 
     /// The last two seconds, the newer one first.
-    pub(crate) fn newest_traces(&self) -> [Trace; 2] {
+    pub fn newest_traces(&self) -> [Trace; 2] {
         self.traces().newest()
     }
 
-    pub(crate) fn is_watched(&self) -> bool {
+    pub fn is_watched(&self) -> bool {
         self.frames.receiver_count() > 0
     }
 
     /// Tells those who watch.
-    pub(crate) fn tell(&self, frame: LiveFrame) {
+    pub fn tell(&self, frame: LiveFrame) {
         // Nobody may be left.
         let _ = self.frames.send(Arc::new(frame));
     }
@@ -192,7 +192,7 @@ struct Totals {
 
 /// Makes the values of each second of what only counts up.
 #[derive(Default)]
-pub(crate) struct Sampler {
+pub struct Sampler {
     before: Option<(Tick, Totals)>,
 }
 
@@ -219,7 +219,7 @@ impl Sampler {
     }
 
     /// The values of the time since the last sample; nothing the first time.
-    pub(crate) fn sample(&mut self, daemon: &Process) -> Option<[f64; SERIES]> {
+    pub fn sample(&mut self, daemon: &Process) -> Option<[f64; SERIES]> {
         let (now, totals) = (clock::now(), Self::totals(daemon));
         let (then, before) = self.before.replace((now, totals))?;
         let seconds = now.since(then).as_secs_f64().max(0.001);

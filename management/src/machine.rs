@@ -1,10 +1,10 @@
 //! Changes of the machine below the node. Its own services carry them out and keep them, so that there is one place to look
 //! for them, with the daemon and without.
 
-pub(crate) mod access;
-pub(crate) mod jobs;
-pub(crate) mod packages;
-pub(crate) mod power;
+pub mod access;
+pub mod jobs;
+pub mod packages;
+pub mod power;
 
 use api::ApiError;
 use api::types::machine::MachineChange;
@@ -75,7 +75,7 @@ fn refused(node: &str, error: &DataplaneError) -> ApiError {
 ///
 /// # Errors
 /// [`ApiError::Invalid`], and [`ApiError::Conflict`] with what the machine lacks.
-pub(crate) async fn change(node: &str, change: &MachineChange) -> Result<(), ApiError> {
+pub async fn change(node: &str, change: &MachineChange) -> Result<(), ApiError> {
     check(change)?;
     if let Some(text) = &change.motd {
         write_motd(Path::new(MOTD), text).map_err(|error| {
@@ -122,7 +122,7 @@ fn write_motd(path: &Path, text: &str) -> std::io::Result<()> {
 }
 
 /// What people see after they have logged in to the machine: ours, or what its administrator wrote.
-pub(crate) fn motd() -> String {
+pub fn motd() -> String {
     let read = |path: &str| std::fs::read_to_string(path).unwrap_or_default();
     Some(read(MOTD)).filter(|ours| !ours.is_empty()).unwrap_or_else(|| read("/etc/motd"))
 }

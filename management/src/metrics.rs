@@ -5,9 +5,9 @@ mod store;
 use crate::counters::AccessCounts;
 use crate::process::Process;
 use gateway::clock;
-use gateway::fitness::Fault;
+use gateway::cluster::time::Plan;
+use gateway::eligibility::Fault;
 use gateway::member::Member;
-use gateway::timekeeper::Plan;
 use raft_store::Role;
 use std::fmt::Write as _;
 

@@ -2,19 +2,19 @@
 
 use api::ApiError;
 use gateway::clock;
+use gateway::cluster::ownership::{self, SwitchError};
 use gateway::member::Member;
-use gateway::ownership::{self, SwitchError};
 use gateway::peer;
 use model::{GroupId, MoveReason, NodeId};
 use std::time::Duration;
 
 /// How long other nodes have to say how they are.
-pub(crate) const STATUS_TIMEOUT: Duration = Duration::from_millis(300);
+pub const STATUS_TIMEOUT: Duration = Duration::from_millis(300);
 /// How long a planned switch may take until the new owner's fence is open.
 const SWITCH_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Moves a group to a node, or to the best one.
-pub(crate) async fn switch(
+pub async fn switch(
     member: &Member,
     group: GroupId,
     to: Option<NodeId>,
@@ -43,7 +43,7 @@ pub(crate) async fn switch(
 }
 
 /// Waits until the new owner says that its fence is open.
-pub(crate) async fn wait_open(
+pub async fn wait_open(
     member: &Member,
     group: GroupId,
     moved: &peer::Failover,
@@ -65,7 +65,7 @@ pub(crate) async fn wait_open(
 }
 
 /// Moves the groups of a member that is to go. One that nobody else can take goes with its owner only when that is dead.
-pub(crate) async fn relieve(member: &Member, id: NodeId) -> Result<(), ApiError> {
+pub async fn relieve(member: &Member, id: NodeId) -> Result<(), ApiError> {
     let state = member.local.store.state();
     for group in state.groups().filter(|group| group.owner == Some(id)) {
         let Err(error) = switch(member, group.id, None).await else { continue };

@@ -50,7 +50,7 @@ fn verify(hash: &str, password: &str) -> bool {
 }
 
 /// Says what is wrong with a hash that was brought along.
-pub(crate) fn check_hash(hash: &str) -> Result<(), &'static str> {
+pub fn check_hash(hash: &str) -> Result<(), &'static str> {
     if is_bcrypt(hash) {
         let mut parts = hash.split('$').skip(1);
         let version = parts.next().is_some_and(|v| matches!(v, "2a" | "2b" | "2x" | "2y"));
@@ -77,7 +77,7 @@ pub(crate) fn check_hash(hash: &str) -> Result<(), &'static str> {
 }
 
 /// Says what is wrong with a new password.
-pub(crate) fn check_password(password: &str, length_min: u32) -> Result<(), String> {
+pub fn check_password(password: &str, length_min: u32) -> Result<(), String> {
     let length = u32::try_from(password.chars().count()).unwrap_or(u32::MAX);
     if length < length_min {
         return Err(format!("has fewer than {length_min} characters"));
@@ -93,12 +93,12 @@ static NOBODY: LazyLock<Secret> =
     LazyLock::new(|| argon2id("no such user").unwrap_or_else(|_| Secret::new("")));
 
 /// Hashes off the asynchronous threads, a few at a time.
-pub(crate) struct Hasher {
+pub struct Hasher {
     turns: Semaphore,
 }
 
 impl Hasher {
-    pub(crate) fn new() -> Self {
+    pub fn new() -> Self {
         Self { turns: Semaphore::new(PARALLEL_MAX) }
     }
 
@@ -112,12 +112,12 @@ impl Hasher {
     }
 
     /// A new argon2id hash.
-    pub(crate) async fn hash(&self, password: Secret) -> Result<Secret, ApiError> {
+    pub async fn hash(&self, password: Secret) -> Result<Secret, ApiError> {
         self.run(move || argon2id(password.expose())).await?
     }
 
     /// Whether the password is that of the hash; with none, no, after the same time.
-    pub(crate) async fn verify(
+    pub async fn verify(
         &self,
         hash: Option<Secret>,
         password: Secret,
@@ -133,7 +133,7 @@ impl Hasher {
 
 /// Whether a right password should be hashed anew: bcrypt takes another time than argon2id, and
 /// would tell that the name exists.
-pub(crate) fn is_old(hash: &Secret) -> bool {
+pub fn is_old(hash: &Secret) -> bool {
     is_bcrypt(hash.expose())
 }
 

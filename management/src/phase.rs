@@ -66,7 +66,7 @@ impl Phase {
     }
 
     /// Waits until the node ends.
-    pub(crate) fn ends(&self) -> impl Future<Output = ()> + Send + use<> {
+    pub fn ends(&self) -> impl Future<Output = ()> + Send + use<> {
         let mut state = self.0.subscribe();
         async move {
             // Without a sender the process is over.

@@ -8,8 +8,8 @@ mod accounting;
 mod batch;
 mod recorder;
 
-pub(crate) use accounting::page;
-pub(crate) use batch::Maker;
+pub use accounting::page;
+pub use batch::Maker;
 pub(crate) use recorder::{Entry, Recorder};
 
 use api::types::radius::{
@@ -23,7 +23,7 @@ use ppp::Credentials;
 use raft_store::{Document, State};
 
 /// What a RADIUS server was told by a user, in the form in which PPP has it.
-pub(crate) fn credentials(request: AccessRequest) -> Credentials {
+pub fn credentials(request: AccessRequest) -> Credentials {
     let username = request.username;
     match request.proof {
         Proof::Password(password) => Credentials::Pap { username, password: password.into() },
@@ -39,7 +39,7 @@ fn shown(username: &str, user: UserDoc) -> RadiusUser {
 }
 
 /// A user as an operator sees it.
-pub(crate) fn info(
+pub fn info(
     state: &State,
     username: &str,
     (user, revision): (UserDoc, Revision),
@@ -54,7 +54,7 @@ pub(crate) fn info(
 }
 
 /// A page of users.
-pub(crate) fn users(state: &State, query: &RadiusUserQuery) -> RadiusUserList {
+pub fn users(state: &State, query: &RadiusUserQuery) -> RadiusUserList {
     let limit = wide(query.limit.unwrap_or(RadiusUserQuery::LIMIT_DEFAULT));
     let all = state.documents_from(Collection::RadiusUser, query.after.as_deref(), usize::MAX);
     let users: Vec<_> = all
@@ -66,7 +66,7 @@ pub(crate) fn users(state: &State, query: &RadiusUserQuery) -> RadiusUserList {
 }
 
 /// All batches, by name.
-pub(crate) fn batches(state: &State) -> Vec<RadiusBatchInfo> {
+pub fn batches(state: &State) -> Vec<RadiusBatchInfo> {
     let read = |(name, document): (&str, &Document)| {
         let batch: BatchDoc = document::read(document)?;
         Some(RadiusBatchInfo {
@@ -83,7 +83,7 @@ pub(crate) fn batches(state: &State) -> Vec<RadiusBatchInfo> {
 }
 
 /// A page of outcomes, newest first.
-pub(crate) fn post_auths(state: &State, query: &PostAuthQuery) -> PostAuthList {
+pub fn post_auths(state: &State, query: &PostAuthQuery) -> PostAuthList {
     let limit = wide(query.limit.unwrap_or(PostAuthQuery::LIMIT_DEFAULT));
     let page = state.documents_rev(Collection::RadiusPostAuth, query.before.as_deref(), limit);
     let read = |(id, document): (&str, &Document)| {

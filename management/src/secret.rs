@@ -6,12 +6,12 @@ use raft_store::State;
 use sha2::{Digest as _, Sha256};
 
 /// Compares by digests of equal length, which tells nothing of the secret.
-pub(crate) fn same_secret(given: &str, right: &str) -> bool {
+pub fn same_secret(given: &str, right: &str) -> bool {
     Sha256::digest(given) == Sha256::digest(right)
 }
 
 /// What only this cluster can derive from `parts`.
-pub(crate) fn derive(state: &State, label: &str, parts: &[&str]) -> [u8; 32] {
+pub fn derive(state: &State, label: &str, parts: &[&str]) -> [u8; 32] {
     let key = state.jwt_secret().map_or("", Secret::expose);
     let mut mac = Hmac::<Sha256>::new_from_slice(key.as_bytes())
         .expect("HMAC takes keys of any length (RFC 2104 §3)");

@@ -18,12 +18,12 @@ use std::sync::{Arc, Mutex, OnceLock};
 
 /// The running daemon, as operations ask it.
 pub struct Api {
-    pub(crate) process: Arc<Process>,
-    pub(crate) membership: Arc<dyn Membership>,
-    pub(crate) hasher: Hasher,
+    pub process: Arc<Process>,
+    pub membership: Arc<dyn Membership>,
+    pub hasher: Hasher,
     /// When this node last saw an API key, in seconds since 1970. It stays on this node: an entry
     /// of the log for each request would be more than the requests themselves.
-    pub(crate) keys_used: Mutex<BTreeMap<String, u64>>,
+    pub keys_used: Mutex<BTreeMap<String, u64>>,
     /// Starts with the first thing that a RADIUS server tells this node.
     recorder: OnceLock<Recorder>,
 }
@@ -45,12 +45,12 @@ impl Api {
     ///
     /// # Errors
     /// What the node waits for, when it belongs to no cluster or cannot use its store.
-    pub(crate) fn member(&self) -> Result<&Arc<Member>, ApiError> {
+    pub fn member(&self) -> Result<&Arc<Member>, ApiError> {
         self.process.member.get().ok_or_else(|| self.keyless())
     }
 
     /// The state to answer a read from.
-    pub(crate) async fn read(&self, level: ReadLevel) -> Result<Arc<State>, ApiError> {
+    pub async fn read(&self, level: ReadLevel) -> Result<Arc<State>, ApiError> {
         let store = &self.member()?.local.store;
         if level == ReadLevel::Linearizable {
             store.read_index().await.map_err(|e| propose_error(&e))?;
@@ -59,13 +59,13 @@ impl Api {
     }
 
     /// Keeps what RADIUS servers tell this node.
-    pub(crate) fn recorder(&self) -> Result<&Recorder, ApiError> {
+    pub fn recorder(&self) -> Result<&Recorder, ApiError> {
         let store = &self.member()?.local.store;
         Ok(self.recorder.get_or_init(|| Recorder::start(store.clone())))
     }
 
     /// What every write goes through.
-    pub(crate) fn journal(&self) -> Result<Journal, ApiError> {
+    pub fn journal(&self) -> Result<Journal, ApiError> {
         if self.process.phase.is_stopping() {
             return Err(ApiError::Stopping);
         }
@@ -73,7 +73,7 @@ impl Api {
     }
 
     /// Carries out a write together with its audit record.
-    pub(crate) async fn commit(
+    pub async fn commit(
         &self,
         who: &Who,
         write: impl Into<Write> + Send,
@@ -83,7 +83,7 @@ impl Api {
     }
 
     /// Proposes what is not worth a record.
-    pub(crate) async fn propose(
+    pub async fn propose(
         &self,
         command: Command,
         client: Option<(u64, u64)>,
@@ -92,7 +92,7 @@ impl Api {
     }
 
     /// Does what is no entry of the log. Its record is there before, and then says what became of it.
-    pub(crate) async fn noted<T: Send>(
+    pub async fn noted<T: Send>(
         &self,
         who: &Who,
         act: Act,
@@ -110,7 +110,7 @@ impl Api {
 
     /// Random octets; the same ones for the same `Idempotency-Key` of the same user, so that a
     /// repetition shows what was kept and not something new.
-    pub(crate) fn secret_for(&self, caller: &Caller, label: &str) -> Result<[u8; 32], ApiError> {
+    pub fn secret_for(&self, caller: &Caller, label: &str) -> Result<[u8; 32], ApiError> {
         let state = self.member()?.local.store.state();
         Ok(match &caller.idempotency_key {
             Some(key) => derive(&state, label, &[&caller.username, key]),
@@ -119,24 +119,24 @@ impl Api {
     }
 
     /// Replicated time, so that a token is good on every node, whatever their wall clocks say.
-    pub(crate) fn now(&self) -> UnixMs {
+    pub fn now(&self) -> UnixMs {
         self.process.member.get().map_or_else(clock::wall, |m| m.local.store.now())
     }
 
     /// The key that signs tokens, the same on all nodes; `None` before init or join.
-    pub(crate) fn jwt_secret(&self) -> Option<Secret> {
+    pub fn jwt_secret(&self) -> Option<Secret> {
         let member = self.process.member.get()?;
         let given = self.process.api_secret.clone();
         given.or_else(|| member.local.store.state().jwt_secret().cloned())
     }
 
     /// The issuer of tokens; `None` before init or join.
-    pub(crate) fn cluster_id(&self) -> Option<ClusterId> {
+    pub fn cluster_id(&self) -> Option<ClusterId> {
         self.process.member.get().map(|m| m.identity.cluster_id.clone())
     }
 
     /// Why this node has no keys to check tokens with: it belongs to no cluster, or cannot use its store.
-    pub(crate) fn keyless(&self) -> ApiError {
+    pub fn keyless(&self) -> ApiError {
         self.process.phase.refusal()
     }
 
@@ -145,7 +145,7 @@ impl Api {
     /// # Errors
     /// [`ApiError::AlreadyInitialised`] when the node belongs to a cluster,
     /// [`ApiError::Unauthorized`] when the token is wrong.
-    pub(crate) fn check_bootstrap(&self, token: &str) -> Result<(), ApiError> {
+    pub fn check_bootstrap(&self, token: &str) -> Result<(), ApiError> {
         if self.process.belongs() {
             return Err(ApiError::AlreadyInitialised);
         }
@@ -156,7 +156,7 @@ impl Api {
     ///
     /// # Errors
     /// [`ApiError::Unauthorized`].
-    pub(crate) fn check_local(&self, token: &str) -> Result<(), ApiError> {
+    pub fn check_local(&self, token: &str) -> Result<(), ApiError> {
         let right = same_secret(token, self.process.bootstrap.expose());
         if right { Ok(()) } else { Err(ApiError::Unauthorized) }
     }

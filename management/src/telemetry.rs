@@ -6,7 +6,7 @@
 mod collector;
 mod recent;
 
-pub(crate) use recent::recent;
+pub use recent::recent;
 
 use axum::extract::{MatchedPath, Request, State};
 use axum::http::{HeaderValue, Method};
@@ -221,7 +221,7 @@ mod tests {
             ("node=debug,info", "gateway=debug,management=debug,node=debug,info"),
             (
                 "node::access=trace",
-                "gateway::access=trace,management::access=trace,node::access=trace",
+                "gateway::subscribers::access=trace,management::access=trace,node::access=trace",
             ),
             (
                 "node::management::audit",

@@ -9,7 +9,7 @@ use raft_store::{Command, DocumentOp, Expect, Refusal};
 
 /// What the version in `If-Match` is the version of.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) enum Subject {
+pub enum Subject {
     /// Something that is not there yet: no version is the present one.
     #[default]
     New,
@@ -23,7 +23,7 @@ pub(crate) enum Subject {
 
 impl Subject {
     /// A document.
-    pub(crate) fn document(collection: Collection, key: &str) -> Self {
+    pub fn document(collection: Collection, key: &str) -> Self {
         Self::Document(collection, key.to_owned())
     }
 
@@ -58,7 +58,7 @@ impl Subject {
 
 impl Write {
     /// Names what the caller's version is the version of.
-    pub(crate) fn about(self, subject: Subject) -> Self {
+    pub fn about(self, subject: Subject) -> Self {
         Self { subject, ..self }
     }
 
@@ -114,7 +114,7 @@ impl Who {
     ///
     /// # Errors
     /// [`ApiError::PreconditionFailed`].
-    pub(crate) fn demand(&self, subject: &Subject, present: Revision) -> Result<(), ApiError> {
+    pub fn demand(&self, subject: &Subject, present: Revision) -> Result<(), ApiError> {
         match self.if_match() {
             IfMatch::Revision(wanted) if wanted != present && !self.may_repeat() => {
                 Err(subject.outdated("", Some(present)))

@@ -11,7 +11,7 @@ use dataplane::Counters;
 use find::Wanted;
 use gateway::member::Member;
 use gateway::peer::Status;
-use gateway::serving::Serving;
+use gateway::subscribers::forwarding_status::Serving;
 use model::{
     AgentIds, Authorisation, Fence, Group, GroupService, Line, NodeId, NodeRole, Session,
     SessionIpv6, SessionKind,
@@ -23,7 +23,7 @@ use std::sync::Arc;
 
 type Statuses = BTreeMap<NodeId, Status>;
 
-pub(crate) fn subscribers(
+pub fn subscribers(
     state: &State,
     member: &Member,
     query: &SubscriberQuery,
@@ -72,17 +72,17 @@ pub(crate) fn subscribers(
 }
 
 /// The sessions of all groups, by kind.
-pub(crate) fn totals(state: &State) -> SubscriberTotals {
+pub fn totals(state: &State) -> SubscriberTotals {
     let [pppoe, dhcp, statics] =
         [0, 1, 2].map(|kind| state.groups().map(|g| state.census(g.id)[kind]).sum());
     SubscriberTotals { total: pppoe + dhcp + statics, pppoe, dhcp, statics }
 }
 
-pub(crate) fn group_name(state: &State, session: &Session) -> String {
+pub fn group_name(state: &State, session: &Session) -> String {
     state.group(session.group).map_or_else(|| session.group.to_string(), |g| g.name.clone())
 }
 
-pub(crate) fn interface(line: Line) -> String {
+pub fn interface(line: Line) -> String {
     line.to_string()
 }
 
@@ -122,7 +122,7 @@ fn line_names(s: &Session) -> (Option<String>, Option<String>) {
     (told(circuit_id), told(remote_id))
 }
 
-pub(crate) fn subscriber(
+pub fn subscriber(
     state: &State,
     s: &Session,
     counters: Counters,
@@ -205,14 +205,14 @@ fn ipv6(ipv6: &SessionIpv6) -> Ipv6Info {
     }
 }
 
-pub(crate) fn members(member: &Member) -> Vec<types::Member> {
+pub fn members(member: &Member) -> Vec<types::Member> {
     let state = member.local.store.state();
     let raft = member.local.store.status().borrow().clone();
     let votes = |id: NodeId| raft.membership.voters.iter().any(|set| set.contains(&id));
     state.nodes().map(|n| types::Member::from_node(n, votes(n.id))).collect()
 }
 
-pub(crate) fn cluster(member: &Member, statuses: &Statuses) -> ClusterStatus {
+pub fn cluster(member: &Member, statuses: &Statuses) -> ClusterStatus {
     let state = member.local.store.state();
     let raft = member.local.store.status().borrow().clone();
     let name = |id: NodeId| state.node(id).map_or_else(|| id.to_string(), |n| n.name.clone());

@@ -7,4 +7,4 @@ mod post;
 mod store;
 
 pub use deliver::run;
-pub(crate) use store::Webhooks;
+pub use store::Webhooks;

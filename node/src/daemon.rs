@@ -18,24 +18,24 @@ use files::{
 use futures::TryFutureExt as _;
 use futures::future::BoxFuture;
 use gateway::clock;
+use gateway::cluster::disk;
+use gateway::cluster::ownership::HANDOVER;
+use gateway::cluster::raft_membership;
 use gateway::config::{Config, Profile};
-use gateway::disk;
 use gateway::member::{Member, MemberError, PacketSide, Packets, store_config};
-use gateway::ownership::HANDOVER;
 use gateway::peer;
-use gateway::raft_membership;
+use gateway::subscribers::pending_hosts::tell;
 use gateway::supervisor;
-use gateway::waiting::tell;
 use management::connections::{self, Connections};
-use management::http::Routers;
 use management::live::{self, Live};
-use management::operations::live::record;
 use management::phase::Phase;
 use management::process::{Membership, Process};
 use management::service::Api;
 use management::telemetry;
 use model::{MoveReason, Node, NodeId, Secret};
 use raft_store::{ClusterCa, Identity, OpenError, Opening, Store};
+use server::http::Routers;
+use server::operations::live::record;
 use std::io::ErrorKind;
 use std::net::IpAddr;
 use std::ops::Deref;
@@ -207,7 +207,7 @@ impl Daemon {
                 .layer(from_fn_with_state(self.process.clone(), live::count))
                 .layer(from_fn_with_state(node.clone(), telemetry::traced))
         };
-        let Routers { own, aifw } = management::http::routers(api.clone());
+        let Routers { own, aifw } = server::http::routers(api.clone());
         let router = console::over(own.clone(), watched(own))
             .into_make_service_with_connect_info::<std::net::SocketAddr>();
         let handle = axum_server::Handle::new();

@@ -5,7 +5,7 @@ use anyhow::{Context as _, Result, bail};
 use api::types::{AdminInit, GroupInit, InitRequest, PoolInit};
 use gateway::clock;
 use gateway::config::{Config, DataplaneConfig, Profile};
-use gateway::proposer::{OpOutcome, Proposer};
+use gateway::subscribers::proposer::{OpOutcome, Proposer};
 use management::process::Membership as _;
 use model::{Attachment, MacAddr, NodeRole, PortId, Secret, Vlans};
 use raft_store::{LeaseGrant, OpReply, PppoeUp, SessionOp};

@@ -148,7 +148,7 @@ fn run(args: Args) -> anyhow::Result<()> {
     match args.command.unwrap_or(Task::Run) {
         Task::CheckConfig => {
             let config = Config::load(&args.config)?;
-            gateway::links::check(&args.config, &config)?;
+            gateway::kernel::links::check(&args.config, &config)?;
             println!("{}: good: {} node {:?}", args.config.display(), role(&config), config.name);
             for doubt in precheck::doubts(&config) {
                 println!("look again: {doubt}");

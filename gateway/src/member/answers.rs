@@ -3,9 +3,9 @@
 use super::{Above, Member};
 use crate::peer;
 use crate::peer::counts::Record;
-use crate::recheck::RECHECK_TIMEOUT;
-use crate::serving::Serving;
-use crate::waiting::tell;
+use crate::resync::RECHECK_TIMEOUT;
+use crate::subscribers::forwarding_status::Serving;
+use crate::subscribers::pending_hosts::tell;
 use model::{NodeId, Revision};
 use raft_store::State;
 use std::sync::Arc;

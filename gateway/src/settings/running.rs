@@ -1,8 +1,8 @@
 //! What this build understands of the running configuration: all of it, unless a newer one wrote it.
 
 use super::parsed;
-use crate::fitness::Fault;
-use crate::peer::Local;
+use crate::eligibility::Fault;
+use crate::peer::NodeContext;
 use api::ApiError;
 use api::types::Configuration;
 use model::{Collection, Revision};
@@ -65,7 +65,7 @@ pub fn unreadable(cause: impl std::fmt::Display) -> ApiError {
 }
 
 /// Keeps groups away from a node that does not understand the whole configuration, while another one does.
-pub fn watch(local: &Local) {
+pub fn watch(local: &NodeContext) {
     let words = running(&local.store.state()).complaint();
     if !local.fitness.set(Fault::Configuration, words.clone()) {
         return;

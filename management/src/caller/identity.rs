@@ -62,7 +62,7 @@ pub enum Hold {
 
 impl Presented<'_> {
     /// What the credential hangs on.
-    pub(crate) fn hold(&self) -> Hold {
+    pub fn hold(&self) -> Hold {
         match self {
             Self::Token(claims) => Hold::Login {
                 username: claims.sub.clone(),

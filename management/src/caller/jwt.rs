@@ -43,16 +43,16 @@ pub struct Claims {
 
 /// Says that a password was right and a code is missing.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Challenge {
+pub struct Challenge {
     /// Login name.
-    pub(crate) sub: String,
+    pub sub: String,
     /// The user's generation when the password was checked.
     #[serde(rename = "gen")]
-    pub(crate) generation: u64,
+    pub generation: u64,
     /// Expires, in seconds since 1970.
-    pub(crate) exp: u64,
+    pub exp: u64,
     /// The cluster that made it, with a mark that makes it no access token.
-    pub(crate) iss: String,
+    pub iss: String,
 }
 
 fn challenge_issuer(iss: &ClusterId) -> String {
@@ -81,7 +81,7 @@ fn decode<C: DeserializeOwned>(token: &str, iss: &str, key: &Secret) -> Result<C
 }
 
 /// Signs the access token of a session.
-pub(crate) fn sign(
+pub fn sign(
     session: &Session,
     iss: &ClusterId,
     now: UnixMs,
@@ -103,7 +103,7 @@ pub(crate) fn sign(
 }
 
 /// Reads an access token of this cluster that has not expired.
-pub(crate) fn verify(
+pub fn verify(
     token: &str,
     iss: &ClusterId,
     now: UnixMs,
@@ -113,7 +113,7 @@ pub(crate) fn verify(
 }
 
 /// The claims of a token that has not expired, nor comes from the future.
-pub(crate) fn in_time(claims: Claims, now: UnixMs) -> Result<Claims, ApiError> {
+pub fn in_time(claims: Claims, now: UnixMs) -> Result<Claims, ApiError> {
     let now_s = now.as_secs();
     if claims.exp <= now_s || claims.iat > now_s.saturating_add(SKEW_S) {
         return Err(ApiError::Unauthorized);
@@ -122,7 +122,7 @@ pub(crate) fn in_time(claims: Claims, now: UnixMs) -> Result<Claims, ApiError> {
 }
 
 /// Signs the answer to a right password of a user with a second factor.
-pub(crate) fn sign_challenge(
+pub fn sign_challenge(
     username: &str,
     generation: u64,
     iss: &ClusterId,
@@ -139,7 +139,7 @@ pub(crate) fn sign_challenge(
 }
 
 /// Reads a challenge of this cluster that has not expired.
-pub(crate) fn verify_challenge(
+pub fn verify_challenge(
     token: &str,
     iss: &ClusterId,
     now: UnixMs,
@@ -153,20 +153,20 @@ pub(crate) fn verify_challenge(
 }
 
 #[cfg(test)]
-pub(crate) mod tests {
+pub mod tests {
     use super::*;
     use api::{Permission, PermissionSet};
     use base64::Engine as _;
     use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 
-    pub(crate) const NOW: UnixMs = UnixMs(1_700_000_000_000);
+    pub const NOW: UnixMs = UnixMs(1_700_000_000_000);
     const LIFETIME_S: u64 = 3600;
 
     fn ids() -> (ClusterId, Secret) {
         (ClusterId("c1".into()), Secret::new("k".repeat(64)))
     }
 
-    pub(crate) fn session() -> Session {
+    pub fn session() -> Session {
         Session {
             username: "ann".into(),
             role: ApiRole::operator(),

@@ -20,7 +20,7 @@ use api::types::config::{CommitRequest, CommitResponse};
 use api::types::firewall::FirewallConfig;
 use api::types::{Configuration, FieldError};
 use futures::future::join_all;
-use gateway::peer::{Local, Request};
+use gateway::peer::{NodeContext, Request};
 use gateway::settings::RUNNING;
 use gateway::settings::document;
 use gateway::settings::{self, Running};
@@ -52,14 +52,18 @@ pub(super) fn dry_run(tree: &Tree, state: &State) -> Result<(), Vec<FieldError>>
 /// # Errors
 /// Everything that either would refuse.
 pub async fn dry_run_here(
-    local: &Local,
+    local: &NodeContext,
     tree: &Value,
     state: &State,
 ) -> Result<(), Vec<FieldError>> {
     tried_here(local, &tree.clone().into(), state).await
 }
 
-async fn tried_here(local: &Local, tree: &Tree, state: &State) -> Result<(), Vec<FieldError>> {
+async fn tried_here(
+    local: &NodeContext,
+    tree: &Tree,
+    state: &State,
+) -> Result<(), Vec<FieldError>> {
     let compiled = compiled(tree, state)?;
     let errors = refused_here(local, state, &compiled).await;
     if !errors.is_empty() {
@@ -74,7 +78,7 @@ async fn tried_here(local: &Local, tree: &Tree, state: &State) -> Result<(), Vec
 /// The same of changes of the `version` that the asking node has. `None` when this node does not have it or does not understand
 /// it: then it has to see the whole tree.
 pub async fn dry_run_changes(
-    local: &Local,
+    local: &NodeContext,
     changes: &[Amendment],
     version: u64,
     state: &State,
@@ -85,7 +89,7 @@ pub async fn dry_run_changes(
 }
 
 /// What this machine would refuse.
-async fn refused_here(local: &Local, state: &State, compiled: &Compiled) -> Vec<FieldError> {
+async fn refused_here(local: &NodeContext, state: &State, compiled: &Compiled) -> Vec<FieldError> {
     let mut errors = refused_by_kernel(local, state, compiled).await;
     errors.extend(refused_interfaces(local, state, &compiled.config).await);
     errors.extend(refused_by_companions(local, state, &compiled.config).await);

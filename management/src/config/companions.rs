@@ -7,15 +7,15 @@ use api::ApiError;
 use api::types::service::ServiceInfo;
 use api::types::{Configuration, FieldError};
 use futures::future::join_all;
-use gateway::companions::{Change, DAEMONS, Daemon, changes, has_companions};
-use gateway::peer::{Local, Request};
+use gateway::peer::{NodeContext, Request};
+use gateway::services::{Change, DAEMONS, Daemon, changes, has_companions};
 use gateway::settings;
 use model::{Node, NodeRole};
 use raft_store::State;
 
 /// What the daemons of this machine would not start with.
 pub(super) async fn refused_by_companions(
-    local: &Local,
+    local: &NodeContext,
     state: &State,
     config: &Configuration,
 ) -> Vec<FieldError> {
@@ -35,7 +35,7 @@ pub(super) async fn refused_by_companions(
 /// # Errors
 /// [`ApiError::NotInstalled`] when all of them do: nothing would come of the change.
 pub(super) async fn lacking_companions(
-    local: &Local,
+    local: &NodeContext,
     state: &State,
     config: &Configuration,
 ) -> Result<Vec<FieldError>, ApiError> {

@@ -10,7 +10,7 @@ use crate::version::Subject;
 use api::ApiError;
 use api::types::Configuration;
 use gateway::clock;
-use gateway::peer::Local;
+use gateway::peer::NodeContext;
 use gateway::settings;
 use gateway::settings::document;
 use ipnet::IpNet;
@@ -23,7 +23,7 @@ use tracing::{error, warn};
 const LOOK: Duration = Duration::from_millis(500);
 
 /// Runs on every node: each looks whether it understands what runs, and the leader takes back what nobody has confirmed.
-pub async fn watch(local: Local) {
+pub async fn watch(local: NodeContext) {
     let store = ConfigStore::new(local);
     loop {
         settings::watch(&store.local);

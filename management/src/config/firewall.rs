@@ -9,8 +9,8 @@ use crate::caller::Meta;
 use api::ApiError;
 use api::types::FieldError;
 use api::types::firewall::{ById, FirewallConfig};
-use gateway::countries;
-use gateway::peer::Local;
+use gateway::kernel::geoip;
+use gateway::peer::NodeContext;
 use gateway::settings;
 use gateway::settings::RUNNING;
 use gateway::settings::cluster_access;
@@ -22,7 +22,7 @@ use std::sync::{Mutex, PoisonError};
 
 /// What the kernel of this node would refuse; nothing on a witness.
 pub(super) async fn refused_by_kernel(
-    local: &Local,
+    local: &NodeContext,
     state: &State,
     compiled: &Compiled,
 ) -> Vec<FieldError> {
@@ -48,7 +48,7 @@ pub(super) async fn refused_by_kernel(
 /// Refuses rules about a country of which this node knows no address.
 async fn known_countries(firewall: &Firewall, file: &str) -> Result<(), String> {
     for country in firewall.countries() {
-        if !countries::open(file).await?.knows(country) {
+        if !geoip::open(file).await?.knows(country) {
             return Err(format!(
                 "{file} has no address in {country}: is that its code in ISO 3166?"
             ));

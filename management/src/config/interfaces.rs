@@ -3,10 +3,10 @@
 use api::types::config::{path, route_key};
 use api::types::{Configuration, FieldError};
 use dataplane::Interfaces;
-use gateway::network::{
+use gateway::peer::NodeContext;
+use gateway::routing::interfaces::{
     OtherMember, Refusal, diverts, other_default_route, others_with_routes, refusals, spare,
 };
-use gateway::peer::Local;
 use gateway::settings;
 use model::{Node, NodeRole, StaticRoute};
 use raft_store::State;
@@ -58,7 +58,7 @@ pub(super) fn taken_addresses(config: &Configuration, state: &State) -> Vec<Fiel
 /// What this machine refuses of its interfaces and of static routes. What it refused before keeps no other commit out: a
 /// card may have gone since.
 pub(super) async fn refused_interfaces(
-    local: &Local,
+    local: &NodeContext,
     state: &State,
     config: &Configuration,
 ) -> Vec<FieldError> {

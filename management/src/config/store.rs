@@ -17,7 +17,7 @@ use api::types::config::{
     self, CompareResponse, ConfigChange, ConfigView, ConfirmPending, DeleteRequest,
     DiscardResponse, EditResponse, RollbackRequest, SetRequest,
 };
-use gateway::peer::Local;
+use gateway::peer::NodeContext;
 use gateway::settings::RUNNING;
 use gateway::settings::document;
 use gateway::settings::unreadable;
@@ -63,13 +63,13 @@ pub(super) fn hash(tree: &Tree) -> String {
 /// The configuration as this node can read and propose it.
 #[derive(Clone)]
 pub struct ConfigStore {
-    pub(super) local: Local,
+    pub(super) local: NodeContext,
 }
 
 impl ConfigStore {
     /// Over the store of this node.
     #[must_use]
-    pub fn new(local: Local) -> Self {
+    pub fn new(local: NodeContext) -> Self {
         Self { local }
     }
 
@@ -295,7 +295,7 @@ impl ConfigStore {
     }
 
     /// The same, for a change of what runs, unless its caller named another version than the present one.
-    pub(crate) async fn fresh_for(&self, who: &Who) -> Result<Arc<State>, ApiError> {
+    pub async fn fresh_for(&self, who: &Who) -> Result<Arc<State>, ApiError> {
         let state = self.fresh().await?;
         demanded(&state, RUNNING, who)?;
         Ok(state)

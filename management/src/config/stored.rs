@@ -105,7 +105,7 @@ pub fn meta_of_running(state: &State) -> Meta {
 }
 
 /// What stands beside the answer to a change that changes nothing: the revision that made what runs.
-pub(crate) fn unchanged(state: &State) -> Meta {
+pub fn unchanged(state: &State) -> Meta {
     Meta::at(Revision(version(state)))
 }
 

@@ -3,13 +3,13 @@
 use api::types::FieldError;
 use api::types::config::VpnConfig;
 use dataplane::wireguard;
-use gateway::peer::Local;
+use gateway::peer::NodeContext;
 use gateway::settings::{cluster_access, running};
 use raft_store::State;
 
 /// Tunnels that would take the way to a member, or that lack their tools here.
 pub(super) async fn refused_tunnels(
-    local: &Local,
+    local: &NodeContext,
     state: &State,
     vpn: &VpnConfig,
 ) -> Vec<FieldError> {

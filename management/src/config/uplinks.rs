@@ -2,14 +2,14 @@
 
 use api::types::FieldError;
 use api::types::config::{UplinksConfig, path};
-use gateway::peer::Local;
+use gateway::peer::NodeContext;
+use gateway::routing::uplinks::interface_of;
 use gateway::settings::running;
-use gateway::uplinks::interface_of;
 use raft_store::State;
 
 /// New gateways by which private addresses would leave.
 pub(super) fn refused_uplinks(
-    local: &Local,
+    local: &NodeContext,
     state: &State,
     new: &UplinksConfig,
 ) -> Vec<FieldError> {

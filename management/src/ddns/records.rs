@@ -10,7 +10,7 @@ use api::types::config::{DdnsConfig, DdnsRecordConfig, DdnsSource};
 use api::types::ddns::DdnsOutcome;
 use dataplane::Interfaces;
 use gateway::clock;
-use gateway::peer::Local;
+use gateway::peer::NodeContext;
 use gateway::settings::{document, running};
 use model::{Collection, Tick};
 use raft_store::{Expect, State};
@@ -26,12 +26,12 @@ const ECHO_WITHIN: Duration = Duration::from_secs(5);
 const ECHO_OCTETS_MAX: usize = 64;
 
 /// What has become of a record; nothing before the first try.
-pub(crate) fn outcome_of(state: &State, id: &str) -> Option<DdnsOutcome> {
+pub fn outcome_of(state: &State, id: &str) -> Option<DdnsOutcome> {
     state.document(Collection::Config, &format!("{KEY}{id}")).and_then(document::read)
 }
 
 /// Forgets that, so that a record is tried at once.
-pub(crate) async fn forget(local: &Local, id: &str) -> Result<(), ApiError> {
+pub async fn forget(local: &NodeContext, id: &str) -> Result<(), ApiError> {
     let op = document::delete(Collection::Config, &format!("{KEY}{id}"), Expect::Any);
     Journal::new(local).write(vec![op]).await
 }
@@ -79,7 +79,7 @@ async fn address(
 
 /// Finds the addresses of a record and tells the server, to which the same ones are no change.
 async fn write(
-    local: &Local,
+    local: &NodeContext,
     config: &DdnsConfig,
     record: &DdnsRecordConfig,
 ) -> Result<Vec<IpAddr>, String> {
@@ -96,7 +96,7 @@ async fn write(
     Ok(addresses)
 }
 
-async fn keep(local: &Local, config: &DdnsConfig, id: &str, record: &DdnsRecordConfig) {
+async fn keep(local: &NodeContext, config: &DdnsConfig, id: &str, record: &DdnsRecordConfig) {
     let written = write(local, config, record).await;
     let known = outcome_of(&local.store.state(), id);
     let before = known.clone().unwrap_or_default();
@@ -124,7 +124,7 @@ async fn keep(local: &Local, config: &DdnsConfig, id: &str, record: &DdnsRecordC
 }
 
 /// Runs on every data node until the store stops, and writes on one.
-pub(super) async fn run(local: Local) {
+pub(super) async fn run(local: NodeContext) {
     // The configuration by which all were written last, and when that is due again.
     let mut last = None;
     while local.store.status().has_changed().is_ok() {

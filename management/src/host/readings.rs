@@ -9,10 +9,10 @@ const SECTOR: u64 = 512;
 /// What all disks have read and written since the machine started.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct DiskCounts {
-    pub(crate) reads: u64,
-    pub(crate) writes: u64,
-    pub(crate) bytes_read: u64,
-    pub(crate) bytes_written: u64,
+    pub reads: u64,
+    pub writes: u64,
+    pub bytes_read: u64,
+    pub bytes_written: u64,
 }
 
 /// What each interface but loopback has carried since it was made.
@@ -60,7 +60,7 @@ fn disks(diskstats: &str, is_disk: impl Fn(&str) -> bool) -> DiskCounts {
 }
 
 /// Mount points and types of the file systems on devices of the machine, each device once.
-pub(crate) fn file_systems() -> Vec<(String, String)> {
+pub fn file_systems() -> Vec<(String, String)> {
     mounted(&std::fs::read_to_string("/proc/self/mounts").unwrap_or_default())
 }
 
@@ -80,7 +80,7 @@ fn mounted(mounts: &str) -> Vec<(String, String)> {
 }
 
 /// Servers that the machine asks for names; see resolv.conf(5).
-pub(crate) fn name_servers() -> Vec<String> {
+pub fn name_servers() -> Vec<String> {
     let text = std::fs::read_to_string("/etc/resolv.conf").unwrap_or_default();
     let servers = text.lines().filter_map(|line| line.strip_prefix("nameserver"));
     servers.map(|address| address.trim().to_owned()).collect()
@@ -89,15 +89,15 @@ pub(crate) fn name_servers() -> Vec<String> {
 /// How the machine uses its memory, in octets.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct MemoryUse {
-    pub(crate) active: u64,
-    pub(crate) inactive: u64,
+    pub active: u64,
+    pub inactive: u64,
     /// Of the kernel, which cannot be given back.
-    pub(crate) wired: u64,
-    pub(crate) cached: u64,
-    pub(crate) free: u64,
+    pub wired: u64,
+    pub cached: u64,
+    pub free: u64,
 }
 
-pub(crate) fn memory_use() -> MemoryUse {
+pub fn memory_use() -> MemoryUse {
     memory(&std::fs::read_to_string("/proc/meminfo").unwrap_or_default())
 }
 

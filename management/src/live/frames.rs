@@ -14,7 +14,7 @@ use tokio::sync::broadcast::error::RecvError;
 pub(crate) type LiveStream = BoxStream<'static, Arc<LiveFrame>>;
 
 /// The history, then all that is sent. A reader that is too slow misses frames.
-pub(crate) fn follow(live: &Live, phase: &Phase) -> LiveStream {
+pub fn follow(live: &Live, phase: &Phase) -> LiveStream {
     let first = LiveFrame::Node(NodeFrame::History { data: live.history() });
     let rest = futures::stream::unfold(live.frames.subscribe(), async |mut frames| {
         loop {
@@ -29,7 +29,7 @@ pub(crate) fn follow(live: &Live, phase: &Phase) -> LiveStream {
 }
 
 /// What events are made of.
-pub(crate) struct View {
+pub struct View {
     node: String,
     leader: Option<String>,
     /// Owner and epoch of each group, by name.
@@ -38,7 +38,7 @@ pub(crate) struct View {
 }
 
 impl View {
-    pub(crate) fn of(member: &Member) -> Self {
+    pub fn of(member: &Member) -> Self {
         let local = &member.local;
         let leader = local.store.status().borrow().leader;
         let state = local.store.state();
@@ -56,7 +56,7 @@ impl View {
 
     /// What happened since `before`. Of several changes in between, the last one is told; the epoch shows how many
     /// there were.
-    pub(crate) fn since(&self, before: &Self) -> Vec<LiveFrame> {
+    pub fn since(&self, before: &Self) -> Vec<LiveFrame> {
         let mut events = Vec::new();
         if self.leader != before.leader {
             events.push(ClusterEvent::LeaderChanged { leader: self.leader.clone() });

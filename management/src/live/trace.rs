@@ -5,12 +5,12 @@ use std::collections::VecDeque;
 
 /// What counted up on a machine until one second, and how busy it was.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub(crate) struct Trace {
-    pub(crate) cpu_percent: f64,
-    pub(crate) memory_used: u64,
-    pub(crate) memory_percent: f64,
-    pub(crate) interfaces: Vec<(String, Carried)>,
-    pub(crate) disks: DiskCounts,
+pub struct Trace {
+    pub cpu_percent: f64,
+    pub memory_used: u64,
+    pub memory_percent: f64,
+    pub interfaces: Vec<(String, Carried)>,
+    pub disks: DiskCounts,
 }
 
 impl Trace {

@@ -3,13 +3,13 @@
 use super::jobs;
 use api::ApiError;
 use api::types::updates::{ConsoleKind, ConsoleSettings, SshSettings};
-use gateway::peer::Local;
+use gateway::peer::NodeContext;
 
 /// What the job for the console writes.
 const GRUB: &str = "/etc/default/grub.d/tandem.cfg";
 
 /// As sshd itself understands its files, some of which only root may read.
-pub(crate) async fn ssh(local: &Local) -> Result<SshSettings, ApiError> {
+pub async fn ssh(local: &NodeContext) -> Result<SshSettings, ApiError> {
     jobs::run(local, "look", &[]).await?;
     let said = jobs::said("ssh");
     let value = |key: &str| said.lines().find_map(|line| line.strip_prefix(key)?.strip_prefix(' '));
@@ -22,7 +22,7 @@ pub(crate) async fn ssh(local: &Local) -> Result<SshSettings, ApiError> {
 }
 
 /// What the next start has: as it was set here, or else as this one.
-pub(crate) fn console() -> ConsoleSettings {
+pub fn console() -> ConsoleSettings {
     let read = |path| std::fs::read_to_string(path);
     console_in(&read(GRUB).or_else(|_| read("/proc/cmdline")).unwrap_or_default())
 }

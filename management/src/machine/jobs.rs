@@ -3,8 +3,8 @@
 use api::ApiError;
 use api::types::updates::MachineJob;
 use gateway::clock;
-use gateway::companions::{has_units, systemctl};
-use gateway::peer::Local;
+use gateway::peer::NodeContext;
+use gateway::services::{has_units, systemctl};
 use std::time::Duration;
 
 /// Where jobs leave what they have to say.
@@ -17,12 +17,12 @@ fn unit(order: &str) -> String {
 }
 
 /// A file that jobs have written; empty where there is none.
-pub(crate) fn said(name: &str) -> String {
+pub fn said(name: &str) -> String {
     std::fs::read_to_string(format!("{FOLDER}/{name}")).unwrap_or_default()
 }
 
 /// The last ones, the newest first.
-pub(crate) fn history() -> Vec<MachineJob> {
+pub fn history() -> Vec<MachineJob> {
     let job = |line: &str| {
         let mut fields = line.splitn(4, '\t');
         let (at, action) = (fields.next()?.parse().ok()?, fields.next()?.to_owned());
@@ -37,7 +37,7 @@ pub(crate) fn history() -> Vec<MachineJob> {
 }
 
 /// Refuses orders to a machine that is not this node's, or has no jobs.
-pub(crate) fn possible(local: &Local) -> Result<(), ApiError> {
+pub fn possible(local: &NodeContext) -> Result<(), ApiError> {
     if local.has_kernel() && has_units() {
         return Ok(());
     }
@@ -48,7 +48,7 @@ pub(crate) fn possible(local: &Local) -> Result<(), ApiError> {
 }
 
 /// Whether a job of these orders runs now; `*` stands for any words.
-pub(crate) async fn is_running(order: &str) -> bool {
+pub async fn is_running(order: &str) -> bool {
     has_units()
         && systemctl(&["list-units", "--no-legend", "--state=activating", &unit(order)])
             .await
@@ -56,8 +56,8 @@ pub(crate) async fn is_running(order: &str) -> bool {
 }
 
 /// Has the machine do something: an action, and words of letters, digits, `.` and `:`. Returns what came of it; `None` while it goes on.
-pub(crate) async fn run(
-    local: &Local,
+pub async fn run(
+    local: &NodeContext,
     action: &str,
     words: &[String],
 ) -> Result<Option<String>, ApiError> {

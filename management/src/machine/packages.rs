@@ -6,14 +6,14 @@ use api::ApiError;
 use api::types::zone::local as local_time;
 use dataplane::{DataplaneError, Tool};
 use gateway::clock;
-use gateway::peer::Local;
+use gateway::peer::NodeContext;
 use gateway::settings::running;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
 use std::time::Duration;
 use tracing::warn;
 
-pub(crate) const PRODUCT: &str = "tandem";
+pub const PRODUCT: &str = "tandem";
 const APT: Tool = Tool { program: "apt-get", package: "apt" };
 const DPKG: Tool = Tool { program: "dpkg-query", package: "dpkg" };
 const LOOK: Duration = Duration::from_secs(10);
@@ -29,7 +29,7 @@ fn newer(line: &str) -> Option<Newer> {
 }
 
 /// What an upgrade would replace.
-pub(crate) async fn pending() -> Result<Vec<Newer>, ApiError> {
+pub async fn pending() -> Result<Vec<Newer>, ApiError> {
     match APT.run(&["--simulate", "--with-new-pkgs", "upgrade"], "").await {
         Ok(said) => Ok(said.lines().filter_map(newer).collect()),
         Err(DataplaneError::ToolMissing { .. }) => {
@@ -40,7 +40,7 @@ pub(crate) async fn pending() -> Result<Vec<Newer>, ApiError> {
 }
 
 /// The version of our package.
-pub(crate) async fn installed() -> Option<String> {
+pub async fn installed() -> Option<String> {
     DPKG.run(&["-W", "-f", "${Version}", PRODUCT], "")
         .await
         .ok()
@@ -48,20 +48,20 @@ pub(crate) async fn installed() -> Option<String> {
 }
 
 /// The version that an update through the API has replaced, and the level that the log had then.
-pub(crate) fn former() -> Option<(String, u32)> {
+pub fn former() -> Option<(String, u32)> {
     let said = jobs::said("former");
     let (version, level) = said.trim().split_once(' ')?;
     Some((version.to_owned(), level.parse().ok()?))
 }
 
 /// Whether the file of this program was replaced. See proc(5).
-pub(crate) fn is_replaced() -> bool {
+pub fn is_replaced() -> bool {
     std::fs::read_link("/proc/self/exe")
         .is_ok_and(|path| path.to_string_lossy().ends_with(" (deleted)"))
 }
 
 /// Debian itself says so only where unattended-upgrades is installed.
-pub(crate) fn needs_reboot() -> bool {
+pub fn needs_reboot() -> bool {
     let booted_s = clock::wall().as_secs().saturating_sub(crate::host::info().uptime.seconds);
     let is_new = |entry: std::fs::DirEntry| {
         entry.file_name().to_string_lossy().starts_with("vmlinuz-")
@@ -72,7 +72,7 @@ pub(crate) fn needs_reboot() -> bool {
 }
 
 /// The next step within the window. Each is tried once there, by the machine's own history; only a reboot waits for its turn.
-async fn step(local: &Local) -> Result<(), ApiError> {
+async fn step(local: &NodeContext) -> Result<(), ApiError> {
     let running = running(&local.store.state());
     let (set, now) = (&running.config.updates, clock::wall());
     let Some(open_s) = set.open_for(local_time(&running.config.system.timezone, now)) else {
@@ -96,7 +96,7 @@ async fn step(local: &Local) -> Result<(), ApiError> {
 }
 
 /// Runs until the store stops.
-pub(crate) async fn watch(local: Local) {
+pub(crate) async fn watch(local: NodeContext) {
     let mut told = None;
     while jobs::possible(&local).is_ok() && local.store.status().has_changed().is_ok() {
         clock::until(Some(clock::now() + LOOK)).await;

@@ -6,8 +6,8 @@ use crate::errors::propose_error;
 use crate::moves::STATUS_TIMEOUT;
 use api::ApiError;
 use gateway::clock;
-use gateway::ownership::statuses;
-use gateway::peer::Local;
+use gateway::cluster::ownership::statuses;
+use gateway::peer::NodeContext;
 use gateway::settings::document;
 use model::{Collection, NodeId, Revision};
 use raft_store::{Command, Expect, State};
@@ -37,14 +37,14 @@ struct Turn {
 }
 
 /// The turn that is taken, with its revision and age in seconds.
-fn turn(local: &Local, state: &State) -> Option<(Turn, Revision, u64)> {
+fn turn(local: &NodeContext, state: &State) -> Option<(Turn, Revision, u64)> {
     let document = state.document(Collection::Config, KEY)?;
     let age_s = local.store.now().as_secs().saturating_sub(document.at.as_secs());
     Some((document::read(document)?, document.modified, age_s))
 }
 
 /// Why the cluster cannot do without this node now.
-async fn objection(local: &Local, state: &State) -> Option<String> {
+async fn objection(local: &NodeContext, state: &State) -> Option<String> {
     if let Some(other) = turn(local, state).and_then(|(turn, ..)| state.node(turn.node)) {
         return Some(format!("it is the turn of node {}, until that is back", other.name));
     }
@@ -72,7 +72,7 @@ async fn objection(local: &Local, state: &State) -> Option<String> {
 }
 
 /// Ends the turn of this node, and its maintenance with it.
-async fn give_back(local: &Local, turn: Turn, at: Revision) -> Result<(), ApiError> {
+async fn give_back(local: &NodeContext, turn: Turn, at: Revision) -> Result<(), ApiError> {
     let ops = vec![document::delete(Collection::Config, KEY, Expect::Revision(at))];
     let also = vec![Command::DrainNode { node: turn.node, drained: turn.was_drained }];
     let act = Act::new("machine.back", format!("machine/{}", local.config.name));
@@ -83,8 +83,8 @@ async fn give_back(local: &Local, turn: Turn, at: Revision) -> Result<(), ApiErr
 }
 
 /// Hands groups over, then has the machine `reboot`, `shutdown`, or `restart` the daemon, some seconds later.
-pub(crate) async fn take_down(
-    local: Local,
+pub async fn take_down(
+    local: NodeContext,
     who: Who,
     action: &'static str,
     force: bool,
@@ -134,7 +134,7 @@ pub(crate) async fn take_down(
 }
 
 /// Gives the turn back when this node is there again. Runs until the store stops.
-pub(crate) async fn watch(local: Local) {
+pub(crate) async fn watch(local: NodeContext) {
     while local.store.status().has_changed().is_ok() {
         let own = turn(&local, &local.store.state()).filter(|(turn, ..)| turn.node == local.me);
         if let Some((turn, at, age_s)) = own

@@ -112,7 +112,7 @@ fn fits(record: &Brief, query: &AccountingQuery) -> bool {
 }
 
 /// One page of the records that a query asks for, newest first.
-pub(crate) fn page(state: &State, query: &AccountingQuery) -> AccountingPage {
+pub fn page(state: &State, query: &AccountingQuery) -> AccountingPage {
     let mut found: Vec<(Reverse<UnixMs>, &str)> = state
         .documents(Collection::RadiusAccounting)
         .filter_map(|(unique_id, document)| {

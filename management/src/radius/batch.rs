@@ -34,9 +34,9 @@ const ATTEMPTS_MAX: usize = 5;
 const PASSWORD_CHARS: usize = 8;
 
 /// Makes and removes batches.
-pub(crate) struct Maker {
-    pub(crate) journal: Journal,
-    pub(crate) store: Store,
+pub struct Maker {
+    pub journal: Journal,
+    pub store: Store,
 }
 
 /// Finds free names.
@@ -99,7 +99,7 @@ impl Maker {
     /// # Errors
     /// [`ApiError::Invalid`] by the fields of the dialect when the name is taken, or the users do not fit. After any other
     /// error the batch can be made again under the same name.
-    pub(crate) async fn make(
+    pub async fn make(
         &self,
         request: BatchRequest,
         who: &Who,
@@ -235,7 +235,7 @@ impl Maker {
     ///
     /// # Errors
     /// [`ApiError::NotFound`], or why the log did not take it.
-    pub(crate) async fn remove(
+    pub async fn remove(
         &self,
         name: &str,
         who: &Who,

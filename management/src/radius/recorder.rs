@@ -8,8 +8,8 @@ use crate::errors::{internal, propose_error, refused};
 use api::ApiError;
 use api::types::radius::{AccountingReport, PostAuth};
 use gateway::clock;
-use gateway::proposer::LogClient;
 use gateway::settings::document;
+use gateway::subscribers::proposer::LogClient;
 use model::{Collection, UnixMs};
 use raft_store::{
     Command, Committed, DocKey, DocumentOp, Expect, ProposeError, Refusal, State, Store,
@@ -30,7 +30,7 @@ const GIVE_UP: Duration = Duration::from_secs(3);
 const CATCH_UP: Duration = Duration::from_millis(500);
 
 /// What a RADIUS server told.
-pub(crate) enum Entry {
+pub enum Entry {
     /// About a session.
     Session(Box<AccountingReport>),
     /// The outcome of an authentication.
@@ -50,7 +50,7 @@ pub(crate) struct Recorder {
 
 impl Recorder {
     /// Starts the task that writes; it ends with the recorder.
-    pub(crate) fn start(store: Store) -> Self {
+    pub fn start(store: Store) -> Self {
         let (queue, inbox) = mpsc::channel(QUEUE_MAX);
         tokio::spawn(run(store, inbox));
         Self { queue }
@@ -60,7 +60,7 @@ impl Recorder {
     ///
     /// # Errors
     /// When the log did not take it, or nobody knows. Saying it again is harmless.
-    pub(crate) async fn keep(&self, entry: Entry) -> Result<bool, ApiError> {
+    pub async fn keep(&self, entry: Entry) -> Result<bool, ApiError> {
         let (done, outcome) = oneshot::channel();
         let full = |_| ApiError::Overloaded { retry_after_s: 1 };
         self.queue.try_send(Item { entry, done }).map_err(full)?;

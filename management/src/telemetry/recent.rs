@@ -38,7 +38,7 @@ impl Recent {
 }
 
 /// The newest lines, newest first.
-pub(crate) fn recent(limit: usize) -> Vec<LogLine> {
+pub fn recent(limit: usize) -> Vec<LogLine> {
     RECENT.newest(limit)
 }
 

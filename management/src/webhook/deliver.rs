@@ -8,7 +8,7 @@ use api::ApiError;
 use api::types::event::{EventId, SubscriberEvent};
 use api::types::webhook::WebhookFailing;
 use gateway::clock;
-use gateway::peer::Local;
+use gateway::peer::NodeContext;
 use gateway::settings::settings;
 use model::Tick;
 use std::collections::BTreeMap;
@@ -37,7 +37,7 @@ fn pause(failed: u32) -> Duration {
 }
 
 /// Runs on every node, delivers on the leader.
-pub async fn run(local: Local) {
+pub async fn run(local: NodeContext) {
     let poster = match Poster::new() {
         Ok(poster) => poster,
         Err(cause) => {
@@ -55,7 +55,7 @@ pub async fn run(local: Local) {
 }
 
 /// Serves all webhooks. Dropping it ends them: what was in the air is posted again by the next leader.
-async fn lead(local: &Local, poster: &Poster) {
+async fn lead(local: &NodeContext, poster: &Poster) {
     // The cursors that the last leader has written must be here before they are read.
     while local.store.read_index().await.is_err() {
         clock::until(Some(clock::now() + LOOK)).await;

@@ -9,7 +9,7 @@ use api::types::webhook::{
     DeadLetter, DeadLetterList, DeadLetterQuery, Webhook, WebhookCreated, WebhookDeleted,
     WebhookFailing, WebhookList, WebhookRequest,
 };
-use gateway::peer::Local;
+use gateway::peer::NodeContext;
 use gateway::settings::document;
 use model::{Collection, Revision, Secret};
 use raft_store::{Command, DocKey, DocumentBatch, DocumentOp, Expect, State};
@@ -78,12 +78,12 @@ pub(super) fn hooks(state: &State) -> BTreeMap<String, (Hook, Cursor)> {
 
 /// Webhooks as this node can read and propose them.
 #[derive(Clone)]
-pub(crate) struct Webhooks {
-    pub(super) local: Local,
+pub struct Webhooks {
+    pub(super) local: NodeContext,
 }
 
 impl Webhooks {
-    pub(crate) fn new(local: Local) -> Self {
+    pub fn new(local: NodeContext) -> Self {
         Self { local }
     }
 
@@ -91,7 +91,7 @@ impl Webhooks {
         Ok(Journal::new(&self.local).commit(who, write, act).await?.revision)
     }
 
-    pub(crate) fn list(&self, state: &State) -> (WebhookList, Meta) {
+    pub fn list(&self, state: &State) -> (WebhookList, Meta) {
         let mut dead: BTreeMap<String, usize> = BTreeMap::new();
         for (_, document) in state.documents(Collection::WebhookDeadLetter) {
             if let Ok(letter) = decoded::<Letter>(&document.value) {
@@ -114,7 +114,7 @@ impl Webhooks {
     }
 
     /// `ids` and `secret` are random, and for a repeated `Idempotency-Key` those of the first time.
-    pub(crate) async fn add(
+    pub async fn add(
         &self,
         request: WebhookRequest,
         ids: [u8; 32],
@@ -150,7 +150,7 @@ impl Webhooks {
         Err(ApiError::conflict("no free id was found; try again"))
     }
 
-    pub(crate) async fn delete(
+    pub async fn delete(
         &self,
         state: &State,
         id: &str,
@@ -170,7 +170,7 @@ impl Webhooks {
         Ok((WebhookDeleted { id: id.to_owned() }, Meta::at(revision)))
     }
 
-    pub(crate) fn dead_letters(
+    pub fn dead_letters(
         &self,
         state: &State,
         query: &DeadLetterQuery,
@@ -191,7 +191,7 @@ impl Webhooks {
         Ok((list, Meta::at(state.applied())))
     }
 
-    pub(crate) async fn delete_letter(
+    pub async fn delete_letter(
         &self,
         state: &State,
         id: &str,

@@ -5,7 +5,7 @@ use super::files::at;
 use gateway::clock;
 use gateway::config::Config;
 use gateway::member::{raft_timing, store_config};
-use gateway::peer::{Local, Request};
+use gateway::peer::{NodeContext, Request};
 use model::{ClusterId, Node, NodeId};
 use raft_store::files::{sync_parent, write_private};
 use raft_store::{Identity, OpenError, ask_member};
@@ -113,7 +113,7 @@ pub(super) fn set_aside(config: &Config) -> Result<(), DaemonError> {
 }
 
 /// Keeps the file of members up to date.
-pub(super) async fn remember_members(local: Local, data_dir: PathBuf) {
+pub(super) async fn remember_members(local: NodeContext, data_dir: PathBuf) {
     let path = data_dir.join(MEMBERS_FILE);
     let mut raft = local.store.status();
     let mut known = BTreeMap::new();

@@ -11,11 +11,11 @@ use gateway::member::Member;
 use gateway::peer::Request;
 use gateway::settings::settings;
 use management::config::Amendment;
-use management::http::extract::OptionalBody;
-use management::operations::confirm::open_window;
 use management::process::Membership as _;
 use model::{Collection, NodeRole};
 use serde_json::{Value, json};
+use server::http::extract::OptionalBody;
+use server::operations::confirm::open_window;
 use std::sync::Arc;
 use std::time::Duration;
 

@@ -8,7 +8,7 @@ use api::types::event::{EventId, EventKind, EventQuery, StreamItem, SubscriberEv
 use api::types::webhook::{DeadLetterQuery, WebhookRequest};
 use api::types::{AuditQuery, RateRequest};
 use gateway::member::Member;
-use gateway::proposer::{OpOutcome, Proposer};
+use gateway::subscribers::proposer::{OpOutcome, Proposer};
 use model::{Attachment, MacAddr, PortId, Revision, Secret, SessionId, Vlans};
 use raft_store::{OpReply, PppoeUp, SessionOp};
 use serde_json::json;

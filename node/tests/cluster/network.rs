@@ -5,9 +5,9 @@ use crate::events::dial;
 use crate::trio::{Trio, eventually};
 use api::types::RateRequest;
 use api::types::network::{DisconnectByInterface, PageQuery};
-use management::http::extract::{Body, NoQuery, PathArg};
-use management::operations::network;
-use management::operations::subscribers::{set_subscriber_rate, subscriber_totals};
+use server::http::extract::{Body, NoQuery, PathArg};
+use server::operations::network;
+use server::operations::subscribers::{set_subscriber_rate, subscriber_totals};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn shaping_tags_and_translation_are_the_same_on_every_node() {

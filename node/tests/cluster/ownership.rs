@@ -2,8 +2,8 @@
 
 use crate::trio::{Trio, eventually};
 use gateway::clock;
-use gateway::fitness::Fault;
-use gateway::ownership::SwitchError;
+use gateway::cluster::ownership::SwitchError;
+use gateway::eligibility::Fault;
 use model::MoveReason;
 use std::time::Duration;
 

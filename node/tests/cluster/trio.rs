@@ -5,7 +5,7 @@ use api::types::{AdminInit, GroupInit, InitRequest, JoinTokenRequest, LoginReque
 use axum::extract::State;
 use gateway::clock;
 use gateway::config::{AccessConfig, Config, DataplaneConfig, Profile};
-use gateway::fitness::Fault;
+use gateway::eligibility::Fault;
 use gateway::member::Member;
 use management::process::Membership as _;
 use management::service::Api;

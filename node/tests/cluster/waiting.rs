@@ -2,7 +2,7 @@
 
 use crate::trio::{Trio, eventually};
 use gateway::clock;
-use gateway::fitness::Fault;
+use gateway::eligibility::Fault;
 use model::{Attachment, MacAddr, NodeId, PortId, Vlans};
 use std::net::Ipv4Addr;
 use std::time::Duration;

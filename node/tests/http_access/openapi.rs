@@ -2,6 +2,6 @@
 fn the_committed_document_is_what_the_code_says() {
     let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/openapi/tandem.json");
     let committed = std::fs::read_to_string(path).unwrap();
-    let current = management::http::openapi().to_pretty_json().unwrap() + "\n";
+    let current = server::http::openapi().to_pretty_json().unwrap() + "\n";
     assert!(committed == current, "run: cargo xtask openapi");
 }

@@ -2,7 +2,7 @@
 
 use crate::stock::Stock;
 use futures::{SinkExt as _, StreamExt as _};
-use gateway::fitness::Fault;
+use gateway::eligibility::Fault;
 use raft_store::node_name;
 use serde_json::{Value, json};
 use std::time::Duration;

@@ -86,7 +86,7 @@ impl Stock {
     pub(crate) async fn start() -> Self {
         let zone = json!({ "dns_server": "127.0.0.1:1", "tsig_key": "k", "tsig_secret": "c2VjcmV0", "forward_zone": "example" });
         let countries =
-            concat!(env!("CARGO_MANIFEST_DIR"), "/../gateway/src/countries/sample.mmdb");
+            concat!(env!("CARGO_MANIFEST_DIR"), "/../gateway/src/kernel/geoip/sample.mmdb");
         let settings = [
             ("api.freeradius.token", json!(TOKEN)),
             ("api.purenas.key", json!(TOKEN)),

@@ -216,7 +216,7 @@ async fn open_pages(stranger: &HttpsClient) {
     assert_eq!(kind, "text/plain; version=0.0.4; charset=utf-8");
     assert!(metrics.contains("\ntandem_sessions"), "{metrics}");
     let document: Value = serde_json::from_str(&page("/api/openapi.json").await.1).unwrap();
-    assert_eq!(document, serde_json::to_value(management::http::openapi()).unwrap());
+    assert_eq!(document, serde_json::to_value(server::http::openapi()).unwrap());
     let (_, docs) = page("/api/docs/").await;
     assert!(docs.contains("swagger-ui"), "{docs}");
     assert!(!docs.contains("://"), "the page loads something from afar: {docs}");

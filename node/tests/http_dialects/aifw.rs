@@ -19,7 +19,7 @@ pub(crate) fn filled(path: &str, with: &str) -> String {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn every_row_of_the_reference_is_served_or_declined() {
-    let document = serde_json::to_value(management::http::openapi()).unwrap();
+    let document = serde_json::to_value(server::http::openapi()).unwrap();
     let mut all = BTreeMap::new();
     for (path, item) in document["paths"].as_object().unwrap() {
         for (method, operation) in item.as_object().unwrap() {

@@ -100,7 +100,7 @@ impl Node {
 
     fn of(daemon: Arc<Daemon>, dir: TempDir) -> Self {
         let api = daemon.api();
-        Self { router: management::http::routers(api.clone()).own, api, daemon, _dir: dir }
+        Self { router: server::http::routers(api.clone()).own, api, daemon, _dir: dir }
     }
 
     fn state(&self) -> Arc<raft_store::State> {

@@ -7,12 +7,12 @@ use api::types::config::{
     ArchiveList, CommitRequest, CompareResponse, ConfigView, DeleteRequest, HistoryQuery,
     RollbackRequest, SetRequest,
 };
-use management::http::extract::{Body, NoQuery, OptionalBody};
-use management::operations::config::{
+use serde_json::{Value, json};
+use server::http::extract::{Body, NoQuery, OptionalBody};
+use server::operations::config::{
     commit_config, compare_config, delete_config, discard_config, list_config_versions,
     load_config, rollback_config, set_config, show_config,
 };
-use serde_json::{Value, json};
 use std::time::Duration;
 
 /// The tree that runs.

@@ -5,9 +5,9 @@ use crate::config::Node;
 use api::ApiError;
 use api::types::firewall::{Rule, RuleAction, RuleRequest};
 use management::caller::Caller;
-use management::http::extract::{Body, NoQuery, PathArg};
-use management::operations::firewall::{create_rule, delete_rule, list_rules, show_system_rules};
 use serde_json::json;
+use server::http::extract::{Body, NoQuery, PathArg};
+use server::operations::firewall::{create_rule, delete_rule, list_rules, show_system_rules};
 
 fn block(dst_port: &str) -> RuleRequest {
     let (action, protocol) = (json!("block"), json!("tcp"));

@@ -5,15 +5,15 @@ use crate::site::Site;
 use api::ApiError;
 use api::types::config::{CommitRequest, ConfigView, DeleteRequest, HistoryQuery, SetRequest};
 use gateway::settings::settings;
-use management::http::extract::{Body, NoQuery, OptionalBody, PathArg};
-use management::operations::config::{
+use model::Collection;
+use serde_json::{Value, json};
+use server::http::extract::{Body, NoQuery, OptionalBody, PathArg};
+use server::operations::config::{
     commit_config, compare_config, delete_config, discard_config, list_config_versions,
     load_config, set_config, show_config, show_config_candidate, show_config_version,
 };
-use management::operations::dhcp::create_reservation;
-use management::operations::firewall::create_rule;
-use model::Collection;
-use serde_json::{Value, json};
+use server::operations::dhcp::create_reservation;
+use server::operations::firewall::create_rule;
 use std::time::Duration;
 
 /// Most octets of the log for one small change: what changes, three times over, its audit record and the envelopes.

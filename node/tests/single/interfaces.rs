@@ -6,13 +6,13 @@ use crate::site::Site;
 use api::ApiError;
 use api::types::config::{CommitRequest, SetRequest};
 use api::types::interface::{InterfaceRequest, NodeQuery, RoleRequest, Vlan, VlanRequest};
-use management::http::extract::{Body, OptionalBody, PathArg, Read};
-use management::operations::config::{commit_config, set_config};
-use management::operations::interfaces::{
+use serde_json::json;
+use server::http::extract::{Body, OptionalBody, PathArg, Read};
+use server::operations::config::{commit_config, set_config};
+use server::operations::interfaces::{
     interface_settings, list_interface_details, set_interface, set_interface_role,
 };
-use management::operations::vlans::{create_vlan, delete_vlan, list_vlan_table, update_vlan};
-use serde_json::json;
+use server::operations::vlans::{create_vlan, delete_vlan, list_vlan_table, update_vlan};
 
 /// Of the node that is asked.
 fn here() -> Read<NodeQuery> {

@@ -11,11 +11,11 @@ use api::types::dhcp::{
 use api::types::network::PageQuery;
 use api::types::route::StaticRouteRequest;
 use management::caller::Caller;
-use management::http::extract::{Body, NoQuery, OptionalBody, PathArg};
-use management::operations::config::{commit_config, set_config};
-use management::operations::{dhcp, static_routes};
 use model::MacAddr;
 use serde_json::{Value, json};
+use server::http::extract::{Body, NoQuery, OptionalBody, PathArg};
+use server::operations::config::{commit_config, set_config};
+use server::operations::{dhcp, static_routes};
 use std::net::Ipv4Addr;
 
 const ADDRESS: Ipv4Addr = Ipv4Addr::new(100, 65, 77, 7);

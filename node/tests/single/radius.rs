@@ -137,7 +137,7 @@ async fn reports_that_come_together_share_entries_of_the_log() {
     const SESSIONS: usize = 150;
     let site = start().await;
     // Over connections they would come one after the other.
-    let router = management::http::routers(site.daemon.api()).own;
+    let router = server::http::routers(site.daemon.api()).own;
     let tell = |report: Value| {
         let request = Request::post("/api/v1/accounting/")
             .header("authorization", format!("Bearer {TOKEN}"))

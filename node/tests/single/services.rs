@@ -10,9 +10,9 @@ use api::types::dns::{DnsPatternRequest, DnsSettings};
 use api::types::ntp::TimeSettings;
 use axum::Router;
 use axum::routing::get;
-use management::http::extract::{Body, NoQuery, PathArg};
-use management::operations::dns::{self, blocklists, records};
-use management::operations::time;
+use server::http::extract::{Body, NoQuery, PathArg};
+use server::operations::dns::{self, blocklists, records};
+use server::operations::time;
 
 fn source(address: &str) -> TimeSourceConfig {
     let address = address.to_owned();

@@ -2,7 +2,7 @@
 
 use gateway::clock;
 use gateway::member::Member;
-use gateway::proposer::{OpOutcome, Proposer};
+use gateway::subscribers::proposer::{OpOutcome, Proposer};
 use model::{Attachment, Authorisation, MacAddr, PortId, Secret, Session, Terms, Vlans};
 use radius::server::Received;
 use radius::{Attributes, Code};

@@ -3,8 +3,8 @@
 use api::types::CredentialKind;
 use api::{PermissionSet, ReadLevel};
 use management::caller::{Caller, IfMatch};
-use management::http::extract::Read;
 use model::ApiRole;
+use server::http::extract::Read;
 
 /// An administrator.
 pub(crate) fn ann() -> Caller {

@@ -23,7 +23,7 @@ impl Operation {
 
 /// All of them.
 pub(crate) fn operations() -> Vec<Operation> {
-    let document = serde_json::to_value(management::http::openapi()).unwrap();
+    let document = serde_json::to_value(server::http::openapi()).unwrap();
     let mut all = Vec::new();
     for (path, item) in document["paths"].as_object().unwrap() {
         for (method, operation) in item.as_object().unwrap() {

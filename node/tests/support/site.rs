@@ -5,8 +5,6 @@ use crate::ports::free;
 use api::types::config::{CommitRequest, SetRequest};
 use api::{Client, ClientConfig, TlsTrust};
 use axum::extract::State;
-use management::http::extract::{Body, OptionalBody};
-use management::operations::config::{commit_config, set_config};
 use management::service::Api;
 use model::{Collection, Revision, Secret};
 use node::daemon::Daemon;
@@ -14,6 +12,8 @@ use node::dev::{self, DevArgs};
 use raft_store::{Command, DocKey, DocumentOp, Expect};
 use reqwest::header::HeaderMap;
 use serde_json::{Value, json};
+use server::http::extract::{Body, OptionalBody};
+use server::operations::config::{commit_config, set_config};
 use std::sync::Arc;
 use std::time::Duration;
 

@@ -11,7 +11,7 @@ use std::fs;
 use std::net::Ipv4Addr;
 
 /// It has the lab's [`TARGET`] in NZ, and other addresses in IS.
-const FILE: &[u8] = include_bytes!("../../../../gateway/src/countries/sample.mmdb");
+const FILE: &[u8] = include_bytes!("../../../../gateway/src/kernel/geoip/sample.mmdb");
 
 /// The same with the two countries in each other's place.
 fn swapped() -> Vec<u8> {

@@ -4,7 +4,7 @@ use super::{Firewall, assert_fields};
 use api::types::config::{CommitRequest, SetRequest};
 use serde_json::{Value, json};
 
-const FILE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../gateway/src/countries/sample.mmdb");
+const FILE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../gateway/src/kernel/geoip/sample.mmdb");
 
 impl Firewall {
     /// Sets what AiFw has no form for.

@@ -88,7 +88,7 @@ fn last_word(name: &str) -> &str {
 
 impl Generator {
     pub(crate) fn new() -> Self {
-        let document = serde_json::to_value(management::http::openapi()).unwrap();
+        let document = serde_json::to_value(server::http::openapi()).unwrap();
         Self { document, operations: operations(), known: BTreeMap::new() }
     }
 

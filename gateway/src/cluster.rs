@@ -1,0 +1,8 @@
+//! Cluster coordination: group ownership, Raft membership, drain, step-down, disk health and cluster time.
+
+pub mod disk;
+pub mod drain;
+pub mod ownership;
+pub mod raft_membership;
+pub(crate) mod step_down;
+pub mod time;

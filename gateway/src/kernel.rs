@@ -1,0 +1,10 @@
+//! Kernel programming: keeps the data plane in sync with the replicated state.
+
+pub mod firewall_log;
+pub mod geoip;
+pub mod intergroup_routes;
+pub mod links;
+pub mod nat_sync;
+pub mod programmer;
+pub mod repair;
+pub mod vrid_conflicts;

@@ -1,0 +1,4 @@
+//! Interfaces, static routes and multi-WAN uplinks.
+
+pub mod interfaces;
+pub mod uplinks;

@@ -1,0 +1,137 @@
+//! What tells switches and routers that the group lives here now: adverts, gratuitous ARP, an unsolicited neighbour
+//! advertisement, and a frame from the virtual MAC in each VLAN, at once and then repeated.
+
+use crate::subscribers::access::{ipv6_announcement, serves_ipv6};
+use ether::{Arp, Frame, ethertype};
+use model::{Group, GroupService, MacAddr, Pool, PortId, Tick, Vlans};
+use raft_store::State;
+use std::collections::BTreeSet;
+use std::net::Ipv4Addr;
+use vrrp::AnnouncerConfig;
+
+/// Frames to send on all access ports and on the core port.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Frames {
+    /// To each access port.
+    pub access: Vec<Vec<u8>>,
+    /// To the core port.
+    pub core: Vec<Vec<u8>>,
+}
+
+/// The announcing of one group on its owner.
+pub struct Announcer {
+    /// To subscribers; none without a gateway.
+    access: Option<vrrp::Announcer>,
+    core: vrrp::Announcer,
+}
+
+/// The VLANs in which a group has sessions, each with its access port. A switch learns the place of the virtual MAC by VLAN, for PPPoE
+/// too, which has no ARP.
+pub struct Tagged {
+    vmac: MacAddr,
+    address: Option<Ipv4Addr>,
+    /// One of each outer tag first: most switches learn by that alone.
+    vlans: Vec<(PortId, Vlans)>,
+}
+
+impl Tagged {
+    /// Looks for them, which takes time that grows with their number.
+    #[must_use]
+    pub fn of(group: &Group, state: &State) -> Self {
+        let lines = state.lines_of(group.id).map(|line| (line.port, line.vlans));
+        let lines = lines.filter(|(_, vlans)| *vlans != Vlans::NONE);
+        let mut outer = BTreeSet::new();
+        let is_first = |(port, vlans): &(PortId, Vlans)| outer.insert((*port, vlans.outer));
+        let (mut vlans, others): (Vec<_>, Vec<_>) = lines.partition(is_first);
+        vlans.extend(others);
+        let address = arp_addresses(group, state).first().copied();
+        Self { vmac: group.virtual_mac(), address, vlans }
+    }
+
+    /// A gratuitous ARP request for each VLAN, with its port. One is enough: hosts know the virtual MAC already.
+    pub fn frames(&self) -> impl Iterator<Item = (PortId, Vec<u8>)> + '_ {
+        self.address.into_iter().flat_map(move |ip| {
+            self.vlans.iter().map(move |(port, vlans)| (*port, gratuitous(self.vmac, ip, *vlans)))
+        })
+    }
+}
+
+impl Announcer {
+    /// Builds the frames of `group`.
+    #[must_use]
+    pub fn new(group: &Group, state: &State) -> Self {
+        let gateways: BTreeSet<Ipv4Addr> =
+            state.pools().filter(|p| p.group == group.id).filter_map(Pool::own_gateway).collect();
+        let access = gateways.first().map(|first| {
+            let all = gateways.iter().copied().collect();
+            let mut cfg = AnnouncerConfig::new(group.vrid, *first, all);
+            let asked = arp_addresses(group, state);
+            let tell = |ip: &Ipv4Addr| gratuitous(group.virtual_mac(), *ip, Vlans::NONE);
+            cfg.greetings = asked.iter().map(tell).collect();
+            vrrp::Announcer::new(cfg)
+        });
+        let core = group.core_address;
+        let mut core = AnnouncerConfig::new(group.vrid, core, vec![core]);
+        core.greetings.extend(serves_ipv6(group, state).then(|| ipv6_announcement(group)));
+        Self { access, core: vrrp::Announcer::new(core) }
+    }
+
+    /// The first announcement, to be sent the moment the fence is open.
+    pub fn start(&mut self, now: Tick) -> Frames {
+        let access = self.access.as_mut().map(|access| access.start(now));
+        Frames { access: access.unwrap_or_default(), core: self.core.start(now) }
+    }
+
+    /// What is due.
+    pub fn step(&mut self, now: Tick) -> Frames {
+        let access = self.access.as_mut().map(|access| access.step(now));
+        Frames { access: access.unwrap_or_default(), core: self.core.step(now) }
+    }
+
+    /// When [`Announcer::step`] is next due.
+    #[must_use]
+    pub fn deadline(&self) -> Option<Tick> {
+        let access = self.access.as_ref().and_then(vrrp::Announcer::deadline);
+        access.into_iter().chain(self.core.deadline()).min()
+    }
+}
+
+/// What subscribers ask for by ARP; without any such, the gateways, for the switches.
+fn arp_addresses(group: &Group, state: &State) -> BTreeSet<Ipv4Addr> {
+    let dhcp: BTreeSet<Ipv4Addr> =
+        state.pools_of(group.id, GroupService::Dhcp).filter_map(Pool::own_gateway).collect();
+    if !dhcp.is_empty() {
+        return dhcp;
+    }
+    state.pools().filter(|p| p.group == group.id).filter_map(Pool::own_gateway).collect()
+}
+
+fn gratuitous(vmac: MacAddr, ip: Ipv4Addr, vlans: Vlans) -> Vec<u8> {
+    let payload = Arp::gratuitous(vmac, ip).emit();
+    Frame {
+        dst: MacAddr::BROADCAST,
+        src: vmac,
+        vlans,
+        s_tag: vlans.has_service_tag(),
+        ethertype: ethertype::ARP,
+        payload: &payload,
+    }
+    .emit()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_announcement_has_the_tags_of_the_subscribers_behind_it() {
+        let rows = [(0, 0, false), (100, 0, false), (200, 20, true)];
+        for (outer, inner, s_tag) in rows {
+            let vlans = Vlans { outer, inner };
+            let octets =
+                gratuitous(MacAddr::virtual_router(51), Ipv4Addr::new(100, 65, 0, 1), vlans);
+            let frame = Frame::parse(&octets).expect("our own frame");
+            assert_eq!((frame.vlans, frame.s_tag), (vlans, s_tag), "{vlans}");
+        }
+    }
+}

@@ -1,0 +1,436 @@
+//! An hour without an accounting server, in virtual time: the log, the queue and the client as they are, and a server
+//! that falls silent.
+
+use super::*;
+use crate::subscribers::radius::sessions::{WORTH_TELLING, due, interim};
+use ::radius::server::Received;
+use ::radius::{Action, Attributes, Client, Code, Config, Event, Server, Token, Value, attr};
+use model::{
+    Attachment, Authorisation, ClusterId, DownReason, Epoch, Group, GroupId, GroupService, MacAddr,
+    Node, NodeRole, Placement, Pool, PortId, Rate, Revision, Secret, SessionId, Usage, Vlans,
+};
+use raft_store::{
+    AccountingUpdate, Bootstrap, Command, Entry, OpReply, PppoeUp, Reply, SessionBatch, SessionOp,
+};
+use std::collections::VecDeque;
+use std::net::{Ipv4Addr, SocketAddr};
+
+const GROUP: GroupId = GroupId(1);
+/// Replicated time when virtual time begins.
+const WALL_MS: u64 = 1_700_000_000_000;
+/// Time between two looks of a driver.
+const STEP_MS: u64 = 200;
+const MINUTE_MS: u64 = 60_000;
+const HOUR_MS: u64 = 60 * MINUTE_MS;
+/// Subscribers when the server falls silent.
+const SESSIONS: u64 = 1_000;
+/// While it is silent, one comes and one goes each so often.
+const CHURN_MS: u64 = 2_000;
+const INTERIM_S: u32 = 600;
+/// Time between two looks for interim updates that are due.
+const INTERIM_LOOK_MS: u64 = 10_000;
+
+/// What the server was told.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+struct Told {
+    at_ms: u64,
+    status: u32,
+    event_s: u32,
+    delay_s: u32,
+    time_s: Option<u32>,
+    octets: Option<u32>,
+}
+
+struct Accountant {
+    address: SocketAddr,
+    secret: Secret,
+    answers: bool,
+    /// By Acct-Session-Id, in the order of their arrival.
+    told: BTreeMap<String, Vec<Told>>,
+}
+
+impl Accountant {
+    fn hear(&mut self, payload: &[u8], now_ms: u64) -> Option<Vec<u8>> {
+        if !self.answers {
+            return None;
+        }
+        let request = Received::open(payload, &self.secret).unwrap();
+        let attributes = &request.packet.attributes;
+        let number = |id| attributes.get(id).map(|octets| u32::read(octets).unwrap());
+        let told = Told {
+            at_ms: now_ms,
+            status: number(attr::ACCT_STATUS_TYPE).unwrap(),
+            event_s: number(attr::EVENT_TIMESTAMP).unwrap(),
+            delay_s: number(attr::ACCT_DELAY_TIME).unwrap_or(0),
+            time_s: number(attr::ACCT_SESSION_TIME),
+            octets: number(attr::ACCT_INPUT_OCTETS),
+        };
+        let session = attributes.get(attr::ACCT_SESSION_ID).unwrap().to_vec();
+        self.told.entry(String::from_utf8(session).unwrap()).or_default().push(told);
+        let none = Attributes::default();
+        Some(request.answer(Code::AccountingResponse, &none, &self.secret).unwrap())
+    }
+}
+
+/// What a question is about.
+enum Asked {
+    Logged(AccountingKey),
+    Interim { session: SessionId, until: Tick },
+}
+
+/// The part of a node that speaks to accounting servers.
+struct Speaker {
+    me: NodeId,
+    courier: Courier,
+    client: Client,
+    asked: BTreeMap<Token, Asked>,
+    questions: u64,
+    /// When it next looks at the log though nothing happens.
+    look_at: Option<Tick>,
+}
+
+impl Speaker {
+    fn new(me: u64, server: &Accountant) -> Self {
+        let server = Server { address: server.address, secret: server.secret.clone() };
+        let client = Client::new(Config::accounting(vec![server]));
+        let (courier, asked) = (Courier::default(), BTreeMap::new());
+        Self { me: NodeId(me), courier, client, asked, questions: 0, look_at: Some(Tick::ZERO) }
+    }
+
+    fn ask(&mut self, about: Asked, request: Request, now: Tick, server: &mut Accountant) {
+        self.questions += 1;
+        let token = Token(self.questions);
+        self.asked.insert(token, about);
+        let random = [self.questions.to_be_bytes(), now.as_ms().to_be_bytes()].concat();
+        let random = random.try_into().unwrap();
+        self.step(Event::Submit { token, request, random }, now, server);
+    }
+
+    fn step(&mut self, event: Event<'_>, now: Tick, server: &mut Accountant) {
+        let mut actions = VecDeque::from(self.client.step(event, now));
+        while let Some(action) = actions.pop_front() {
+            match action {
+                Action::Send { socket, payload, .. } => {
+                    let Some(octets) = server.hear(&payload, now.as_ms()) else { continue };
+                    let answer = Event::Datagram { socket, from: server.address, octets: &octets };
+                    actions.extend(self.client.step(answer, now));
+                }
+                Action::Answered { token, answer } => self.over(token, &Ok(answer), now),
+                Action::GaveUp { token, why } => self.over(token, &Err(why), now),
+                Action::ServerDown(_) | Action::ServerUp(_) | Action::Drop(_) => {}
+            }
+        }
+    }
+
+    fn over(&mut self, token: Token, outcome: &Outcome, now: Tick) {
+        if let Some(Asked::Logged(key)) = self.asked.remove(&token) {
+            self.courier.answered(key, outcome, now);
+            self.look_at = Some(now);
+        }
+    }
+
+    /// Takes back interim updates that are no news any more.
+    fn forget_interims(&mut self, state: &State, now: Tick, server: &mut Accountant) {
+        let is_over = |asked: &Asked| match asked {
+            Asked::Logged(_) => false,
+            Asked::Interim { session, until } => *until <= now || state.session(*session).is_none(),
+        };
+        let over: Vec<Token> = self
+            .asked
+            .iter()
+            .filter(|(_, asked)| is_over(asked))
+            .map(|(token, _)| *token)
+            .collect();
+        for token in over {
+            self.asked.remove(&token);
+            self.step(Event::Cancel(token), now, server);
+        }
+    }
+}
+
+/// A subscriber as it really was.
+struct Subscriber {
+    name: String,
+    id: SessionId,
+    began_ms: u64,
+    ended_ms: Option<u64>,
+}
+
+struct World {
+    now_ms: u64,
+    state: State,
+    revision: u64,
+    epoch: Epoch,
+    server: Accountant,
+    /// The node that owns the group.
+    owner: Speaker,
+    subscribers: Vec<Subscriber>,
+    /// Most records that waited at one time.
+    waited: usize,
+}
+
+fn carried(session: SessionId) -> Usage {
+    Usage { octets_up: session.0 % 1_000_000, ..Usage::default() }
+}
+
+fn bootstrap() -> Bootstrap {
+    let node = |id: u64| Node {
+        id: NodeId(id),
+        name: format!("n{id}"),
+        role: NodeRole::Data,
+        raft_addr: "127.0.0.1:1".parse().unwrap(),
+        lease_addr: "127.0.0.1:1".parse().unwrap(),
+        api_addr: "127.0.0.1:1".parse().unwrap(),
+    };
+    let group = Group {
+        id: GROUP,
+        name: "g".into(),
+        vrid: 51,
+        core_address: Ipv4Addr::new(10, 0, 0, 1),
+        core_prefix_len: 24,
+        preferred: vec![],
+        placement: Placement::default(),
+        ac_name: "bng".into(),
+        services: vec![GroupService::Pppoe],
+        owner: None,
+        epoch: Epoch(0),
+        revision: Revision(0),
+    };
+    let pool = Pool {
+        name: "homes".into(),
+        group: GROUP,
+        service: GroupService::Pppoe,
+        range: "100.64.0.2-100.64.255.254".parse().unwrap(),
+        prefix_len: 16,
+        gateway: Ipv4Addr::new(100, 64, 0, 1),
+        dns: vec![],
+        lease_s: 3600,
+        nat: None,
+        rate: Rate::default(),
+        reservations: Default::default(),
+        ipv6: None,
+        relays: BTreeMap::new(),
+    };
+    Bootstrap {
+        level: raft_store::LEVEL_SUPPORTED,
+        cluster_id: ClusterId("test".into()),
+        nodes: (1..=3).map(node).collect(),
+        groups: vec![group],
+        pools: vec![pool],
+        subscribers: vec![],
+        api_users: vec![],
+        jwt_secret: Secret::new("s"),
+        cookie_key: [7; 32],
+    }
+}
+
+impl World {
+    fn new() -> Self {
+        let address = "192.0.2.10:1813".parse().unwrap();
+        let secret = Secret::new("shared with it");
+        let server = Accountant { address, secret, answers: true, told: BTreeMap::new() };
+        let mut world = Self {
+            now_ms: 0,
+            state: State::new(),
+            revision: 0,
+            epoch: Epoch(0),
+            owner: Speaker::new(0, &server),
+            server,
+            subscribers: vec![],
+            waited: 0,
+        };
+        world.commit(Command::Bootstrap(Box::new(bootstrap())));
+        world.take_over(1);
+        world
+    }
+
+    fn now(&self) -> Tick {
+        Tick::from_ms(self.now_ms)
+    }
+
+    fn wall(&self) -> UnixMs {
+        UnixMs(WALL_MS + self.now_ms)
+    }
+
+    fn commit(&mut self, command: Command) -> Reply {
+        self.revision += 1;
+        let entry = Entry { at: self.wall(), client: None, trace: None, command };
+        let (reply, _) = self.state.apply(Revision(self.revision), &entry);
+        assert!(!matches!(reply, Reply::Refused(_)), "{reply:?}");
+        self.waited = self.waited.max(self.state.accounting_len());
+        self.owner.look_at = Some(self.now());
+        reply
+    }
+
+    /// The owner is gone with all that it had under way, and another node goes on.
+    fn take_over(&mut self, node: u64) {
+        self.epoch.0 += 1;
+        self.owner = Speaker::new(node, &self.server);
+        self.commit(Command::Acquire { group: GROUP, node: NodeId(node), epoch: self.epoch });
+    }
+
+    fn op(&mut self, op: SessionOp) -> OpReply {
+        let (node, epoch) = (self.owner.me, self.epoch);
+        let batch = SessionBatch { group: GROUP, node, epoch, ops: vec![op] };
+        let Reply::Sessions(mut replies) = self.commit(Command::Sessions(batch)) else {
+            panic!("a batch answers with one reply each");
+        };
+        replies.remove(0)
+    }
+
+    fn dial(&mut self) {
+        let n = u16::try_from(self.subscribers.len() + 1).unwrap();
+        let [high, low] = n.to_be_bytes();
+        let authorisation = Authorisation {
+            username: format!("u{n}@isp"),
+            nas_identifier: "bng".into(),
+            is_accounted: true,
+            ..Authorisation::default()
+        };
+        let mac = MacAddr([2, 9, 0, 0, high, low]);
+        let reply = self.op(SessionOp::PppoeUp(PppoeUp {
+            authorisation: Some(Box::new(authorisation)),
+            ..PppoeUp::new(
+                Attachment { port: PortId(1), vlans: Vlans::NONE, mac },
+                n,
+                format!("u{n}"),
+            )
+        }));
+        let OpReply::Session(session) = reply else { panic!("{reply:?}") };
+        let (name, id) = (session.accounting_id(), session.id);
+        self.subscribers.push(Subscriber { name, id, began_ms: self.now_ms, ended_ms: None });
+    }
+
+    fn hang_up(&mut self, n: usize) {
+        let (session, reason) = (self.subscribers[n].id, DownReason::UserRequest);
+        assert_eq!(self.op(SessionOp::Down { session, reason }), OpReply::Done);
+        self.subscribers[n].ended_ms = Some(self.now_ms);
+    }
+
+    fn step(&mut self) {
+        let update = self.work();
+        if !update.is_empty() {
+            self.commit(Command::Account(update));
+        }
+    }
+
+    /// What the driver in `accounting.rs` does in a tenth of a second, and that in `sessions.rs` when it is time. Returns
+    /// what is to go into the log.
+    fn work(&mut self) -> AccountingUpdate {
+        self.now_ms += STEP_MS;
+        let (now, wall) = (self.now(), self.wall());
+        let Self { state, owner, server, .. } = self;
+        owner.forget_interims(state, now, server);
+        if owner.client.deadline().is_some_and(|at| at <= now) {
+            owner.step(Event::Deadline, now, server);
+        }
+        if self.now_ms.is_multiple_of(INTERIM_LOOK_MS) {
+            let span = (UnixMs(wall.0 - INTERIM_LOOK_MS), wall);
+            for session in due(state, GROUP, INTERIM_S, span) {
+                let Some(request) = interim(state, session, carried(session.id), wall) else {
+                    continue;
+                };
+                let about = Asked::Interim { session: session.id, until: now + WORTH_TELLING };
+                owner.ask(about, request, now, server);
+            }
+        }
+        if owner.look_at.is_none_or(|at| now < at) {
+            return AccountingUpdate::default();
+        }
+        owner.courier.follow(state);
+        let count = |record: &Arc<AccountingRecord>| (record.key(), carried(record.session.id));
+        let mut counted: Vec<_> = own_uncounted(state, owner.me).map(count).collect();
+        if owner.courier.delivers(true, now) {
+            counted.extend(late(state, wall).map(count));
+            for (key, request) in owner.courier.tell(state, now, wall) {
+                owner.ask(Asked::Logged(key), request, now, server);
+            }
+        }
+        owner.look_at = owner.courier.wake(state, now);
+        AccountingUpdate { delivered: owner.courier.delivered(), counted, day: None }
+    }
+
+    fn pass(&mut self, ms: u64) {
+        let until = self.now_ms + ms;
+        while self.now_ms < until {
+            self.step();
+        }
+    }
+
+    /// Lets time pass in which one subscriber comes and one goes every now and then: an old one, or one that the server has
+    /// never heard of.
+    fn churn(&mut self, ms: u64) {
+        for n in 0..ms / CHURN_MS {
+            self.dial();
+            let oldest = usize::try_from(self.now_ms / CHURN_MS).unwrap();
+            let leaves = if n % 4 == 3 { self.subscribers.len() - 2 } else { oldest };
+            if self.subscribers[leaves].ended_ms.is_none() {
+                self.hang_up(leaves);
+            }
+            self.pass(CHURN_MS);
+        }
+    }
+
+    /// Compares what the server was told of a subscriber with what happened; returns how many records came twice.
+    fn check(&self, subscriber: &Subscriber) -> usize {
+        let Subscriber { name, id, began_ms, ended_ms } = subscriber;
+        let told = &self.server.told[name];
+        let second = |ms: u64| u32::try_from((WALL_MS + ms) / 1000).unwrap();
+        let mut stages: Vec<u32> = told.iter().map(|t| t.status).collect();
+        stages.dedup();
+        // Start, interim updates, Stop: each record behind those that happened before it.
+        let want: &[u32] = if ended_ms.is_some() { &[1, 3, 2] } else { &[1, 3] };
+        let expected: Vec<u32> =
+            want.iter().copied().filter(|stage| *stage != 3 || stages.contains(&3)).collect();
+        assert_eq!(stages, expected, "{name}: {told:?}");
+        for t in told {
+            let arrived = second(t.at_ms);
+            assert!(arrived.abs_diff(t.event_s + t.delay_s) <= 1, "{name}: {t:?}");
+            match t.status {
+                1 => assert_eq!(t.event_s, second(*began_ms), "{name}: {t:?}"),
+                2 => {
+                    let ended_ms = ended_ms.unwrap();
+                    assert_eq!(t.event_s, second(ended_ms), "{name}: {t:?}");
+                    let lasted = u32::try_from((ended_ms - began_ms) / 1000).unwrap();
+                    assert_eq!(t.time_s, Some(lasted), "{name}: {t:?}");
+                    let octets = u32::try_from(carried(*id).octets_up).unwrap();
+                    assert_eq!(t.octets, Some(octets), "{name}: {t:?}");
+                }
+                _ => {}
+            }
+        }
+        let records = told.iter().filter(|t| t.status != 3).count();
+        records - if ended_ms.is_some() { 2 } else { 1 }
+    }
+}
+
+#[test]
+fn an_hour_without_a_server_and_two_takeovers_lose_no_record_and_no_session() {
+    let mut world = World::new();
+    for _ in 0..SESSIONS {
+        world.dial();
+    }
+    world.pass(MINUTE_MS);
+    assert_eq!(world.state.accounting_len(), 0, "all beginnings are told");
+
+    world.server.answers = false;
+    world.waited = 0;
+    world.churn(HOUR_MS / 2);
+    world.take_over(2);
+    world.churn(HOUR_MS / 2);
+    let had = world.subscribers.len() - usize::try_from(SESSIONS).unwrap();
+    let ended = world.subscribers.iter().filter(|s| s.ended_ms.is_some()).count();
+    assert_eq!(world.waited, had + ended, "one record each, and interim updates take no room");
+
+    // This owner dies when the server has some of them, and the log does not know it yet.
+    world.server.answers = true;
+    while world.work().delivered.is_empty() {}
+    world.take_over(1);
+    world.churn(5 * MINUTE_MS);
+    world.pass(MINUTE_MS);
+    assert_eq!((world.state.accounting_len(), world.state.accounting_dropped()), (0, 0));
+    let on = world.subscribers.iter().filter(|s| s.ended_ms.is_none()).count();
+    assert_eq!(world.state.sessions().len(), on, "nobody was thrown out");
+    let twice: usize = world.subscribers.iter().map(|s| world.check(s)).sum();
+    assert!((1..1_000).contains(&twice), "{twice} records came twice");
+}

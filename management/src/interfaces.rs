@@ -1,0 +1,96 @@
+//! This node's network interfaces as the API reports them, also to other nodes.
+
+use crate::errors::internal;
+use api::ApiError;
+use api::types::config::NodeConfig;
+use api::types::interface::{InterfaceDetail, InterfaceDetailList};
+use api::types::network::Interface;
+use dataplane::host::{self, HostLink};
+use gateway::config::{AccessConfig, Config};
+use gateway::settings::settings;
+use model::Ipv4Net;
+use std::net::Ipv4Addr;
+
+/// An interface as every list shows it. `set` is what the configuration says of the node.
+pub fn shown(link: HostLink, own: &Config, set: &NodeConfig) -> Interface {
+    let plane = own.dataplane.as_ref();
+    let access = plane.iter().flat_map(|p| &p.access).filter(|a| a.interface == link.name);
+    let access: Vec<&AccessConfig> = access.collect();
+    let is_core = plane.and_then(|p| p.core.as_ref()) == Some(&link.name);
+    let label = set.interfaces.get(&link.name).map(|config| config.role).unwrap_or_default();
+    let first = |colon: bool| link.addresses.iter().find(|a| a.contains(':') == colon).cloned();
+    Interface {
+        role: match (access.first(), is_core) {
+            (Some(_), _) => "access",
+            (None, true) => "core",
+            (None, false) => label.as_str(),
+        }
+        .to_owned(),
+        port: access.first().map(|a| a.port),
+        group: (!access.is_empty())
+            .then(|| access.iter().map(|a| &*a.group).collect::<Vec<_>>().join(", ")),
+        status: match (link.enabled, link.carrier) {
+            (true, true) => "up",
+            (true, false) => "down",
+            (false, _) => "disabled",
+        }
+        .to_owned(),
+        ipv4: first(false),
+        ipv6: first(true),
+        index: link.index,
+        name: link.name,
+        mac: link.mac,
+        mtu: link.mtu,
+        addresses: link.addresses,
+        bytes_in: link.traffic.bytes_in,
+        bytes_out: link.traffic.bytes_out,
+        packets_in: link.traffic.packets_in,
+        packets_out: link.traffic.packets_out,
+        errors_in: link.traffic.errors_in,
+        errors_out: link.traffic.errors_out,
+    }
+}
+
+fn netmask(address: &str) -> Option<String> {
+    let prefix_len = address.split_once('/')?.1.parse().ok()?;
+    Ipv4Net::around(Ipv4Addr::BROADCAST, prefix_len).map(|mask| mask.address().to_string())
+}
+
+/// The interfaces of this machine.
+///
+/// # Errors
+/// [`ApiError::Internal`] when the kernel does not tell them.
+pub async fn interface_details(
+    own: &Config,
+    state: &raft_store::State,
+) -> Result<InterfaceDetailList, ApiError> {
+    let (links, routes) = (host::links().await, host::routes().await);
+    let (links, routes) = (links.map_err(internal)?, routes.map_err(internal)?);
+    let set = settings(state).nodes.remove(&own.name).unwrap_or_default();
+    let detail = |link: HostLink| {
+        let default = routes.iter().find(|route| {
+            route.destination == "default" && route.interface.as_ref() == Some(&link.name)
+        });
+        let (gateway, vlan) = (default.and_then(|r| r.gateway.clone()), link.vlan.clone());
+        let dynamic = link.dynamic;
+        let interface = shown(link, own, &set);
+        let config = set.interfaces.get(&interface.name);
+        InterfaceDetail {
+            netmask: interface.ipv4.as_deref().and_then(netmask),
+            ipv4_mode: match (&interface.ipv4, dynamic) {
+                (None, _) => "none",
+                (Some(_), true) => "dhcp",
+                (Some(_), false) => "static",
+            }
+            .to_owned(),
+            gateway,
+            is_vlan: vlan.is_some(),
+            vlan_id: vlan.as_ref().map(|vlan| vlan.id),
+            vlan_parent: vlan.map(|vlan| vlan.parent),
+            description: config.map(|config| config.description.clone()).unwrap_or_default(),
+            interface,
+        }
+    };
+    let interfaces: Vec<_> = links.into_iter().map(detail).collect();
+    Ok(InterfaceDetailList { node: own.name.clone(), count: interfaces.len(), interfaces })
+}

@@ -1,0 +1,133 @@
+//! Aliases.
+
+use super::interfaces::Refusal;
+use super::rules::{address, given};
+use super::{Created, Data, Done, Json, read, refused, time};
+use crate::http::extract::{Body, Enveloped, NoQuery, PathArg};
+use crate::http::router::App;
+use crate::operations::config::configuration;
+use crate::operations::firewall::named;
+use api::types::firewall::{Alias, AliasConfig, AliasRequest, AliasType, FirewallConfig};
+use axum::Router;
+use axum::extract::{DefaultBodyLimit, State};
+use axum::routing::get;
+use management::caller::Caller;
+use management::service::Api;
+use serde::{Deserialize, Serialize};
+use std::sync::Arc;
+
+#[derive(Serialize)]
+struct Record {
+    id: String,
+    name: String,
+    alias_type: AliasType,
+    entries: Vec<String>,
+    description: Option<String>,
+    enabled: bool,
+    /// Nobody keeps it.
+    created_at: String,
+    updated_at: String,
+}
+
+impl From<Alias> for Record {
+    fn from(alias: Alias) -> Self {
+        Self {
+            id: alias.id,
+            name: alias.name,
+            alias_type: alias.alias_type,
+            entries: alias.entries,
+            description: given(alias.description),
+            enabled: alias.enabled,
+            created_at: time(0),
+            updated_at: time(0),
+        }
+    }
+}
+
+#[derive(Deserialize)]
+struct Form {
+    name: String,
+    alias_type: String,
+    entries: Vec<String>,
+    description: Option<String>,
+    enabled: Option<bool>,
+}
+
+impl Form {
+    fn request(self) -> Result<AliasRequest, Refusal> {
+        let alias_type = match self.alias_type.to_lowercase().as_str() {
+            "host" => AliasType::Host,
+            "network" => AliasType::Network,
+            "port" => AliasType::Port,
+            "url_table" | "urltable" | "url" => AliasType::UrlTable,
+            _ => return Err(refused("alias_type is host, network or port").into()),
+        };
+        let entry = |entry: String| match alias_type {
+            AliasType::Network => address(Some(&entry)),
+            AliasType::Host | AliasType::Port | AliasType::UrlTable => entry,
+        };
+        Ok(AliasRequest {
+            name: Some(self.name),
+            alias_type: Some(alias_type),
+            entries: Some(self.entries.into_iter().map(entry).collect()),
+            description: Some(self.description.unwrap_or_default()),
+            enabled: Some(self.enabled.unwrap_or(true)),
+        })
+    }
+}
+
+async fn list(api: State<Arc<Api>>) -> Result<Data<Vec<Record>>, Refusal> {
+    let Enveloped(list, _) = named::list_aliases(api, read(NoQuery {})).await?;
+    Ok(Data(list.aliases.into_iter().map(Into::into).collect()))
+}
+
+async fn show(api: State<Arc<Api>>, id: PathArg<String>) -> Result<Data<Record>, Refusal> {
+    let Enveloped(alias, _) = named::show_alias(api, id, read(NoQuery {})).await?;
+    Ok(Data(alias.into()))
+}
+
+async fn add(
+    caller: Caller,
+    api: State<Arc<Api>>,
+    Json(form): Json<Form>,
+) -> Result<Created<Record>, Refusal> {
+    let request = Body(form.request()?);
+    let (_, Enveloped(alias, _)) = named::create_alias(caller, api, request).await?;
+    Ok(Created(alias.into()))
+}
+
+/// Changes an alias. With another name it is another one to whoever knows it by its id.
+async fn change(
+    caller: Caller,
+    State(api): State<Arc<Api>>,
+    PathArg(id): PathArg<String>,
+    Json(form): Json<Form>,
+) -> Result<Data<Record>, Refusal> {
+    let name = form.name.clone();
+    let request = form.request()?;
+    let edit = |firewall: &mut FirewallConfig| {
+        if name != id {
+            firewall.rename_alias(&id, &name)?;
+        }
+        firewall.change_item::<AliasConfig>(&name, request.clone())
+    };
+    let what = format!("alias {id} changed");
+    let (alias, _) = configuration(&api)?.change_firewall(&what, &(&caller).into(), edit).await?;
+    Ok(Data(alias.into()))
+}
+
+async fn remove(
+    caller: Caller,
+    api: State<Arc<Api>>,
+    id: PathArg<String>,
+) -> Result<Done, Refusal> {
+    let done = named::delete_alias(caller, api, id).await?;
+    Ok(Done(done.0.to_owned()))
+}
+
+pub(super) fn routes() -> Router<App> {
+    Router::new()
+        .route("/api/v1/aliases", get(list).post(add))
+        .route("/api/v1/aliases/{id}", get(show).put(change).delete(remove))
+        .layer(DefaultBodyLimit::max(named::ALIAS_OCTETS_MAX))
+}

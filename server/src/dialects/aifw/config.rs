@@ -1,0 +1,489 @@
+//! Versions of the configuration, its file, and windows in which changes must be confirmed.
+
+use super::rules::given;
+use super::{Answer, Bare, Data, Done, Json, read, refused, time};
+use crate::http::extract::{Body, Enveloped, NoQuery, OptionalBody, Told};
+use crate::http::router::App;
+use crate::operations::config::TREE_OCTETS_MAX;
+use crate::operations::{confirm, history, interfaces};
+use api::types::config::HistoryQuery;
+use api::types::history::{
+    ArmRequest, CheckResponse, DiffQuery, HistoryEntry, RestoreRequest, Retention,
+    RetentionRequest, SaveRequest, VersionQuery,
+};
+use api::types::interface::{InterfaceDetail, NodeQuery};
+use axum::Router;
+use axum::extract::{DefaultBodyLimit, Query, State};
+use axum::routing::{get, post};
+use gateway::clock;
+use management::caller::Caller;
+use management::service::Api;
+use serde::{Deserialize, Serialize};
+use serde_json::{Map, Value, json};
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+/// Where the tree has rules that name interfaces.
+const RULES: [&str; 2] = ["/firewall/rules", "/firewall/nat"];
+
+#[derive(Serialize)]
+struct Version {
+    version: u64,
+    hash: String,
+    applied: bool,
+    applied_at: String,
+    rolled_back: bool,
+    created_by: String,
+    created_at: String,
+    comment: Option<String>,
+    resource_count: usize,
+}
+
+impl From<HistoryEntry> for Version {
+    fn from(entry: HistoryEntry) -> Self {
+        Self {
+            version: entry.version,
+            hash: entry.hash,
+            applied: entry.applied,
+            applied_at: time(entry.applied_at),
+            rolled_back: entry.rolled_back,
+            created_by: entry.created_by,
+            created_at: time(entry.created_at),
+            comment: given(entry.comment),
+            resource_count: entry.resource_count,
+        }
+    }
+}
+
+/// What ran and what runs, newest first.
+pub(super) async fn versions(api: State<Arc<Api>>) -> Answer<Vec<HistoryEntry>> {
+    let Enveloped(list, _) = history::list_history(api, read(HistoryQuery::default())).await?;
+    Ok(list.versions)
+}
+
+#[derive(Deserialize)]
+struct Limit {
+    limit: Option<usize>,
+}
+
+async fn list(
+    api: State<Arc<Api>>,
+    Query(Limit { limit }): Query<Limit>,
+) -> Answer<Data<Vec<Version>>> {
+    let all = versions(api).await?.into_iter().map(Into::into);
+    Ok(Data(all.take(limit.unwrap_or(usize::MAX)).collect()))
+}
+
+#[derive(Deserialize)]
+struct Wanted {
+    version: u64,
+}
+
+async fn tree(api: State<Arc<Api>>, version: u64) -> Answer<Value> {
+    let query = VersionQuery { version: Some(version) };
+    let Enveloped(view, _) = history::show_history_version(api, read(query)).await?;
+    Ok(view.config)
+}
+
+async fn show(
+    api: State<Arc<Api>>,
+    Query(Wanted { version }): Query<Wanted>,
+) -> Answer<Bare<Value>> {
+    Ok(Bare(tree(api, version).await?))
+}
+
+/// How many rules there are, and how many of them are in one version only.
+#[derive(Debug, PartialEq, Eq, Serialize)]
+struct Counts {
+    added: usize,
+    removed: usize,
+    v1_count: usize,
+    v2_count: usize,
+}
+
+impl Counts {
+    fn of(v1: &Value, v2: &Value, place: &str) -> Self {
+        let ids = |tree: &Value| -> BTreeSet<String> {
+            let rules = tree.pointer(place).and_then(Value::as_object);
+            rules.into_iter().flat_map(Map::keys).cloned().collect()
+        };
+        let (v1, v2) = (ids(v1), ids(v2));
+        Self {
+            added: v2.difference(&v1).count(),
+            removed: v1.difference(&v2).count(),
+            v1_count: v1.len(),
+            v2_count: v2.len(),
+        }
+    }
+}
+
+#[derive(Deserialize)]
+struct Both {
+    v1: u64,
+    v2: u64,
+}
+
+#[derive(Serialize)]
+struct Difference {
+    v1: u64,
+    v2: u64,
+    v1_hash: String,
+    v2_hash: String,
+    rules_diff: Counts,
+    nat_diff: Counts,
+    total_v1: usize,
+    total_v2: usize,
+    identical: bool,
+    v1_json: Value,
+    v2_json: Value,
+}
+
+/// A tree with the rules where the interface looks for them, at its top.
+fn with_rules_on_top(mut tree: Value) -> Value {
+    let firewall = tree.get_mut("firewall").map(Value::take).unwrap_or_default();
+    if let (Value::Object(tree), Value::Object(firewall)) = (&mut tree, firewall) {
+        tree.remove("firewall");
+        tree.extend(firewall);
+    }
+    tree
+}
+
+async fn compare(
+    api: State<Arc<Api>>,
+    Query(Both { v1, v2 }): Query<Both>,
+) -> Answer<Data<Difference>> {
+    let query = DiffQuery { v1: Some(v1), v2: Some(v2), from: None, to: None };
+    let Enveloped(diff, _) = history::diff_versions(api.clone(), read(query)).await?;
+    let all = versions(api.clone()).await?;
+    let total = |version: u64| {
+        all.iter().find(|entry| entry.version == version).map_or(0, |entry| entry.resource_count)
+    };
+    let (old, new) = (tree(api.clone(), v1).await?, tree(api, v2).await?);
+    Ok(Data(Difference {
+        v1,
+        v2,
+        v1_hash: diff.v1_hash,
+        v2_hash: diff.v2_hash,
+        rules_diff: Counts::of(&old, &new, RULES[0]),
+        nat_diff: Counts::of(&old, &new, RULES[1]),
+        total_v1: total(v1),
+        total_v2: total(v2),
+        identical: diff.identical,
+        v1_json: with_rules_on_top(old),
+        v2_json: with_rules_on_top(new),
+    }))
+}
+
+async fn check(api: State<Arc<Api>>) -> Answer<Data<CheckResponse>> {
+    let Enveloped(found, _) = history::check_running_config(api, read(NoQuery {})).await?;
+    Ok(Data(found))
+}
+
+#[derive(Deserialize)]
+struct Comment {
+    comment: Option<String>,
+}
+
+async fn save(
+    caller: Caller,
+    api: State<Arc<Api>>,
+    Json(Comment { comment }): Json<Comment>,
+) -> Answer<Done> {
+    let request = SaveRequest { comment: comment.unwrap_or_default() };
+    let Told(text, ..) = history::save_config(caller, api, OptionalBody(request)).await?;
+    Ok(Done(text))
+}
+
+/// The file that people keep.
+#[derive(Serialize)]
+struct Export {
+    version: &'static str,
+    exported_at: String,
+    config: Value,
+    /// They stand in the tree.
+    static_routes: [Value; 0],
+}
+
+async fn export(api: State<Arc<Api>>) -> Answer<Bare<Export>> {
+    let config = history::export_config(api, read(NoQuery {})).await?.0;
+    let exported_at = time(clock::wall().as_secs());
+    Ok(Bare(Export { version: env!("CARGO_PKG_VERSION"), exported_at, config, static_routes: [] }))
+}
+
+/// For each interface that rules name and this node lacks: its own name to keep it, another one, or `null` to leave out its rules.
+type InterfaceMap = BTreeMap<String, Option<String>>;
+
+#[derive(Deserialize)]
+struct Import {
+    config: Option<Value>,
+    #[serde(default)]
+    interface_map: InterfaceMap,
+}
+
+impl Import {
+    fn tree(self) -> Answer<Value> {
+        let tree = self.config.ok_or_else(|| refused("The file has no part named config"))?;
+        Ok(mapped(tree, &self.interface_map))
+    }
+}
+
+/// Names of interfaces that rules of a tree have.
+fn interfaces_of(tree: &Value) -> BTreeSet<String> {
+    let rules = RULES.iter().filter_map(|place| tree.pointer(place)?.as_object());
+    let names = rules.flat_map(Map::values).filter_map(|rule| rule.get("interface")?.as_str());
+    names.map(str::to_owned).collect()
+}
+
+/// The tree with other interfaces in its rules.
+fn mapped(mut tree: Value, map: &InterfaceMap) -> Value {
+    for place in RULES {
+        let Some(Value::Object(rules)) = tree.pointer_mut(place) else { continue };
+        rules.retain(|_, rule| {
+            let Some(interface) = rule.get_mut("interface") else { return true };
+            match interface.as_str().and_then(|name| map.get(name)) {
+                Some(Some(name)) => *interface = json!(name),
+                Some(None) => return false,
+                None => {}
+            }
+            true
+        });
+    }
+    tree
+}
+
+async fn import(caller: Caller, api: State<Arc<Api>>, Json(file): Json<Import>) -> Answer<Done> {
+    let Told(text, ..) = history::import_config(caller, api, Body(file.tree()?)).await?;
+    Ok(Done(text))
+}
+
+#[derive(Deserialize)]
+struct Restore {
+    version: u64,
+    #[serde(default)]
+    interface_map: InterfaceMap,
+}
+
+async fn restore(
+    caller: Caller,
+    api: State<Arc<Api>>,
+    Json(Restore { version, interface_map }): Json<Restore>,
+) -> Answer<Done> {
+    let stays = |(old, new): (&String, &Option<String>)| new.as_ref() == Some(old);
+    let Told(text, ..) = if interface_map.iter().all(stays) {
+        let request = RestoreRequest { version, interface_map: BTreeMap::new() };
+        history::restore_config(caller, api, Body(request)).await?
+    } else {
+        let tree = mapped(tree(api.clone(), version).await?, &interface_map);
+        history::import_config(caller, api, Body(tree)).await?
+    };
+    Ok(Done(text))
+}
+
+#[derive(Serialize)]
+struct Present {
+    name: String,
+    mac: Option<String>,
+    ipv4: Option<String>,
+    ipv6: Option<String>,
+    ipv4_mode: String,
+    status: String,
+}
+
+impl From<InterfaceDetail> for Present {
+    fn from(detail: InterfaceDetail) -> Self {
+        Self {
+            name: detail.interface.name,
+            mac: detail.interface.mac,
+            ipv4: detail.interface.ipv4,
+            ipv6: detail.interface.ipv6,
+            ipv4_mode: detail.ipv4_mode,
+            status: detail.interface.status,
+        }
+    }
+}
+
+/// What goes when no missing interface gets another name.
+#[derive(Debug, Default, PartialEq, Eq, Serialize)]
+struct Dropped {
+    rules: usize,
+    nat: usize,
+    wireguard: usize,
+    carp: usize,
+    queues: usize,
+    rate_limits: usize,
+    pfsync: bool,
+}
+
+#[derive(Serialize)]
+struct Preview {
+    interfaces_found: BTreeSet<String>,
+    interfaces_missing: BTreeSet<String>,
+    interfaces_present: Vec<Present>,
+    suggestions: BTreeMap<String, String>,
+    drop_summary_if_unmapped: Dropped,
+}
+
+/// Whether a rule means ports of the cluster, whatever a node calls its interfaces.
+fn is_everywhere(name: &str) -> bool {
+    let port = name.strip_prefix("port").is_some_and(|n| n.bytes().all(|b| b.is_ascii_digit()));
+    port || matches!(name, "access" | "core")
+}
+
+async fn preview(api: State<Arc<Api>>, tree: &Value) -> Answer<Bare<Preview>> {
+    let here = interfaces::list_interface_details(api, read(NodeQuery::default()));
+    let Enveloped(here, _) = here.await?;
+    let found = interfaces_of(tree);
+    let is_here = |name: &String| here.interfaces.iter().any(|i| i.interface.name == *name);
+    let missing: BTreeSet<String> =
+        found.iter().filter(|name| !is_everywhere(name) && !is_here(name)).cloned().collect();
+    let left = mapped(tree.clone(), &missing.iter().map(|name| (name.clone(), None)).collect());
+    let dropped = |place: &str| Counts::of(tree, &left, place).removed;
+    Ok(Bare(Preview {
+        drop_summary_if_unmapped: Dropped {
+            rules: dropped(RULES[0]),
+            nat: dropped(RULES[1]),
+            ..Dropped::default()
+        },
+        interfaces_found: found,
+        interfaces_missing: missing,
+        interfaces_present: here.interfaces.into_iter().map(Into::into).collect(),
+        suggestions: BTreeMap::new(),
+    }))
+}
+
+async fn preview_import(api: State<Arc<Api>>, Json(file): Json<Import>) -> Answer<Bare<Preview>> {
+    preview(api, &file.tree()?).await
+}
+
+async fn preview_restore(
+    api: State<Arc<Api>>,
+    Query(Wanted { version }): Query<Wanted>,
+) -> Answer<Bare<Preview>> {
+    let tree = tree(api.clone(), version).await?;
+    preview(api, &tree).await
+}
+
+async fn retention(api: State<Arc<Api>>) -> Answer<Bare<Retention>> {
+    let Enveloped(retention, _) = history::show_retention(api, read(NoQuery {})).await?;
+    Ok(Bare(retention))
+}
+
+#[derive(Deserialize)]
+struct Keep {
+    max_versions: u32,
+}
+
+async fn set_retention(
+    caller: Caller,
+    api: State<Arc<Api>>,
+    Json(Keep { max_versions }): Json<Keep>,
+) -> Answer<Bare<Retention>> {
+    let request = RetentionRequest { max_versions };
+    history::set_retention(caller, api.clone(), Body(request)).await?;
+    retention(api).await
+}
+
+#[derive(Deserialize)]
+struct Window {
+    timeout_secs: Option<u32>,
+    description: Option<String>,
+}
+
+async fn open_window(
+    caller: Caller,
+    api: State<Arc<Api>>,
+    Json(Window { timeout_secs, description }): Json<Window>,
+) -> Answer<Done> {
+    let usual = ArmRequest::default();
+    let request = ArmRequest {
+        timeout_secs: timeout_secs.unwrap_or(usual.timeout_secs),
+        description: description.unwrap_or(usual.description),
+    };
+    let Told(text, ..) = confirm::open_window(caller, api, OptionalBody(request)).await?;
+    Ok(Done(text))
+}
+
+async fn confirm_window(caller: Caller, api: State<Arc<Api>>) -> Answer<Done> {
+    let Told(text, ..) = confirm::confirm_window(caller, api).await?;
+    Ok(Done(text))
+}
+
+#[derive(Serialize)]
+struct WindowState {
+    active: bool,
+    expires_at: String,
+    seconds_remaining: u64,
+    description: String,
+}
+
+async fn show_window(api: State<Arc<Api>>) -> Answer<Bare<WindowState>> {
+    let Enveloped(now, _) = confirm::show_window(api, read(NoQuery {})).await?;
+    Ok(Bare(WindowState {
+        active: now.active,
+        expires_at: now.expires_at.map(time).unwrap_or_default(),
+        seconds_remaining: now.seconds_remaining.unwrap_or(0),
+        description: now.description,
+    }))
+}
+
+pub(super) fn routes() -> Router<App> {
+    let trees = Router::new()
+        .route("/api/v1/config/import", post(import))
+        .route("/api/v1/config/import-preview", post(preview_import))
+        .layer(DefaultBodyLimit::max(TREE_OCTETS_MAX));
+    Router::new()
+        .route("/api/v1/config/history", get(list))
+        .route("/api/v1/config/version", get(show))
+        .route("/api/v1/config/diff", get(compare))
+        .route("/api/v1/config/check", get(check))
+        .route("/api/v1/config/save", post(save))
+        .route("/api/v1/config/export", get(export))
+        .route("/api/v1/config/restore", post(restore))
+        .route("/api/v1/config/restore-preview", get(preview_restore))
+        .route("/api/v1/config/retention", get(retention).put(set_retention))
+        .route("/api/v1/config/commit-confirm", post(open_window))
+        .route("/api/v1/config/commit-confirm/confirm", post(confirm_window))
+        .route("/api/v1/config/commit-confirm/status", get(show_window))
+        .merge(trees)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn tree() -> Value {
+        json!({
+            "system": { "name": "south" },
+            "firewall": {
+                "rules": {
+                    "a": { "action": "block", "interface": "em0" },
+                    "b": { "action": "pass", "interface": "em1" },
+                    "c": { "action": "pass" },
+                },
+                "nat": { "d": { "interface": "em0" } },
+            },
+        })
+    }
+
+    #[test]
+    fn rules_go_to_another_interface_stay_or_go_away() {
+        let map = |pairs: Value| serde_json::from_value::<InterfaceMap>(pairs).unwrap();
+        assert_eq!(interfaces_of(&tree()).into_iter().collect::<Vec<_>>(), ["em0", "em1"]);
+        assert_eq!(mapped(tree(), &map(json!({ "em0": "em0", "em9": null }))), tree());
+        let moved = mapped(tree(), &map(json!({ "em0": "eth0", "em1": null })));
+        let rules =
+            json!({ "a": { "action": "block", "interface": "eth0" }, "c": { "action": "pass" } });
+        assert_eq!(moved["firewall"]["rules"], rules);
+        assert_eq!(moved["firewall"]["nat"]["d"]["interface"], "eth0");
+        let counts = Counts { added: 0, removed: 1, v1_count: 3, v2_count: 2 };
+        assert_eq!(Counts::of(&tree(), &moved, RULES[0]), counts);
+    }
+
+    #[test]
+    fn the_interface_finds_rules_at_the_top() {
+        let shown = with_rules_on_top(tree());
+        assert_eq!(shown["rules"]["c"]["action"], "pass");
+        assert_eq!((&shown["system"]["name"], shown.get("firewall")), (&json!("south"), None));
+        assert_eq!(with_rules_on_top(json!({})), json!({}));
+    }
+}

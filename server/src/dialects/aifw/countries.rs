@@ -1,0 +1,67 @@
+//! Rules about countries.
+
+use super::forms::{Form, taken};
+use super::rules::given;
+use super::{Answer, Bare, Created, Data, Done, Json, read, time};
+use crate::http::extract::{Body, Enveloped, NoQuery, PathArg};
+use crate::http::router::App;
+use crate::operations::firewall::countries;
+use api::types::firewall::{CountryLookup, CountryRule};
+use axum::Router;
+use axum::extract::State;
+use axum::routing::{get, put};
+use management::caller::Caller;
+use management::service::Api;
+use serde_json::{Value, json};
+use std::net::IpAddr;
+use std::sync::Arc;
+
+fn shown(rule: CountryRule) -> Value {
+    let made = time(rule.created_at.unwrap_or(0));
+    json!({
+        "id": rule.id, "country": rule.country, "action": rule.action, "label": given(rule.label),
+        "status": rule.status, "created_at": made, "updated_at": made,
+    })
+}
+
+async fn list(api: State<Arc<Api>>) -> Answer<Data<Vec<Value>>> {
+    let Enveloped(list, _) = countries::list_country_rules(api, read(NoQuery {})).await?;
+    Ok(Data(list.rules.into_iter().map(shown).collect()))
+}
+
+async fn add(
+    caller: Caller,
+    api: State<Arc<Api>>,
+    Json(form): Json<Form>,
+) -> Answer<Created<Value>> {
+    let request = Body(taken(form, &["country_code", "action"])?);
+    let (_, Enveloped(rule, _)) = countries::create_country_rule(caller, api, request).await?;
+    Ok(Created(shown(rule)))
+}
+
+async fn change(
+    caller: Caller,
+    api: State<Arc<Api>>,
+    id: PathArg<String>,
+    Json(form): Json<Form>,
+) -> Answer<Data<Value>> {
+    let request = Body(taken(form, &["country_code", "action", "status"])?);
+    Ok(Data(shown(countries::update_country_rule(caller, api, id, request).await?.0)))
+}
+
+async fn remove(caller: Caller, api: State<Arc<Api>>, id: PathArg<String>) -> Answer<Done> {
+    Ok(Done(countries::delete_country_rule(caller, api, id).await?.0.to_owned()))
+}
+
+async fn look_up(api: State<Arc<Api>>, ip: PathArg<IpAddr>) -> Answer<Bare<Value>> {
+    let Enveloped(CountryLookup { ip, country, network, .. }, _) =
+        countries::look_up_country(api, ip, read(NoQuery {})).await?;
+    Ok(Bare(json!({ "ip": ip, "country": country, "network": network })))
+}
+
+pub(super) fn routes() -> Router<App> {
+    Router::new()
+        .route("/api/v1/geoip", get(list).post(add))
+        .route("/api/v1/geoip/{id}", put(change).delete(remove))
+        .route("/api/v1/geoip/lookup/{ip}", get(look_up))
+}

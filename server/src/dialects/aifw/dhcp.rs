@@ -1,0 +1,332 @@
+//! DHCP: its pools are AiFw's subnets.
+
+mod reservations;
+mod subnets;
+
+use super::ntp::Lines;
+use super::rules::given;
+use super::{Answer, Bare, Data, Done, Json, read, refused, time};
+use crate::http::extract::{Body, Enveloped, NoQuery, PathArg};
+use crate::http::router::App;
+use crate::operations::dhcp::{self, service};
+use api::types::dhcp::{DhcpHaStatus, DhcpLease, DhcpPoolStats, DhcpV4Config};
+use api::types::network::PageQuery;
+use axum::Router;
+use axum::extract::{Query, State};
+use axum::http::StatusCode;
+use axum::routing::{delete, get, post};
+use management::caller::Caller;
+use management::service::Api;
+use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
+use std::collections::BTreeMap;
+use std::net::Ipv4Addr;
+use std::sync::Arc;
+
+/// Relay agents have no limit. The interface takes 0 for a mistake, and would save nothing.
+const UNLIMITED: u32 = u32::MAX;
+/// Leases that AiFw gives at a time.
+const LEASES_MAX: usize = 10_000;
+
+#[derive(Serialize)]
+struct Usage {
+    subnet: String,
+    total: u64,
+    allocated: u64,
+    available: u64,
+    utilization: f64,
+}
+
+impl From<DhcpPoolStats> for Usage {
+    fn from(stats: DhcpPoolStats) -> Self {
+        let DhcpPoolStats { subnet, total, allocated, available, utilization, .. } = stats;
+        Self { subnet, total, allocated, available, utilization }
+    }
+}
+
+#[derive(Serialize)]
+struct Status {
+    running: bool,
+    version: String,
+    /// Never there.
+    uptime: Option<String>,
+    total_subnets: usize,
+    total_reservations: usize,
+    active_leases: u64,
+    ha: DhcpHaStatus,
+    pool_stats: Vec<Usage>,
+}
+
+/// What is the same for all pools. The interface sends back all of it.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+struct Settings {
+    enabled: bool,
+    interfaces: Vec<String>,
+    authoritative: bool,
+    /// 0 where the pools differ.
+    default_lease_time: u32,
+    max_lease_time: u32,
+    /// Empty where the pools differ.
+    dns_servers: Vec<Ipv4Addr>,
+    domain_name: String,
+    domain_search: Vec<String>,
+    ntp_servers: Vec<Ipv4Addr>,
+    wins_servers: Vec<Ipv4Addr>,
+    next_server: Option<String>,
+    boot_filename: Option<String>,
+    log_level: String,
+    log_format: String,
+    api_port: u16,
+    workers: u32,
+    #[serde(default = "yes")]
+    accept_relayed: bool,
+    #[serde(default = "unlimited")]
+    relay_rate_limit_burst: u32,
+    #[serde(default = "unlimited")]
+    relay_rate_limit_pps: f64,
+}
+
+fn yes() -> bool {
+    true
+}
+
+fn unlimited<T: From<u32>>() -> T {
+    UNLIMITED.into()
+}
+
+impl From<DhcpV4Config> for Settings {
+    fn from(config: DhcpV4Config) -> Self {
+        Self {
+            enabled: config.enabled.unwrap_or_default(),
+            interfaces: config.interfaces.unwrap_or_default(),
+            authoritative: config.authoritative.unwrap_or_default(),
+            default_lease_time: config.default_lease_time.unwrap_or_default(),
+            max_lease_time: config.max_lease_time.unwrap_or_default(),
+            dns_servers: config.dns_servers.unwrap_or_default(),
+            domain_name: config.domain_name.unwrap_or_default(),
+            domain_search: config.domain_search.unwrap_or_default(),
+            ntp_servers: config.ntp_servers.unwrap_or_default(),
+            wins_servers: config.wins_servers.unwrap_or_default(),
+            next_server: config.next_server,
+            boot_filename: config.boot_filename,
+            log_level: config.log_level.unwrap_or_default(),
+            log_format: config.log_format.unwrap_or_default(),
+            api_port: config.api_port.unwrap_or_default(),
+            workers: config.workers.unwrap_or_default(),
+            accept_relayed: config.accept_relayed.unwrap_or_default(),
+            relay_rate_limit_burst: unlimited(),
+            relay_rate_limit_pps: unlimited(),
+        }
+    }
+}
+
+impl Settings {
+    /// Only what differs from what was shown, so that pools which differ go on doing so.
+    fn request(self, now: &Self) -> DhcpV4Config {
+        fn new<T: PartialEq>(wish: T, now: &T) -> Option<T> {
+            (wish != *now).then_some(wish)
+        }
+        let text = |wish: Option<String>, now: &Option<String>| {
+            new(wish.unwrap_or_default(), &now.clone().unwrap_or_default())
+        };
+        DhcpV4Config {
+            enabled: new(self.enabled, &now.enabled),
+            interfaces: new(self.interfaces, &now.interfaces),
+            authoritative: new(self.authoritative, &now.authoritative),
+            accept_relayed: new(self.accept_relayed, &now.accept_relayed),
+            relay_rate_limit_burst: new(self.relay_rate_limit_burst, &now.relay_rate_limit_burst),
+            relay_rate_limit_pps: new(self.relay_rate_limit_pps, &now.relay_rate_limit_pps),
+            default_lease_time: new(self.default_lease_time, &now.default_lease_time),
+            max_lease_time: new(self.max_lease_time, &now.max_lease_time),
+            dns_servers: new(self.dns_servers, &now.dns_servers),
+            domain_name: new(self.domain_name, &now.domain_name),
+            domain_search: new(self.domain_search, &now.domain_search),
+            ntp_servers: new(self.ntp_servers, &now.ntp_servers),
+            wins_servers: new(self.wins_servers, &now.wins_servers),
+            next_server: text(self.next_server, &now.next_server),
+            boot_filename: text(self.boot_filename, &now.boot_filename),
+            log_level: new(self.log_level, &now.log_level),
+            log_format: new(self.log_format, &now.log_format),
+            api_port: new(self.api_port, &now.api_port),
+            workers: new(self.workers, &now.workers),
+        }
+    }
+}
+
+#[derive(Serialize)]
+struct Lease {
+    ip_address: Ipv4Addr,
+    mac_address: String,
+    hostname: Option<String>,
+    client_id: Option<String>,
+    state: &'static str,
+    lease_time: u32,
+    starts: String,
+    expires: String,
+    subnet: Option<String>,
+}
+
+impl Lease {
+    /// `networks` are those of the pools.
+    fn new(lease: DhcpLease, networks: &BTreeMap<String, String>) -> Self {
+        Self {
+            ip_address: lease.ip_address,
+            mac_address: lease.mac_address.to_string(),
+            hostname: given(lease.hostname),
+            client_id: given(lease.client_id),
+            state: "bound",
+            lease_time: lease.lease_time,
+            starts: time(lease.starts),
+            expires: time(lease.expires),
+            subnet: networks.get(&lease.subnet).cloned(),
+        }
+    }
+}
+
+async fn show_status(api: State<Arc<Api>>) -> Answer<Bare<Status>> {
+    let Enveloped(status, _) = dhcp::dhcp_status(api, read(NoQuery {})).await?;
+    Ok(Bare(Status {
+        running: status.running,
+        version: status.version,
+        uptime: None,
+        total_subnets: status.total_subnets,
+        total_reservations: status.total_reservations,
+        active_leases: status.active_leases,
+        ha: status.ha,
+        pool_stats: status.pool_stats.into_iter().map(Into::into).collect(),
+    }))
+}
+
+async fn show_survival(api: State<Arc<Api>>) -> Answer<Bare<DhcpHaStatus>> {
+    let Enveloped(status, _) = dhcp::dhcp_ha_status(api, read(NoQuery {})).await?;
+    Ok(Bare(status))
+}
+
+async fn show_members(State(api): State<Arc<Api>>) -> Answer<Bare<Value>> {
+    let me = api.member()?.local.me.0;
+    let Enveloped(config, _) = dhcp::dhcp_ha_config(State(api), read(NoQuery {})).await?;
+    Ok(Bare(json!({
+        "mode": config.mode, "node_id": me, "peers": config.peers,
+        "peer": null, "listen": null, "scope_split": null, "mclt": null, "partner_down_delay": null,
+        "tls_cert": null, "tls_key": null, "tls_ca": null
+    })))
+}
+
+async fn pools(api: State<Arc<Api>>) -> Answer<Vec<DhcpPoolStats>> {
+    let Enveloped(list, _) = dhcp::dhcp_pool_stats(api, read(NoQuery {})).await?;
+    Ok(list.pools)
+}
+
+async fn show_usage(api: State<Arc<Api>>) -> Answer<Data<Vec<Usage>>> {
+    Ok(Data(pools(api).await?.into_iter().map(Into::into).collect()))
+}
+
+async fn show_settings(api: State<Arc<Api>>) -> Answer<Bare<Settings>> {
+    let Enveloped(config, _) = dhcp::dhcp_config(api, read(NoQuery {})).await?;
+    Ok(Bare(config.into()))
+}
+
+async fn change_settings(
+    caller: Caller,
+    api: State<Arc<Api>>,
+    Json(form): Json<Settings>,
+) -> Answer<Done> {
+    let Bare(now) = show_settings(api.clone()).await?;
+    let request = form.request(&now);
+    let is_of_pools = request.default_lease_time.is_some() || request.dns_servers.is_some();
+    if is_of_pools && pools(api.clone()).await?.is_empty() {
+        let why = "There is no DHCP pool that could have this lease time or these DNS servers: add a subnet first";
+        return Err(refused(why));
+    }
+    if request != DhcpV4Config::default() {
+        dhcp::set_dhcp_config(caller, api, Body(request)).await?;
+    }
+    Ok(Done("The settings are those of all DHCP pools now".to_owned()))
+}
+
+async fn apply(api: State<Arc<Api>>) -> Answer<Done> {
+    Ok(Done(dhcp::apply_dhcp(api).await?.0.to_owned()))
+}
+
+async fn list_leases(api: State<Arc<Api>>) -> Answer<Data<Vec<Lease>>> {
+    let pools = pools(api.clone()).await?.into_iter();
+    let networks = pools.map(|pool| (pool.id, pool.subnet)).collect();
+    let (mut leases, mut after) = (Vec::new(), None);
+    loop {
+        let page = read(PageQuery { limit: Some(PageQuery::LIMIT_MAX), after });
+        let Enveloped(page, _) = dhcp::list_leases(api.clone(), page).await?;
+        leases.extend(page.leases.into_iter().map(|lease| Lease::new(lease, &networks)));
+        after = page.next;
+        if after.is_none() || leases.len() >= LEASES_MAX {
+            return Ok(Data(leases));
+        }
+    }
+}
+
+async fn end_lease(
+    caller: Caller,
+    api: State<Arc<Api>>,
+    address: PathArg<Ipv4Addr>,
+) -> Answer<Done> {
+    let Enveloped(gone, _) = dhcp::end_lease(caller, api, address).await?;
+    Ok(Done(format!("The lease on {} is over", gone.id)))
+}
+
+async fn start(caller: Caller, api: State<Arc<Api>>) -> Answer<Done> {
+    Ok(Done(service::start_dhcp(caller, api).await?.0.to_owned()))
+}
+
+async fn stop(caller: Caller, api: State<Arc<Api>>) -> Answer<Done> {
+    Ok(Done(service::stop_dhcp(caller, api).await?.0.to_owned()))
+}
+
+async fn log(api: State<Arc<Api>>, Query(lines): Query<Lines>) -> Answer<Data<Vec<String>>> {
+    Ok(Data(service::dhcp_log(api, read(lines.into())).await?.0.lines))
+}
+
+/// As AiFw answers while its cluster sets the peers.
+async fn choose_members() -> (StatusCode, Bare<Value>) {
+    let detail = service::set_dhcp_ha_config().await.to_string();
+    (StatusCode::CONFLICT, Bare(json!({ "detail": detail })))
+}
+
+pub(super) fn routes() -> Router<App> {
+    Router::new()
+        .route("/api/v1/dhcp/status", get(show_status))
+        .route("/api/v1/dhcp/ha/status", get(show_survival))
+        .route("/api/v1/dhcp/ha/config", get(show_members).put(choose_members))
+        .route("/api/v1/dhcp/start", post(start))
+        .route("/api/v1/dhcp/restart", post(start))
+        .route("/api/v1/dhcp/stop", post(stop))
+        .route("/api/v1/dhcp/logs", get(log))
+        .route("/api/v1/dhcp/pool-stats", get(show_usage))
+        .route("/api/v1/dhcp/metrics", get(dhcp::dhcp_metrics))
+        .route("/api/v1/dhcp/v4/config", get(show_settings).put(change_settings))
+        .route("/api/v1/dhcp/v4/apply", post(apply))
+        .route("/api/v1/dhcp/v4/leases", get(list_leases))
+        .route("/api/v1/dhcp/v4/leases/{ip}", delete(end_lease))
+        .merge(subnets::routes())
+        .merge(reservations::routes())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn what_is_sent_back_as_it_was_read_changes_nothing() {
+        let config =
+            DhcpV4Config { next_server: Some("192.0.2.9".to_owned()), ..DhcpV4Config::default() };
+        let now = Settings::from(config);
+        let sent = |changes: Value| {
+            let mut form = serde_json::to_value(&now).unwrap();
+            form.as_object_mut().unwrap().extend(changes.as_object().unwrap().clone());
+            serde_json::from_value::<Settings>(form).unwrap().request(&now)
+        };
+        assert_eq!(sent(json!({})), DhcpV4Config::default());
+        let cleared = DhcpV4Config { next_server: Some(String::new()), ..DhcpV4Config::default() };
+        assert_eq!(sent(json!({ "next_server": null, "boot_filename": "" })), cleared);
+        let lease = DhcpV4Config { default_lease_time: Some(600), ..DhcpV4Config::default() };
+        assert_eq!(sent(json!({ "default_lease_time": 600 })), lease);
+    }
+}

@@ -1,0 +1,390 @@
+//! The name service: its settings, names of one's own, domains with servers of theirs, and who may ask.
+
+mod blocklists;
+
+use super::forms::{Form, check, fields, shown, taken};
+use super::interfaces::Refusal;
+use super::ntp::Lines;
+use super::{Answer, Bare, Created, Data, Done, Json, read};
+use crate::http::extract::{Body, Enveloped, NoQuery, PathArg, Told};
+use crate::http::router::App;
+use crate::http::stream::StreamRight;
+use crate::operations::dns::{self, records};
+use crate::operations::live::open;
+use api::types::dns::DnsFrame;
+use api::types::dns::{DnsAcl, DnsDomain, DnsHost, DnsSettings, DnsStats, DnsZoneStats};
+use axum::Router;
+use axum::extract::Extension;
+use axum::extract::ws::WebSocketUpgrade;
+use axum::extract::ws::rejection::WebSocketUpgradeRejection;
+use axum::extract::{Query, State};
+use axum::response::Response;
+use axum::routing::{delete, get, post, put};
+use futures::StreamExt as _;
+use management::caller::Caller;
+use management::service::Api;
+use serde::Serialize;
+use serde_json::{Value, json};
+use std::sync::Arc;
+
+const SETTINGS: [&str; 11] = [
+    "enabled",
+    "dnssec",
+    "rebind_protection",
+    "blocklists_enabled",
+    "num_threads",
+    "msg_cache_size",
+    "rrset_cache_size",
+    "cache_max_ttl",
+    "cache_min_ttl",
+    "prefetch",
+    "log_queries",
+];
+const HOST: [&str; 7] =
+    ["hostname", "domain", "record_type", "value", "mx_priority", "description", "enabled"];
+const DOMAIN: [&str; 4] = ["domain", "server", "description", "enabled"];
+const ACL: [&str; 3] = ["network", "action", "description"];
+
+/// How the service is, whatever is set.
+fn fixed() -> Form {
+    fields(json!({
+        "backend": "unbound",
+        "listen_interfaces": ["0.0.0.0"],
+        "port": 53,
+        "dns64": false,
+        "register_dhcp": false,
+        "dhcp_domain": "",
+        "local_zone_type": "transparent",
+        "outgoing_interface": null,
+        "prefetch_key": true,
+        "infra_host_ttl": 900,
+        "unwanted_reply_threshold": 0,
+        "log_replies": false,
+        "log_verbosity": 1,
+        "query_timeout_ms": 0,
+        "hide_identity": true,
+        "hide_version": true,
+        "private_addresses": [],
+        "use_system_nameservers": false,
+        "blocklist_urls": [],
+        "whitelist": [],
+        "blocklist_action": "nxdomain",
+        "blocklist_redirect_ip": null,
+        "custom_options": "",
+        "probe_enabled": true,
+    }))
+}
+
+/// Servers that know all names: one list here, and there one for each way to ask.
+#[derive(Debug, Default, PartialEq, Eq, Serialize)]
+struct Forwarding {
+    forwarding_enabled: bool,
+    forwarding_servers: Vec<String>,
+    dot_enabled: bool,
+    dot_upstream: Vec<String>,
+}
+
+const FORWARDING: [&str; 4] =
+    ["forwarding_enabled", "forwarding_servers", "dot_enabled", "dot_upstream"];
+
+impl Forwarding {
+    fn of(servers: Vec<String>) -> Self {
+        let (by_tls, plain): (Vec<_>, Vec<_>) = servers.into_iter().partition(|s| s.contains('#'));
+        Self {
+            forwarding_enabled: !(by_tls.is_empty() && plain.is_empty()),
+            forwarding_servers: plain,
+            dot_enabled: !by_tls.is_empty(),
+            dot_upstream: by_tls,
+        }
+    }
+
+    /// The servers of a form, if it says anything about them.
+    fn servers(form: &Form) -> Option<Vec<String>> {
+        let on = |name: &str| form.get(name).and_then(Value::as_bool);
+        let list = |name: &str| -> Vec<String> {
+            let items = form.get(name).and_then(Value::as_array).into_iter().flatten();
+            items.filter_map(|item| item.as_str()).map(str::to_owned).collect()
+        };
+        match (on("forwarding_enabled")?, on("dot_enabled").unwrap_or(false)) {
+            (false, _) => Some(Vec::new()),
+            (true, true) => Some(list("dot_upstream")),
+            (true, false) => Some(list("forwarding_servers")),
+        }
+    }
+}
+
+#[derive(Serialize)]
+struct Servers {
+    servers: Vec<String>,
+}
+
+async fn machine(api: State<Arc<Api>>) -> Bare<Servers> {
+    let Enveloped(found, _) = dns::list_name_servers(api, read(NoQuery {})).await;
+    Bare(Servers { servers: found.servers })
+}
+
+#[derive(Serialize)]
+struct Status {
+    running: bool,
+    version: String,
+    backend: String,
+    total_hosts: usize,
+    total_domains: usize,
+    total_acls: usize,
+    queries_total: u64,
+    cache_hits: u64,
+    cache_misses: u64,
+    listening_udp: bool,
+    listening_tcp: bool,
+    last_switch_at: Option<String>,
+    last_switch_result: Option<String>,
+    probe_enabled: bool,
+}
+
+async fn status(api: State<Arc<Api>>) -> Answer<Bare<Status>> {
+    let Enveloped(now, _) = dns::dns_status(api, read(NoQuery {})).await?;
+    Ok(Bare(Status {
+        running: now.running,
+        version: now.version,
+        backend: now.backend,
+        total_hosts: now.total_hosts,
+        total_domains: now.total_domains,
+        total_acls: now.total_acls,
+        queries_total: now.queries_total,
+        cache_hits: now.cache_hits,
+        cache_misses: now.cache_misses,
+        listening_udp: now.running,
+        listening_tcp: now.running,
+        last_switch_at: None,
+        last_switch_result: None,
+        probe_enabled: true,
+    }))
+}
+
+/// What is remembered and blocked. Nobody counts what is forgotten, nor questions by list.
+fn counts(DnsStats { ts, cache, rpz, .. }: DnsStats) -> Value {
+    let zone = |zone: DnsZoneStats| json!({ "name": zone.name, "rules": zone.rules, "hits": 0 });
+    let per_zone: Vec<_> = rpz.per_zone.into_iter().map(zone).collect();
+    json!({
+        "ts": ts,
+        "cache": {
+            "entries": cache.entries, "max_entries": 0, "hits": cache.hits, "misses": cache.misses,
+            "insertions": cache.misses, "evictions": 0, "hit_rate_pct": cache.hit_rate_pct,
+        },
+        "rpz": { "rules": rpz.rules, "zones": rpz.zones, "hits": 0, "per_zone": per_zone },
+    })
+}
+
+async fn stats(api: State<Arc<Api>>) -> Answer<Bare<Value>> {
+    Ok(Bare(counts(dns::dns_stats(api, read(NoQuery {})).await?.0)))
+}
+
+async fn socket(
+    State(app): State<App>,
+    Extension(right): Extension<StreamRight>,
+    upgrade: Result<WebSocketUpgrade, WebSocketUpgradeRejection>,
+) -> Answer<Response> {
+    let texts = dns::stream::frames(app.api.clone()).map(|frame| match frame {
+        DnsFrame::Stats(stats) => json!({ "type": "stats", "data": counts(stats) }).to_string(),
+        DnsFrame::Block(_) => json!(frame).to_string(),
+    });
+    Ok(open(&app, right, upgrade, texts.boxed())?)
+}
+
+async fn settings(api: State<Arc<Api>>) -> Answer<Bare<Form>> {
+    let Enveloped(now, _) = dns::dns_config(api, read(NoQuery {})).await?;
+    let forwarding = Forwarding::of(now.forwarding_servers.clone().unwrap_or_default());
+    Ok(Bare(shown(&now, &SETTINGS, shown(&forwarding, &FORWARDING, fixed()))))
+}
+
+async fn change(caller: Caller, api: State<Arc<Api>>, Json(form): Json<Form>) -> Answer<Done> {
+    check(&form, &fixed())?;
+    let forwarding_servers = Forwarding::servers(&form);
+    let request = DnsSettings { forwarding_servers, ..taken(form, &SETTINGS)? };
+    let Told(text, ..) = dns::set_dns_config(caller, api, Body(request)).await?;
+    Ok(Done(text))
+}
+
+/// What became of the service.
+#[derive(Serialize)]
+struct Report {
+    backend: &'static str,
+    enabled: bool,
+    probe_udp: bool,
+    probe_tcp: bool,
+    rolled_back: bool,
+    previous: Option<String>,
+    message: String,
+}
+
+/// It may need a moment to start, and its page would call that a failure.
+async fn report(api: State<Arc<Api>>, message: String) -> Result<Bare<Report>, Refusal> {
+    let Enveloped(now, _) = dns::dns_config(api, read(NoQuery {})).await?;
+    let enabled = now.enabled.unwrap_or_default();
+    Ok(Bare(Report {
+        backend: "unbound",
+        enabled,
+        probe_udp: enabled,
+        probe_tcp: enabled,
+        rolled_back: false,
+        previous: None,
+        message,
+    }))
+}
+
+async fn apply(api: State<Arc<Api>>) -> Result<Bare<Report>, Refusal> {
+    let done = dns::apply_dns(api.clone()).await?;
+    report(api, done.0.to_owned()).await
+}
+
+async fn start(caller: Caller, api: State<Arc<Api>>) -> Result<Bare<Report>, Refusal> {
+    let Told(text, ..) = dns::start_dns(caller, api.clone()).await?;
+    report(api, text).await
+}
+
+async fn stop(caller: Caller, api: State<Arc<Api>>) -> Result<Bare<Report>, Refusal> {
+    let Told(text, ..) = dns::stop_dns(caller, api.clone()).await?;
+    report(api, text).await
+}
+
+async fn restart(caller: Caller, api: State<Arc<Api>>) -> Result<Bare<Report>, Refusal> {
+    let Told(text, ..) = dns::restart_dns(caller, api.clone()).await?;
+    report(api, text).await
+}
+
+async fn log(api: State<Arc<Api>>, Query(lines): Query<Lines>) -> Answer<Data<Vec<String>>> {
+    let Enveloped(log, _) = dns::dns_log(api, read(lines.into())).await?;
+    Ok(Data(log.lines))
+}
+
+/// An entry, when it was made: nobody keeps that.
+#[derive(Serialize)]
+struct Made<T> {
+    #[serde(flatten)]
+    entry: T,
+    created_at: &'static str,
+}
+
+fn made<T>(entry: T) -> Made<T> {
+    Made { entry, created_at: "" }
+}
+
+async fn hosts(api: State<Arc<Api>>) -> Answer<Data<Vec<Made<DnsHost>>>> {
+    let Enveloped(list, _) = records::list_dns_hosts(api, read(NoQuery {})).await?;
+    Ok(Data(list.hosts.into_iter().map(made).collect()))
+}
+
+async fn add_host(
+    caller: Caller,
+    api: State<Arc<Api>>,
+    Json(form): Json<Form>,
+) -> Answer<Created<Made<DnsHost>>> {
+    let request = Body(taken(form, &HOST)?);
+    let (_, Enveloped(host, _)) = records::create_dns_host(caller, api, request).await?;
+    Ok(Created(made(host)))
+}
+
+async fn change_host(
+    caller: Caller,
+    api: State<Arc<Api>>,
+    id: PathArg<String>,
+    Json(form): Json<Form>,
+) -> Answer<Data<Made<DnsHost>>> {
+    let request = Body(taken(form, &HOST)?);
+    let Enveloped(host, _) = records::update_dns_host(caller, api, id, request).await?;
+    Ok(Data(made(host)))
+}
+
+async fn remove_host(caller: Caller, api: State<Arc<Api>>, id: PathArg<String>) -> Answer<Done> {
+    records::delete_dns_host(caller, api, id).await?;
+    Ok(Done("The name is removed".to_owned()))
+}
+
+async fn domains(api: State<Arc<Api>>) -> Answer<Data<Vec<Made<DnsDomain>>>> {
+    let Enveloped(list, _) = records::list_dns_domains(api, read(NoQuery {})).await?;
+    Ok(Data(list.domains.into_iter().map(made).collect()))
+}
+
+async fn add_domain(
+    caller: Caller,
+    api: State<Arc<Api>>,
+    Json(form): Json<Form>,
+) -> Answer<Created<Made<DnsDomain>>> {
+    let request = Body(taken(form, &DOMAIN)?);
+    let (_, Enveloped(domain, _)) = records::create_dns_domain(caller, api, request).await?;
+    Ok(Created(made(domain)))
+}
+
+async fn change_domain(
+    caller: Caller,
+    api: State<Arc<Api>>,
+    id: PathArg<String>,
+    Json(form): Json<Form>,
+) -> Answer<Data<Made<DnsDomain>>> {
+    let request = Body(taken(form, &DOMAIN)?);
+    let Enveloped(domain, _) = records::update_dns_domain(caller, api, id, request).await?;
+    Ok(Data(made(domain)))
+}
+
+async fn remove_domain(caller: Caller, api: State<Arc<Api>>, id: PathArg<String>) -> Answer<Done> {
+    records::delete_dns_domain(caller, api, id).await?;
+    Ok(Done("The domain is removed".to_owned()))
+}
+
+async fn acls(api: State<Arc<Api>>) -> Answer<Data<Vec<Made<DnsAcl>>>> {
+    let Enveloped(list, _) = records::list_dns_acls(api, read(NoQuery {})).await?;
+    Ok(Data(list.acls.into_iter().map(made).collect()))
+}
+
+async fn add_acl(
+    caller: Caller,
+    api: State<Arc<Api>>,
+    Json(form): Json<Form>,
+) -> Answer<Created<Made<DnsAcl>>> {
+    let request = Body(taken(form, &ACL)?);
+    let (_, Enveloped(acl, _)) = records::create_dns_acl(caller, api, request).await?;
+    Ok(Created(made(acl)))
+}
+
+async fn remove_acl(caller: Caller, api: State<Arc<Api>>, id: PathArg<String>) -> Answer<Done> {
+    records::delete_dns_acl(caller, api, id).await?;
+    Ok(Done("The rule is removed".to_owned()))
+}
+
+pub(super) fn routes() -> Router<App> {
+    Router::new()
+        .route("/api/v1/dns", get(machine).put(super::updates::set_name_servers))
+        .route("/api/v1/dns/stats", get(stats))
+        .route("/api/v1/dns/stream", get(socket))
+        .route("/api/v1/dns/resolver/status", get(status))
+        .route("/api/v1/dns/resolver/config", get(settings).put(change))
+        .route("/api/v1/dns/resolver/apply", post(apply))
+        .route("/api/v1/dns/resolver/start", post(start))
+        .route("/api/v1/dns/resolver/stop", post(stop))
+        .route("/api/v1/dns/resolver/restart", post(restart))
+        .route("/api/v1/dns/resolver/logs", get(log))
+        .route("/api/v1/dns/resolver/hosts", get(hosts).post(add_host))
+        .route("/api/v1/dns/resolver/hosts/{id}", put(change_host).delete(remove_host))
+        .route("/api/v1/dns/resolver/domains", get(domains).post(add_domain))
+        .route("/api/v1/dns/resolver/domains/{id}", put(change_domain).delete(remove_domain))
+        .route("/api/v1/dns/resolver/acls", get(acls).post(add_acl))
+        .route("/api/v1/dns/resolver/acls/{id}", delete(remove_acl))
+        .merge(blocklists::routes())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn one_list_of_servers_is_two_there_and_back() {
+        let list = |servers: &[&str]| servers.iter().map(|s| (*s).to_owned()).collect::<Vec<_>>();
+        for servers in [list(&[]), list(&["192.0.2.53"]), list(&["192.0.2.53@853#dns.example"])] {
+            let form = fields(serde_json::to_value(Forwarding::of(servers.clone())).unwrap());
+            assert_eq!(Forwarding::servers(&form), Some(servers));
+        }
+        let off = json!({ "forwarding_enabled": false, "forwarding_servers": ["192.0.2.53"] });
+        assert_eq!(Forwarding::servers(&fields(off)), Some(Vec::new()));
+        assert_eq!(Forwarding::servers(&fields(json!({ "enabled": true }))), None);
+    }
+}

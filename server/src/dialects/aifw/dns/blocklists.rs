@@ -1,0 +1,241 @@
+//! Names that the name service blocks: lists of others, and single domains.
+
+use crate::dialects::aifw::forms::{Form, taken};
+use crate::dialects::aifw::{Answer, Bare, Json, read, refused};
+use crate::http::extract::{Body, Enveloped, NoQuery, PathArg};
+use crate::http::router::App;
+use crate::operations::dns::{self, blocklists};
+use api::types::dns::{
+    Blocklist, BlocklistOutcome, BlocklistsEnabled, DnsPattern, DnsPatternRequest, DnsSettings,
+};
+use axum::Router;
+use axum::extract::{Query, State};
+use axum::http::StatusCode;
+use axum::routing::{delete, get, post, put};
+use management::caller::Caller;
+use management::service::Api;
+use serde::{Deserialize, Serialize};
+use std::sync::Arc;
+
+const LIST: [&str; 7] = ["name", "category", "url", "format", "action", "redirect_ip", "enabled"];
+
+/// A list. None is built in.
+#[derive(Serialize)]
+struct Source {
+    #[serde(flatten)]
+    list: Blocklist,
+    built_in: bool,
+}
+
+fn source(list: Blocklist) -> Source {
+    Source { list, built_in: false }
+}
+
+#[derive(Deserialize)]
+struct Wanted {
+    category: Option<String>,
+    enabled: Option<bool>,
+}
+
+async fn lists(
+    api: State<Arc<Api>>,
+    Query(Wanted { category, enabled }): Query<Wanted>,
+) -> Answer<Bare<Vec<Source>>> {
+    let Enveloped(all, _) = blocklists::list_blocklists(api, read(NoQuery {})).await?;
+    let all = all.blocklists.into_iter().filter(|list| {
+        category.as_ref().is_none_or(|category| *category == list.config.category)
+            && enabled.is_none_or(|enabled| enabled == list.config.enabled)
+    });
+    Ok(Bare(all.map(source).collect()))
+}
+
+async fn show(api: State<Arc<Api>>, id: PathArg<String>) -> Answer<Bare<Source>> {
+    let Enveloped(list, _) = blocklists::show_blocklist(api, id, read(NoQuery {})).await?;
+    Ok(Bare(source(list)))
+}
+
+async fn add(caller: Caller, api: State<Arc<Api>>, Json(form): Json<Form>) -> Answer<Bare<Source>> {
+    let request = Body(taken(form, &LIST)?);
+    let (_, Enveloped(list, _)) = blocklists::create_blocklist(caller, api, request).await?;
+    Ok(Bare(source(list)))
+}
+
+/// Changes what a form names; the rest stays.
+async fn change(
+    caller: Caller,
+    api: State<Arc<Api>>,
+    PathArg(id): PathArg<String>,
+    Json(form): Json<Form>,
+) -> Answer<Bare<Source>> {
+    let now = blocklists::show_blocklist(api.clone(), PathArg(id.clone()), read(NoQuery {}));
+    let Enveloped(Blocklist { config, .. }, _) = now.await?;
+    let mut all = super::shown(&config, &LIST, Form::new());
+    all.extend(form);
+    let request = Body(taken(all, &LIST)?);
+    let Enveloped(list, _) =
+        blocklists::update_blocklist(caller, api, PathArg(id), request).await?;
+    Ok(Bare(source(list)))
+}
+
+async fn remove(caller: Caller, api: State<Arc<Api>>, id: PathArg<String>) -> Answer<StatusCode> {
+    blocklists::delete_blocklist(caller, api, id).await?;
+    Ok(StatusCode::NO_CONTENT)
+}
+
+async fn refresh(api: State<Arc<Api>>, id: PathArg<String>) -> Answer<Bare<BlocklistOutcome>> {
+    let Enveloped(outcome, _) = blocklists::refresh_blocklist(api, id).await?;
+    Ok(Bare(outcome))
+}
+
+async fn refresh_all(api: State<Arc<Api>>) -> Answer<Bare<Vec<BlocklistOutcome>>> {
+    let Enveloped(all, _) = blocklists::refresh_blocklists(api).await?;
+    Ok(Bare(all.outcomes))
+}
+
+#[derive(Deserialize)]
+struct Switch {
+    enabled: bool,
+}
+
+async fn switch(
+    caller: Caller,
+    api: State<Arc<Api>>,
+    Json(Switch { enabled }): Json<Switch>,
+) -> Answer<Bare<BlocklistsEnabled>> {
+    let wanted = Body(BlocklistsEnabled { enabled });
+    let Enveloped(now, _) = blocklists::set_blocking(caller, api, wanted).await?;
+    Ok(Bare(now))
+}
+
+/// When lists are fetched, in the form of cron with seconds.
+#[derive(Serialize, Deserialize)]
+struct Schedule {
+    cron: String,
+    #[serde(default)]
+    on_boot: bool,
+    #[serde(default)]
+    concurrency: u32,
+    enabled: bool,
+}
+
+fn cron(hours: u32) -> String {
+    if hours < 24 { format!("0 0 */{hours} * * *") } else { format!("0 0 0 */{} * *", hours / 24) }
+}
+
+/// The hours between two looks that a schedule means.
+fn hours(cron: &str) -> Option<u32> {
+    let words: Vec<_> = cron.split_whitespace().collect();
+    let [_, _, hour, day, "*", "*"] = words.as_slice() else { return None };
+    let every = |word: &str| word.strip_prefix("*/")?.parse().ok();
+    match (*hour, *day) {
+        ("*", "*") => Some(1),
+        (hour, "*") => every(hour).or_else(|| hour.parse::<u32>().is_ok().then_some(24)),
+        (hour, day) => {
+            hour.parse::<u32>().ok()?;
+            every(day)?.checked_mul(24)
+        }
+    }
+}
+
+async fn schedule(api: State<Arc<Api>>) -> Answer<Bare<Schedule>> {
+    let Enveloped(now, _) = dns::dns_config(api, read(NoQuery {})).await?;
+    let enabled = now.blocklists_enabled.unwrap_or_default();
+    let cron = cron(now.refresh_hours.unwrap_or(24));
+    Ok(Bare(Schedule { cron, on_boot: true, concurrency: 1, enabled }))
+}
+
+async fn set_schedule(
+    caller: Caller,
+    api: State<Arc<Api>>,
+    Json(wanted): Json<Schedule>,
+) -> Answer<Bare<Schedule>> {
+    let refresh_hours = hours(&wanted.cron).ok_or_else(|| {
+        refused("Lists are fetched every so many hours or days, such as 0 0 */6 * * *")
+    })?;
+    let request = DnsSettings {
+        refresh_hours: Some(refresh_hours),
+        blocklists_enabled: Some(wanted.enabled),
+        ..DnsSettings::default()
+    };
+    dns::set_dns_config(caller, api.clone(), Body(request)).await?;
+    schedule(api).await
+}
+
+fn pattern(form: Form) -> Answer<Body<DnsPatternRequest>> {
+    Ok(Body(taken(form, &["pattern", "note"])?))
+}
+
+async fn blocked(api: State<Arc<Api>>) -> Answer<Bare<Vec<DnsPattern>>> {
+    let Enveloped(list, _) = blocklists::list_customblocks(api, read(NoQuery {})).await?;
+    Ok(Bare(list.patterns))
+}
+
+async fn block(
+    caller: Caller,
+    api: State<Arc<Api>>,
+    Json(form): Json<Form>,
+) -> Answer<Bare<DnsPattern>> {
+    let made = blocklists::create_customblock(caller, api, pattern(form)?).await?;
+    Ok(Bare(made.1.0))
+}
+
+async fn unblock(caller: Caller, api: State<Arc<Api>>, id: PathArg<String>) -> Answer<StatusCode> {
+    blocklists::delete_customblock(caller, api, id).await?;
+    Ok(StatusCode::NO_CONTENT)
+}
+
+async fn allowed(api: State<Arc<Api>>) -> Answer<Bare<Vec<DnsPattern>>> {
+    let Enveloped(list, _) = blocklists::list_allowed_domains(api, read(NoQuery {})).await?;
+    Ok(Bare(list.patterns))
+}
+
+async fn allow(
+    caller: Caller,
+    api: State<Arc<Api>>,
+    Json(form): Json<Form>,
+) -> Answer<Bare<DnsPattern>> {
+    let made = blocklists::create_allowed_domain(caller, api, pattern(form)?).await?;
+    Ok(Bare(made.1.0))
+}
+
+async fn forget(caller: Caller, api: State<Arc<Api>>, id: PathArg<String>) -> Answer<StatusCode> {
+    blocklists::delete_allowed_domain(caller, api, id).await?;
+    Ok(StatusCode::NO_CONTENT)
+}
+
+pub(super) fn routes() -> Router<App> {
+    Router::new()
+        .route("/api/v1/dns/blocklists", get(lists).post(add))
+        .route("/api/v1/dns/blocklists/{id}", get(show).put(change).delete(remove))
+        .route("/api/v1/dns/blocklists/{id}/refresh", post(refresh))
+        .route("/api/v1/dns/blocklists/refresh-all", post(refresh_all))
+        .route("/api/v1/dns/blocklists/enabled", put(switch))
+        .route("/api/v1/dns/blocklists/schedule", get(schedule).put(set_schedule))
+        .route("/api/v1/dns/customblocks", get(blocked).post(block))
+        .route("/api/v1/dns/customblocks/{id}", delete(unblock))
+        .route("/api/v1/dns/whitelist", get(allowed).post(allow))
+        .route("/api/v1/dns/whitelist/{id}", delete(forget))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_schedule_is_a_number_of_hours() {
+        for (text, want) in [
+            ("0 0 */6 * * *", Some(6)),
+            ("0 0 * * * *", Some(1)),
+            ("0 0 3 * * *", Some(24)),
+            ("0 30 4 */7 * *", Some(168)),
+            ("0 0 3 * * 1", None),
+            ("0 0 3,15 * * *", None),
+            ("daily", None),
+        ] {
+            assert_eq!(hours(text), want, "{text}");
+        }
+        for every in [1, 6, 23, 24, 168] {
+            assert_eq!(hours(&cron(every)), Some(every));
+        }
+    }
+}

@@ -1,0 +1,294 @@
+//! Interfaces of the node that answers.
+
+use super::rules::given;
+use super::{Data, Done, Json, Wrong, read};
+use crate::http::extract::{Body, Enveloped, NoQuery, PathArg, Told};
+use crate::http::router::App;
+use crate::operations::{interfaces, network};
+use api::ApiError;
+use api::types::interface::{InterfaceDetail, InterfaceRequest, NodeQuery, RoleRequest};
+use api::types::network::Interface;
+use axum::Router;
+use axum::extract::State;
+use axum::response::{IntoResponse, Response};
+use axum::routing::{get, put};
+use management::caller::Caller;
+use management::service::Api;
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+use std::net::Ipv4Addr;
+use std::sync::Arc;
+
+/// What an interface without a role has for one here.
+const NO_ROLE: &str = "other";
+/// What FreeBSD takes for an IPv6 address without a prefix length.
+const PREFIX_LEN: u8 = 64;
+
+/// A refusal as `{"message": …}`: the pages about aliases, interfaces, routes and VLANs show that.
+pub(super) struct Refusal(Wrong);
+
+impl From<ApiError> for Refusal {
+    fn from(error: ApiError) -> Self {
+        Self(error.into())
+    }
+}
+
+impl From<Wrong> for Refusal {
+    fn from(wrong: Wrong) -> Self {
+        Self(wrong)
+    }
+}
+
+impl IntoResponse for Refusal {
+    fn into_response(self) -> Response {
+        (self.0.status, Done(self.0.error.to_string())).into_response()
+    }
+}
+
+/// An address without its prefix length.
+fn bare(address: &str) -> String {
+    address.split('/').next().unwrap_or_default().to_owned()
+}
+
+/// The first IPv6 address that is known beyond the link.
+fn global(interface: &Interface) -> Option<String> {
+    let mut all = interface.addresses.iter();
+    all.find(|text| text.contains(':') && !text.starts_with("fe80:")).map(|text| bare(text))
+}
+
+pub(super) fn with_prefix_len(address: &str) -> String {
+    if address.contains('/') { address.to_owned() } else { format!("{address}/{PREFIX_LEN}") }
+}
+
+/// The interface looks for the role WAN; what leads to subscribers is its LAN.
+pub(super) fn role(role: &str) -> Option<String> {
+    let word = match role {
+        "core" | "upstream" => "WAN",
+        "access" => "LAN",
+        NO_ROLE => return None,
+        other => other,
+    };
+    Some(word.to_owned())
+}
+
+/// Whether it is switched on: forms send that back.
+fn status(interface: &Interface) -> &'static str {
+    if interface.status == "disabled" { "down" } else { "up" }
+}
+
+#[derive(Serialize)]
+struct Brief {
+    name: String,
+    ipv4: Option<String>,
+    ipv6: Option<String>,
+    status: &'static str,
+    mac: Option<String>,
+    role: Option<String>,
+}
+
+impl From<Interface> for Brief {
+    fn from(interface: Interface) -> Self {
+        Self {
+            ipv4: interface.ipv4.as_deref().map(bare),
+            ipv6: global(&interface),
+            status: status(&interface),
+            role: role(&interface.role),
+            name: interface.name,
+            mac: interface.mac,
+        }
+    }
+}
+
+#[derive(Serialize)]
+struct Record {
+    #[serde(flatten)]
+    brief: Brief,
+    ipv4_netmask: Option<String>,
+    mtu: u32,
+    media: Option<String>,
+    description: Option<String>,
+    is_vlan: bool,
+    vlan_id: Option<u16>,
+    vlan_parent: Option<String>,
+    #[serde(flatten)]
+    traffic: Traffic,
+    gateway: Option<String>,
+    ipv4_mode: String,
+}
+
+#[derive(Serialize)]
+struct Traffic {
+    bytes_in: u64,
+    bytes_out: u64,
+    packets_in: u64,
+    packets_out: u64,
+    errors_in: u64,
+    errors_out: u64,
+}
+
+impl From<&Interface> for Traffic {
+    fn from(interface: &Interface) -> Self {
+        Self {
+            bytes_in: interface.bytes_in,
+            bytes_out: interface.bytes_out,
+            packets_in: interface.packets_in,
+            packets_out: interface.packets_out,
+            errors_in: interface.errors_in,
+            errors_out: interface.errors_out,
+        }
+    }
+}
+
+impl From<InterfaceDetail> for Record {
+    fn from(detail: InterfaceDetail) -> Self {
+        let netmask = detail.netmask.and_then(|mask| mask.parse::<Ipv4Addr>().ok());
+        Self {
+            ipv4_netmask: netmask.map(|mask| format!("{:#010x}", mask.to_bits())),
+            mtu: detail.interface.mtu,
+            media: None,
+            description: given(detail.description),
+            is_vlan: detail.is_vlan,
+            vlan_id: detail.vlan_id,
+            vlan_parent: detail.vlan_parent,
+            traffic: (&detail.interface).into(),
+            gateway: detail.gateway,
+            ipv4_mode: detail.ipv4_mode,
+            brief: detail.interface.into(),
+        }
+    }
+}
+
+#[derive(Serialize)]
+struct Counters {
+    name: String,
+    #[serde(flatten)]
+    traffic: Traffic,
+}
+
+#[derive(Deserialize)]
+struct Form {
+    ipv4_mode: Option<String>,
+    ipv4_address: Option<String>,
+    gateway: Option<String>,
+    ipv6_address: Option<String>,
+    mtu: Option<u32>,
+    enabled: Option<bool>,
+    description: Option<String>,
+}
+
+#[derive(Deserialize)]
+struct RoleForm {
+    role: String,
+}
+
+async fn list(api: State<Arc<Api>>) -> Result<Data<Vec<Brief>>, Refusal> {
+    let Enveloped(list, _) = network::list_interfaces(api, read(NoQuery {})).await?;
+    let others = list.interfaces.into_iter().filter(|interface| !interface.name.starts_with("lo"));
+    Ok(Data(others.map(Into::into).collect()))
+}
+
+async fn details(api: State<Arc<Api>>) -> Result<Vec<InterfaceDetail>, Refusal> {
+    let list = interfaces::list_interface_details(api, read(NodeQuery::default()));
+    let Enveloped(list, _) = list.await?;
+    Ok(list.interfaces)
+}
+
+/// The largest packet of each interface that there is.
+pub(super) async fn mtus(api: State<Arc<Api>>) -> Result<BTreeMap<String, u32>, Refusal> {
+    let all = details(api).await?.into_iter();
+    Ok(all.map(|detail| (detail.interface.name, detail.interface.mtu)).collect())
+}
+
+async fn list_details(api: State<Arc<Api>>) -> Result<Data<Vec<Record>>, Refusal> {
+    Ok(Data(details(api).await?.into_iter().map(Into::into).collect()))
+}
+
+async fn list_roles(api: State<Arc<Api>>) -> Result<Data<Vec<(String, String)>>, Refusal> {
+    let list = interfaces::list_interface_roles(api, read(NodeQuery::default()));
+    let Enveloped(list, _) = list.await?;
+    let pairs = list.roles.into_iter().filter_map(|found| Some((found.name, role(&found.role)?)));
+    Ok(Data(pairs.collect()))
+}
+
+async fn count(api: State<Arc<Api>>, name: PathArg<String>) -> Result<Data<Counters>, Refusal> {
+    let stats = interfaces::interface_stats(api, name, read(NodeQuery::default()));
+    let Enveloped(stats, _) = stats.await?;
+    let traffic = (&stats.interface).into();
+    Ok(Data(Counters { name: stats.interface.name, traffic }))
+}
+
+async fn give_role(
+    caller: Caller,
+    api: State<Arc<Api>>,
+    PathArg(name): PathArg<String>,
+    wanted: &str,
+) -> Result<Done, Refusal> {
+    let now =
+        interfaces::interface_role(api.clone(), PathArg(name.clone()), read(NodeQuery::default()));
+    let Enveloped(now, _) = now.await?;
+    let role = match wanted.to_lowercase() {
+        _ if role(&now.role).as_deref() == Some(wanted) => now.role,
+        word if word == "wan" => "upstream".to_owned(),
+        word => word,
+    };
+    let request = Body(RoleRequest { role });
+    let query = read(NodeQuery::default());
+    let Told(words, ..) =
+        interfaces::set_interface_role(caller, api, PathArg(name), query, request).await?;
+    Ok(Done(words))
+}
+
+async fn set_role(
+    caller: Caller,
+    api: State<Arc<Api>>,
+    name: PathArg<String>,
+    Json(RoleForm { role }): Json<RoleForm>,
+) -> Result<Done, Refusal> {
+    give_role(caller, api, name, &role).await
+}
+
+async fn drop_role(
+    caller: Caller,
+    api: State<Arc<Api>>,
+    name: PathArg<String>,
+) -> Result<Done, Refusal> {
+    give_role(caller, api, name, NO_ROLE).await
+}
+
+/// Changes an interface; what is left off stays.
+async fn configure(
+    caller: Caller,
+    api: State<Arc<Api>>,
+    PathArg(name): PathArg<String>,
+    Json(form): Json<Form>,
+) -> Result<Done, Refusal> {
+    let all = details(api.clone()).await?;
+    let addresses = all.into_iter().filter(|detail| detail.interface.name == name);
+    let there: Vec<_> = addresses.flat_map(|detail| detail.interface.addresses).collect();
+    // The form has it without the prefix length, which then stays.
+    let is_new = |wish: &String| !wish.is_empty() && there.iter().all(|text| bare(text) != *wish);
+    let request = InterfaceRequest {
+        ipv4_mode: form.ipv4_mode,
+        ipv4_address: form.ipv4_address,
+        gateway: form.gateway,
+        ipv6_address: form.ipv6_address.filter(is_new).as_deref().map(with_prefix_len),
+        mtu: form.mtu,
+        enabled: form.enabled,
+        description: form.description,
+        ..InterfaceRequest::default()
+    };
+    let (query, request) = (read(NodeQuery::default()), Body(request));
+    let Told(words, ..) =
+        interfaces::set_interface(caller, api, PathArg(name), query, request).await?;
+    Ok(Done(words))
+}
+
+pub(super) fn routes() -> Router<App> {
+    Router::new()
+        .route("/api/v1/interfaces", get(list))
+        .route("/api/v1/interfaces/detailed", get(list_details))
+        .route("/api/v1/interfaces/roles", get(list_roles))
+        .route("/api/v1/interfaces/{name}/stats", get(count))
+        .route("/api/v1/interfaces/{name}/role", put(set_role).delete(drop_role))
+        .route("/api/v1/interfaces/config/{name}", put(configure))
+}

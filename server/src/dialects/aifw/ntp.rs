@@ -1,0 +1,187 @@
+//! The time service.
+
+use super::forms::{Form, check, fields, shown, taken};
+use super::interfaces::Refusal;
+use super::{Answer, Bare, Created, Data, Done, Json, read};
+use crate::http::extract::{Body, Enveloped, NoQuery, PathArg, Told};
+use crate::http::router::App;
+use crate::operations::time;
+use api::types::config::TimeSourceConfig;
+use api::types::ntp::{TimeSettings, TimeSource};
+use api::types::service::ServiceLogQuery;
+use axum::Router;
+use axum::extract::{Query, State};
+use axum::routing::{get, post, put};
+use management::caller::Caller;
+use management::service::Api;
+use serde::{Deserialize, Serialize};
+use serde_json::json;
+use std::sync::Arc;
+
+const SETTINGS: [&str; 7] = [
+    "enabled",
+    "clock_discipline",
+    "clock_step_threshold_ms",
+    "clock_panic_threshold_ms",
+    "ntp_enabled",
+    "ntp_rate_limit",
+    "ntp_rate_burst",
+];
+const SOURCE: [&str; 5] = ["address", "nts", "min_poll", "max_poll", "enabled"];
+
+/// How the service is, whatever is set.
+fn fixed() -> Form {
+    fields(json!({
+        "log_level": "info",
+        "ntp_listen": "0.0.0.0:123",
+        "ntp_interfaces": [],
+        "nts_enabled": false,
+        "nts_ke_listen": "",
+        "nts_certificate": "",
+        "nts_private_key": "",
+        "ptp_enabled": false,
+        "ptp_domain": 0,
+        "ptp_interface": "",
+        "ptp_transport": "udp-ipv4",
+        "ptp_priority1": 128,
+        "ptp_priority2": 128,
+        "ptp_delay_mechanism": "e2e",
+        "metrics_enabled": false,
+        "metrics_listen": "",
+        "management_enabled": false,
+        "management_listen": "",
+    }))
+}
+
+#[derive(Serialize)]
+struct Status {
+    running: bool,
+    version: String,
+    sources_count: usize,
+}
+
+async fn status(api: State<Arc<Api>>) -> Answer<Bare<Status>> {
+    let Enveloped(now, _) = time::time_status(api, read(NoQuery {})).await?;
+    let (running, version, sources_count) = (now.running, now.version, now.sources_count);
+    Ok(Bare(Status { running, version, sources_count }))
+}
+
+async fn settings(api: State<Arc<Api>>) -> Answer<Bare<Form>> {
+    let Enveloped(now, _) = time::time_config(api, read(NoQuery {})).await?;
+    Ok(Bare(shown(&now, &SETTINGS, fixed())))
+}
+
+async fn change(
+    caller: Caller,
+    api: State<Arc<Api>>,
+    Json(form): Json<Form>,
+) -> Result<Done, Refusal> {
+    check(&form, &fixed())?;
+    let request: TimeSettings = taken(form, &SETTINGS)?;
+    let Told(text, ..) = time::set_time_config(caller, api, Body(request)).await?;
+    Ok(Done(text))
+}
+
+async fn apply(api: State<Arc<Api>>) -> Result<Done, Refusal> {
+    Ok(Done(time::apply_time(api).await?.0.to_owned()))
+}
+
+async fn start(caller: Caller, api: State<Arc<Api>>) -> Result<Done, Refusal> {
+    let Told(text, ..) = time::start_time(caller, api).await?;
+    Ok(Done(text))
+}
+
+async fn stop(caller: Caller, api: State<Arc<Api>>) -> Result<Done, Refusal> {
+    let Told(text, ..) = time::stop_time(caller, api).await?;
+    Ok(Done(text))
+}
+
+async fn restart(caller: Caller, api: State<Arc<Api>>) -> Result<Done, Refusal> {
+    let Told(text, ..) = time::restart_time(caller, api).await?;
+    Ok(Done(text))
+}
+
+/// Which lines of a log.
+#[derive(Deserialize)]
+pub(super) struct Lines {
+    lines: Option<u32>,
+    search: Option<String>,
+}
+
+impl From<Lines> for ServiceLogQuery {
+    fn from(Lines { lines, search }: Lines) -> Self {
+        Self { lines: lines.map(|lines| lines.clamp(1, Self::LINES_MAX)), search }
+    }
+}
+
+async fn log(api: State<Arc<Api>>, Query(lines): Query<Lines>) -> Answer<Data<Vec<String>>> {
+    let Enveloped(log, _) = time::time_log(api, read(lines.into())).await?;
+    Ok(Data(log.lines))
+}
+
+#[derive(Serialize)]
+struct Source {
+    id: String,
+    address: String,
+    nts: bool,
+    min_poll: u8,
+    max_poll: u8,
+    enabled: bool,
+}
+
+impl From<TimeSource> for Source {
+    fn from(source: TimeSource) -> Self {
+        Self {
+            id: source.id,
+            address: source.address,
+            nts: source.nts,
+            min_poll: source.min_poll,
+            max_poll: source.max_poll,
+            enabled: source.enabled,
+        }
+    }
+}
+
+async fn sources(api: State<Arc<Api>>) -> Answer<Data<Vec<Source>>> {
+    let Enveloped(list, _) = time::list_time_sources(api, read(NoQuery {})).await?;
+    Ok(Data(list.sources.into_iter().map(Into::into).collect()))
+}
+
+async fn add_source(
+    caller: Caller,
+    api: State<Arc<Api>>,
+    Json(form): Json<Form>,
+) -> Answer<Created<Source>> {
+    let request: TimeSourceConfig = taken(form, &SOURCE)?;
+    let (_, Enveloped(source, _)) = time::create_time_source(caller, api, Body(request)).await?;
+    Ok(Created(source.into()))
+}
+
+async fn change_source(
+    caller: Caller,
+    api: State<Arc<Api>>,
+    id: PathArg<String>,
+    Json(form): Json<Form>,
+) -> Answer<Done> {
+    let request: TimeSourceConfig = taken(form, &SOURCE)?;
+    let changed = time::update_time_source(caller, api, id, Body(request)).await?;
+    Ok(Done(format!("{} is changed", changed.0.address)))
+}
+
+async fn remove_source(caller: Caller, api: State<Arc<Api>>, id: PathArg<String>) -> Answer<Done> {
+    time::delete_time_source(caller, api, id).await?;
+    Ok(Done("The source is removed".to_owned()))
+}
+
+pub(super) fn routes() -> Router<App> {
+    Router::new()
+        .route("/api/v1/time/status", get(status))
+        .route("/api/v1/time/config", get(settings).put(change))
+        .route("/api/v1/time/apply", post(apply))
+        .route("/api/v1/time/start", post(start))
+        .route("/api/v1/time/stop", post(stop))
+        .route("/api/v1/time/restart", post(restart))
+        .route("/api/v1/time/logs", get(log))
+        .route("/api/v1/time/sources", get(sources).post(add_source))
+        .route("/api/v1/time/sources/{id}", put(change_source).delete(remove_source))
+}

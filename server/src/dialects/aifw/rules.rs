@@ -1,0 +1,403 @@
+//! Filter rules, and what they share with address translation.
+
+mod traffic;
+
+pub(super) use traffic::{Ends, Port, Ports, address, begins, ports, protocol, shown_address};
+
+use super::{Answer, Created, Data, Done, Json, Wrong, read, refused, time};
+use crate::http::extract::{Body, Enveloped, NoQuery, PathArg};
+use crate::http::router::App;
+use crate::operations::config::configuration;
+use crate::operations::firewall;
+use api::ApiError;
+use api::types::firewall::{
+    FirewallConfig, IpVersion, Item, Rule, RuleAction, RuleConfig, RuleDirection, RuleOrder,
+    RuleProtocol, RuleRequest, RuleStatus,
+};
+use axum::Router;
+use axum::extract::State;
+use axum::routing::{get, post, put};
+use management::caller::Caller;
+use management::service::Api;
+use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
+use std::sync::Arc;
+
+/// A text, or `null` for none.
+pub(super) fn given(text: String) -> Option<String> {
+    Some(text).filter(|text| !text.is_empty())
+}
+
+#[derive(Deserialize)]
+pub(super) struct Order {
+    rule_ids: Vec<String>,
+}
+
+/// Changes an item by its form. `keep` puts back what a form loses that only switches the item on or off.
+pub(super) async fn change_item<I: Item>(
+    api: &Api,
+    caller: &Caller,
+    id: &str,
+    request: I::Request,
+    keep: fn(I, &mut I),
+) -> Result<I::View, ApiError> {
+    let edit = |firewall: &mut FirewallConfig| {
+        let before = I::all(firewall).get(id).cloned();
+        firewall.change_item::<I>(id, request.clone())?;
+        if let Some((before, item)) = before.zip(I::all_mut(firewall).get_mut(id)) {
+            keep(before, item);
+        }
+        firewall.item::<I>(id)
+    };
+    let what = format!("{} {id} changed", I::WHAT);
+    Ok(configuration(api)?.change_firewall(&what, &caller.into(), edit).await?.0)
+}
+
+/// The order of all when `some` change places among themselves: a page of the interface has only its own.
+fn whole_order(all: impl Iterator<Item = String>, some: &[String]) -> Vec<String> {
+    let mut places = some.iter();
+    let order = all.map(|id| {
+        let other = if some.contains(&id) { places.next() } else { None };
+        other.cloned().unwrap_or(id)
+    });
+    order.collect()
+}
+
+pub(super) async fn reorder<I: Item>(
+    api: &Api,
+    caller: &Caller,
+    Order { rule_ids }: &Order,
+) -> Result<(), ApiError> {
+    let edit = |firewall: &mut FirewallConfig| {
+        let all = I::all(firewall).iter();
+        let mut all: Vec<_> = all.map(|(id, item)| (item.priority(), id.clone())).collect();
+        all.sort();
+        let order = whole_order(all.into_iter().map(|(_, id)| id), rule_ids);
+        firewall.reorder::<I>(&RuleOrder { rule_ids: Some(order), order: None })
+    };
+    let what = format!("{} order changed", I::WHAT);
+    configuration(api)?.change_firewall(&what, &caller.into(), edit).await?;
+    Ok(())
+}
+
+#[derive(Serialize)]
+struct Match {
+    src_addr: String,
+    src_port: Option<Ports>,
+    dst_addr: String,
+    dst_port: Option<Ports>,
+}
+
+#[derive(Serialize)]
+struct Record {
+    id: String,
+    priority: u32,
+    action: RuleAction,
+    direction: RuleDirection,
+    ip_version: IpVersion,
+    interface: Option<String>,
+    protocol: RuleProtocol,
+    rule_match: Match,
+    src_invert: bool,
+    dst_invert: bool,
+    log: bool,
+    quick: bool,
+    label: Option<String>,
+    description: Option<String>,
+    gateway: Option<String>,
+    state_options: Value,
+    status: RuleStatus,
+    schedule_id: Option<String>,
+    /// 1970 for a rule whose id an operator chose.
+    created_at: String,
+    updated_at: String,
+}
+
+impl From<Rule> for Record {
+    fn from(rule: Rule) -> Self {
+        let ends = rule.rule_match;
+        let made = time(rule.created_at.unwrap_or_default());
+        Self {
+            id: rule.id,
+            priority: rule.priority,
+            action: rule.action,
+            direction: rule.direction,
+            ip_version: rule.ip_version,
+            interface: rule.interface,
+            protocol: rule.protocol,
+            rule_match: Match {
+                src_addr: shown_address(ends.src_addr),
+                src_port: ends.src_port.as_deref().map(Ports::of),
+                dst_addr: shown_address(ends.dst_addr),
+                dst_port: ends.dst_port.as_deref().map(Ports::of),
+            },
+            src_invert: false,
+            dst_invert: false,
+            log: rule.log,
+            quick: rule.quick,
+            label: given(rule.label),
+            description: None,
+            gateway: None,
+            // A rule that blocks has it, too, so that it can be made one that passes.
+            state_options: json!({
+                "tracking": "keep_state", "policy": null, "adaptive_timeouts": null,
+                "timeout_tcp": null, "timeout_udp": null, "timeout_icmp": null
+            }),
+            status: rule.status,
+            schedule_id: rule.schedule_id,
+            created_at: made.clone(),
+            updated_at: made,
+        }
+    }
+}
+
+#[derive(Deserialize)]
+struct Form {
+    action: String,
+    direction: RuleDirection,
+    ip_version: Option<String>,
+    interface: Option<String>,
+    protocol: String,
+    #[serde(flatten)]
+    ends: Ends,
+    src_invert: Option<bool>,
+    dst_invert: Option<bool>,
+    priority: Option<u32>,
+    log: Option<bool>,
+    quick: Option<bool>,
+    label: Option<String>,
+    description: Option<String>,
+    gateway: Option<String>,
+    state_tracking: Option<String>,
+    status: Option<RuleStatus>,
+    schedule_id: Option<String>,
+}
+
+impl Form {
+    /// All that a form has is replaced: an interface that is left off is any.
+    fn request(self) -> Result<RuleRequest, Wrong> {
+        if self.src_invert == Some(true) || self.dst_invert == Some(true) {
+            let why = "A rule cannot mean every address but one: put a rule for that one before it";
+            return Err(refused(why));
+        }
+        if self.gateway.is_some_and(|gateway| !gateway.is_empty()) {
+            return Err(refused(
+                "A rule has no gateway: where packets go is for the static routes",
+            ));
+        }
+        let action = action(&self.action)?;
+        match self.state_tracking.as_deref() {
+            // Without a word about it pf keeps state, too.
+            None | Some("keep_state" | "none") => {}
+            Some("modulate_state" | "synproxy_state") if action != RuleAction::Pass => {}
+            Some(_) => {
+                return Err(refused(
+                    "The state of a rule that passes is only kept: choose keep_state",
+                ));
+            }
+        }
+        let ip_version = self.ip_version.as_deref().map(ip_version).transpose()?;
+        // Here `any` would be the name of an interface.
+        let interface = self.interface.filter(|name| name != "any");
+        Ok(RuleRequest {
+            action: Some(action),
+            direction: Some(self.direction),
+            interface: Some(interface.unwrap_or_default()),
+            ip_version,
+            protocol: Some(protocol(&self.protocol)?),
+            rule_match: Some(self.ends.request()),
+            priority: self.priority,
+            log: self.log,
+            quick: self.quick,
+            label: Some(self.label.or(self.description).unwrap_or_default()),
+            status: self.status,
+            schedule_id: Some(self.schedule_id.unwrap_or_default()),
+            ..RuleRequest::default()
+        })
+    }
+}
+
+fn action(text: &str) -> Result<RuleAction, Wrong> {
+    Ok(match text {
+        "pass" => RuleAction::Pass,
+        "block" => RuleAction::Block,
+        "block_drop" | "block-drop" | "blockdrop" => RuleAction::BlockDrop,
+        "block_return" | "block-return" | "blockreturn" => RuleAction::BlockReturn,
+        _ => {
+            return Err(refused(format!(
+                "{text:?} is not pass, block, block_drop or block_return"
+            )));
+        }
+    })
+}
+
+fn ip_version(text: &str) -> Result<IpVersion, Wrong> {
+    Ok(match text {
+        "inet" => IpVersion::Inet,
+        "inet6" => IpVersion::Inet6,
+        "inet46" | "both" | "any" | "" => IpVersion::Both,
+        _ => return Err(refused(format!("{text:?} is not inet, inet6 or inet46"))),
+    })
+}
+
+/// Keeps the ranges of a rule that is only switched on or off: the interface then sends the first port of each.
+fn keep_ranges(before: RuleConfig, rule: &mut RuleConfig) {
+    let begin = begins(before.src_port.as_ref(), rule.src_port.as_ref())
+        && begins(before.dst_port.as_ref(), rule.dst_port.as_ref());
+    let switched = RuleConfig { enabled: rule.enabled, ..before.clone() };
+    let (src_port, dst_port) = (before.src_port, before.dst_port);
+    if begin
+        && rule.enabled != before.enabled
+        && switched == (RuleConfig { src_port, dst_port, ..rule.clone() })
+    {
+        *rule = switched;
+    }
+}
+
+async fn list(api: State<Arc<Api>>) -> Answer<Data<Vec<Record>>> {
+    let Enveloped(list, _) = firewall::list_rules(api, read(NoQuery {})).await?;
+    Ok(Data(list.rules.into_iter().map(Into::into).collect()))
+}
+
+async fn show(api: State<Arc<Api>>, id: PathArg<String>) -> Answer<Data<Record>> {
+    let Enveloped(rule, _) = firewall::show_rule(api, id, read(NoQuery {})).await?;
+    Ok(Data(rule.into()))
+}
+
+async fn add(
+    caller: Caller,
+    api: State<Arc<Api>>,
+    Json(form): Json<Form>,
+) -> Answer<Created<Record>> {
+    let request = Body(form.request()?);
+    let (_, Enveloped(rule, _)) = firewall::create_rule(caller, api, request).await?;
+    Ok(Created(rule.into()))
+}
+
+async fn change(
+    caller: Caller,
+    State(api): State<Arc<Api>>,
+    PathArg(id): PathArg<String>,
+    Json(form): Json<Form>,
+) -> Answer<Data<Record>> {
+    let request = form.request()?;
+    let rule = change_item::<RuleConfig>(&api, &caller, &id, request, keep_ranges).await?;
+    Ok(Data(rule.into()))
+}
+
+async fn remove(caller: Caller, api: State<Arc<Api>>, id: PathArg<String>) -> Answer<Done> {
+    let done = firewall::delete_rule(caller, api, id).await?;
+    Ok(Done(done.0.to_owned()))
+}
+
+async fn move_rules(
+    caller: Caller,
+    State(api): State<Arc<Api>>,
+    Json(order): Json<Order>,
+) -> Answer<Done> {
+    reorder::<RuleConfig>(&api, &caller, &order).await?;
+    Ok(Done("The rules have this order".to_owned()))
+}
+
+async fn list_others(api: State<Arc<Api>>) -> Answer<Data<Vec<String>>> {
+    let Enveloped(rules, _) = firewall::show_system_rules(api, read(NoQuery {})).await?;
+    Ok(Data(rules.lines))
+}
+
+#[derive(Deserialize)]
+struct Logging {
+    #[serde(default)]
+    enabled: bool,
+}
+
+/// Has every rule that blocks log, or none: the interface reads off the rules how it stands.
+async fn log_blocked(
+    caller: Caller,
+    State(api): State<Arc<Api>>,
+    Json(Logging { enabled }): Json<Logging>,
+) -> Answer<Done> {
+    let edit = |firewall: &mut FirewallConfig| {
+        firewall.block_logging &= enabled;
+        firewall.change_all(|rule: &mut RuleConfig| {
+            if rule.action != RuleAction::Pass {
+                rule.log = enabled;
+            }
+        });
+        Ok(())
+    };
+    let who = (&caller).into();
+    configuration(&api)?.change_firewall("block logging changed", &who, edit).await?;
+    let how = if enabled { "Every rule that blocks logs" } else { "No rule that blocks logs" };
+    Ok(Done(how.to_owned()))
+}
+
+pub(super) fn routes() -> Router<App> {
+    Router::new()
+        .route("/api/v1/rules", get(list).post(add))
+        .route("/api/v1/rules/{id}", get(show).put(change).delete(remove))
+        .route("/api/v1/rules/reorder", put(move_rules))
+        .route("/api/v1/rules/system", get(list_others))
+        .route("/api/v1/rules/block-logging", post(log_blocked))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn what_is_left_off_is_any_and_what_nothing_can_do_is_refused() {
+        let form = |more: Value| {
+            let mut form = json!({
+                "action": "block_return", "direction": "in", "protocol": "tcp", "ip_version": "inet46",
+                "src_addr": "any", "src_port_start": null, "src_invert": false, "dst_invert": false,
+                "gateway": null, "schedule_id": null, "state_tracking": "keep_state", "quick": true
+            });
+            form.as_object_mut().unwrap().extend(more.as_object().unwrap().clone());
+            serde_json::from_value::<Form>(form).unwrap().request()
+        };
+        let mut rule = RuleConfig::new(RuleAction::Pass);
+        rule.interface = Some("eth0".to_owned());
+        rule.dst_port = Some("22".to_owned());
+        rule.take(form(json!({})).unwrap()).unwrap();
+        let tcp =
+            RuleConfig { protocol: RuleProtocol::Tcp, ..RuleConfig::new(RuleAction::BlockReturn) };
+        assert_eq!(rule, RuleConfig { direction: RuleDirection::In, ..tcp });
+        for (more, is_fine) in [
+            (json!({ "state_tracking": "synproxy_state" }), true),
+            (json!({ "state_tracking": "synproxy_state", "action": "pass" }), false),
+            (json!({ "state_tracking": "none", "action": "pass" }), true),
+            (json!({ "src_invert": true }), false),
+            (json!({ "gateway": "wan2" }), false),
+            (json!({ "action": "reject" }), false),
+        ] {
+            assert_eq!(form(more.clone()).is_ok(), is_fine, "{more}");
+        }
+    }
+
+    #[test]
+    fn a_switch_keeps_the_range_and_a_form_narrows_it() {
+        let text = |text: &str| Some(text.to_owned());
+        let before =
+            RuleConfig { dst_port: text("8000-8100"), ..RuleConfig::new(RuleAction::Block) };
+        for (enabled, label, port, want) in [
+            (false, "", text("8000"), text("8000-8100")),
+            (true, "", text("8000"), text("8000")),
+            (false, "web", text("8000"), text("8000")),
+            (false, "", None, None),
+            (false, "", text("80"), text("80")),
+        ] {
+            let (dst_port, label) = (port, label.to_owned());
+            let mut rule = RuleConfig { enabled, label, dst_port, ..before.clone() };
+            keep_ranges(before.clone(), &mut rule);
+            assert_eq!((rule.enabled, rule.dst_port), (enabled, want));
+        }
+    }
+
+    #[test]
+    fn rules_of_one_page_change_places_among_themselves() {
+        let ids = |text: &str| text.split(' ').map(str::to_owned).collect::<Vec<_>>();
+        for (some, want) in [("d b", "a d c b e"), ("e d c b a", "e d c b a"), ("b", "a b c d e")] {
+            assert_eq!(whole_order(ids("a b c d e").into_iter(), &ids(some)), ids(want));
+        }
+    }
+}

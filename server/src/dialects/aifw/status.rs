@@ -1,0 +1,316 @@
+//! What the node that answers does: status, versions, series, connections, changes, and what waits to be applied.
+
+use super::config::versions;
+use super::{Answer, Bare, Data, Done, read, time};
+use crate::http::extract::{Enveloped, NoQuery, Read, Told};
+use crate::http::router::App;
+use crate::operations::{firewall, status};
+use api::ReadLevel;
+use api::types::history::HistoryEntry;
+use api::types::status::{Connection, NodeOverview, Point, SeriesQuery};
+use axum::Router;
+use axum::extract::{Query, State};
+use axum::response::sse::{Event, KeepAlive, Sse};
+use axum::routing::{get, post};
+use futures::{Stream, StreamExt as _, stream};
+use management::caller::Caller;
+use management::host;
+use management::service::Api;
+use serde::{Deserialize, Serialize};
+use std::convert::Infallible;
+use std::net::IpAddr;
+use std::sync::Arc;
+
+/// The most connections in one answer.
+const CONNECTIONS_MAX: usize = 10_000;
+
+#[derive(Clone, Serialize)]
+pub(super) struct Status {
+    pf_running: bool,
+    pf_states: u64,
+    pf_rules: usize,
+    aifw_rules: usize,
+    aifw_active_rules: usize,
+    nat_rules: usize,
+    packets_in: u64,
+    packets_out: u64,
+    bytes_in: u64,
+    bytes_out: u64,
+}
+
+impl Status {
+    /// With the number of rules that the product itself has in the kernel.
+    pub(super) fn of(now: &NodeOverview, own_rules: usize) -> Self {
+        Self {
+            pf_running: now.pf_running,
+            pf_states: now.pf_states,
+            pf_rules: own_rules + now.aifw_active_rules + now.nat_rules,
+            aifw_rules: now.aifw_rules,
+            aifw_active_rules: now.aifw_active_rules,
+            nat_rules: now.nat_rules,
+            packets_in: now.packets_in,
+            packets_out: now.packets_out,
+            bytes_in: now.bytes_in,
+            bytes_out: now.bytes_out,
+        }
+    }
+}
+
+/// The number of lines that the product itself adds to the packet filter.
+pub(super) async fn own_rules(api: &Arc<Api>) -> usize {
+    let here = Read { level: ReadLevel::Local, query: NoQuery {} };
+    let rules = firewall::show_system_rules(State(api.clone()), here).await;
+    rules.map_or(0, |Enveloped(rules, _)| rules.count)
+}
+
+async fn now(api: State<Arc<Api>>) -> Answer<Status> {
+    let Enveloped(now, _) = status::node_status(api.clone(), read(NoQuery {})).await?;
+    Ok(Status::of(&now, own_rules(&api).await))
+}
+
+async fn show(api: State<Arc<Api>>) -> Answer<Bare<Status>> {
+    now(api).await.map(Bare)
+}
+
+/// The same under the names that the older clients know.
+#[derive(Serialize)]
+struct Metrics {
+    pf_running: bool,
+    pf_states_count: u64,
+    pf_rules_count: usize,
+    pf_packets_in: u64,
+    pf_packets_out: u64,
+    pf_bytes_in: u64,
+    pf_bytes_out: u64,
+    aifw_rules_total: usize,
+    aifw_rules_active: usize,
+    aifw_nat_rules_total: usize,
+}
+
+async fn metrics(api: State<Arc<Api>>) -> Answer<Bare<Metrics>> {
+    let now = now(api).await?;
+    Ok(Bare(Metrics {
+        pf_running: now.pf_running,
+        pf_states_count: now.pf_states,
+        pf_rules_count: now.pf_rules,
+        pf_packets_in: now.packets_in,
+        pf_packets_out: now.packets_out,
+        pf_bytes_in: now.bytes_in,
+        pf_bytes_out: now.bytes_out,
+        aifw_rules_total: now.aifw_rules,
+        aifw_rules_active: now.aifw_active_rules,
+        aifw_nat_rules_total: now.nat_rules,
+    }))
+}
+
+#[derive(Serialize)]
+struct Names {
+    names: Vec<String>,
+}
+
+async fn series_names() -> Answer<Bare<Names>> {
+    let Enveloped(list, _) = status::metric_names(read(NoQuery {})).await?;
+    let mut names = list.names;
+    names.sort();
+    Ok(Bare(Names { names }))
+}
+
+#[derive(Deserialize)]
+struct Wanted {
+    name: String,
+    range_secs: Option<u32>,
+    limit: Option<u32>,
+}
+
+#[derive(Serialize)]
+struct Series {
+    name: String,
+    tier: String,
+    interval_secs: u32,
+    points: Vec<Point>,
+}
+
+async fn series(
+    api: State<Arc<Api>>,
+    Query(Wanted { name, range_secs, limit }): Query<Wanted>,
+) -> Answer<Bare<Series>> {
+    let query = SeriesQuery {
+        name,
+        range_secs: range_secs.map(|range| range.clamp(1, SeriesQuery::RANGE_MAX)),
+        limit: limit.map(|limit| limit.clamp(1, SeriesQuery::LIMIT_MAX)),
+    };
+    let Enveloped(found, _) = status::metric_series(api, read(query)).await?;
+    let (name, tier, interval_secs) = (found.name, found.tier, found.interval_secs);
+    Ok(Bare(Series { name, tier, interval_secs, points: found.points }))
+}
+
+/// What takes memory, in MiB. This product is one process, and has neither intrusion detection nor ZFS.
+#[derive(Default, Serialize)]
+struct Memory {
+    active_mb: f64,
+    inactive_mb: f64,
+    wired_mb: f64,
+    cached_mb: f64,
+    free_mb: f64,
+    api_rss_mb: f64,
+    daemon_rss_mb: f64,
+    ids_buffer_mb: f64,
+    ids_buffer_max_mb: f64,
+    ids_buffer_count: usize,
+    metrics_history_count: usize,
+    metrics_history_mb: f64,
+    pf_states: u64,
+    pf_states_max: u64,
+    db_size_mb: f64,
+    arc_mb: f64,
+}
+
+fn mib(octets: u64) -> f64 {
+    octets as f64 / f64::from(1 << 20)
+}
+
+#[derive(Serialize)]
+struct About {
+    version: String,
+    git_commit: Option<String>,
+    built_at: Option<String>,
+    memory: Memory,
+}
+
+async fn about(api: State<Arc<Api>>) -> Answer<Bare<About>> {
+    let Enveloped(about, _) = status::about(api.clone(), read(NoQuery {})).await?;
+    let machine = host::memory_use();
+    let (pf_states, pf_states_max) = dataplane::tracked_flows().unwrap_or_default();
+    let memory = Memory {
+        active_mb: mib(machine.active),
+        inactive_mb: mib(machine.inactive),
+        wired_mb: mib(machine.wired),
+        cached_mb: mib(machine.cached),
+        free_mb: mib(machine.free),
+        daemon_rss_mb: mib(about.memory.resident_bytes),
+        metrics_history_count: api.process.live.past().len(),
+        pf_states,
+        pf_states_max,
+        db_size_mb: mib(api.member()?.local.store.metrics().log_octets),
+        ..Memory::default()
+    };
+    let built_at = about.built_at.map(time);
+    let (version, git_commit) = (about.version.version, about.git_commit);
+    Ok(Bare(About { version, git_commit, built_at, memory }))
+}
+
+/// A connection. What the kernel does not count is 0, and so is its age, which it does not keep.
+#[derive(Serialize)]
+pub(super) struct Tracked {
+    id: u32,
+    protocol: String,
+    src_addr: IpAddr,
+    src_port: u16,
+    dst_addr: IpAddr,
+    dst_port: u16,
+    state: String,
+    packets_in: u64,
+    packets_out: u64,
+    bytes_in: u64,
+    bytes_out: u64,
+    age_secs: u64,
+}
+
+impl From<Connection> for Tracked {
+    fn from(connection: Connection) -> Self {
+        Self {
+            id: connection.id,
+            protocol: connection.protocol,
+            src_addr: connection.src_addr,
+            src_port: connection.src_port,
+            dst_addr: connection.dst_addr,
+            dst_port: connection.dst_port,
+            state: connection.state,
+            packets_in: connection.packets_in.unwrap_or(0),
+            packets_out: connection.packets_out.unwrap_or(0),
+            bytes_in: connection.bytes_in.unwrap_or(0),
+            bytes_out: connection.bytes_out.unwrap_or(0),
+            age_secs: 0,
+        }
+    }
+}
+
+async fn connections(api: State<Arc<Api>>) -> Answer<Data<Vec<Tracked>>> {
+    let all = status::tracked(&api, 0, CONNECTIONS_MAX).await?;
+    Ok(Data(all.into_iter().map(Into::into).collect()))
+}
+
+/// A change of the configuration.
+#[derive(Serialize)]
+struct Change {
+    id: String,
+    timestamp: String,
+    action: &'static str,
+    rule_id: Option<String>,
+    details: String,
+    source: String,
+}
+
+impl From<HistoryEntry> for Change {
+    fn from(entry: HistoryEntry) -> Self {
+        let version = format!("version {}", entry.version);
+        Self {
+            id: entry.version.to_string(),
+            timestamp: time(entry.applied_at),
+            action: "config_changed",
+            rule_id: None,
+            details: if entry.comment.is_empty() { version } else { entry.comment },
+            source: entry.created_by,
+        }
+    }
+}
+
+/// AiFw logs who changed what, not what the node does.
+async fn logs(api: State<Arc<Api>>) -> Answer<Data<Vec<Change>>> {
+    let all = versions(api).await?;
+    Ok(Data(all.into_iter().map(Into::into).collect()))
+}
+
+/// What waits for the button that applies it: nothing, since a change is in force when its answer comes.
+#[derive(Default, Serialize)]
+struct Pending {
+    firewall: bool,
+    nat: bool,
+    dns: bool,
+}
+
+async fn pending() -> Bare<Pending> {
+    Bare(Pending::default())
+}
+
+async fn follow_pending(
+    State(app): State<App>,
+) -> Answer<Sse<impl Stream<Item = Result<Event, Infallible>>>> {
+    let slot = app.stream_slot()?;
+    let event =
+        Event::default().data(serde_json::to_string(&Pending::default()).unwrap_or_default());
+    let events = stream::iter([Ok(event)]).chain(stream::pending()).map(move |event| {
+        let _held_while_the_stream_lives = &slot;
+        event
+    });
+    Ok(Sse::new(events.take_until(app.api.process.phase.ends())).keep_alive(KeepAlive::default()))
+}
+
+async fn reload(caller: Caller, api: State<Arc<Api>>) -> Answer<Done> {
+    let Told(text, ..) = status::reload(caller, api).await?;
+    Ok(Done(text))
+}
+
+pub(super) fn routes() -> Router<App> {
+    Router::new()
+        .route("/api/v1/status", get(show))
+        .route("/api/v1/about", get(about))
+        .route("/api/v1/metrics", get(metrics))
+        .route("/api/v1/metrics/list", get(series_names))
+        .route("/api/v1/metrics/series", get(series))
+        .route("/api/v1/connections", get(connections))
+        .route("/api/v1/logs", get(logs))
+        .route("/api/v1/pending", get(pending))
+        .route("/api/v1/pending/stream", get(follow_pending))
+        .route("/api/v1/reload", post(reload))
+}

@@ -1,0 +1,252 @@
+//! Several uplinks: instances, gateways, groups, policies and leaks. The instance `default` is listed, and cannot be changed.
+
+mod live;
+mod records;
+
+use super::forms::{Form, taken};
+use super::{Answer, Created, Data, Done, Json, read};
+use crate::http::extract::{Body, NoQuery, PathArg};
+use crate::http::router::App;
+use crate::operations::uplinks::{kinds, parts};
+use api::ApiError;
+use api::types::config::{DEFAULT_INSTANCE, UplinksConfig};
+use api::types::uplinks::{PolicyOrder, PolicySwitch, UplinkMemberRequest};
+use axum::Router;
+use axum::extract::State;
+use axum::routing::{delete, get, post, put};
+use management::caller::Caller;
+use management::service::Api;
+use records::{default_instance, item, record};
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+type Node = State<Arc<Api>>;
+type Id = PathArg<String>;
+type Both = PathArg<(String, String)>;
+
+async fn settings(api: &Node) -> Answer<UplinksConfig> {
+    Ok(parts::export_uplinks(api.clone(), read(NoQuery {})).await?.0)
+}
+
+fn is_changeable(id: &str) -> Answer<()> {
+    if id == DEFAULT_INSTANCE {
+        return Err(ApiError::conflict(
+            "The default instance has the routes of the machine, and stays as it is",
+        )
+        .into());
+    }
+    Ok(())
+}
+
+/// The page of each kind, as a module.
+macro_rules! pages {
+    ($($kind:ident: $list:ident, $create:ident, $show:ident, $update:ident, $delete:ident;)+) => {$(
+        mod $kind {
+            use super::*;
+
+            const KIND: &str = stringify!($kind);
+
+            pub(super) async fn list(api: Node) -> Answer<Data<Vec<Value>>> {
+                let (all, items) = (settings(&api).await?, kinds::$list(api, read(NoQuery {})).await?.0.$kind);
+                let first = (KIND == "instances").then(default_instance);
+                Ok(Data(first.into_iter().chain(items.iter().map(|one| record(KIND, one, &all))).collect()))
+            }
+
+            async fn show(api: Node, id: Id) -> Answer<Data<Value>> {
+                if KIND == "instances" && id.0 == DEFAULT_INSTANCE {
+                    return Ok(Data(default_instance()));
+                }
+                let one = kinds::$show(api.clone(), id, read(NoQuery {})).await?.0;
+                Ok(Data(record(KIND, &one, &settings(&api).await?)))
+            }
+
+            async fn add(caller: Caller, api: Node, Json(form): Json<Form>) -> Answer<Created<Value>> {
+                let new = Body(item(KIND, &Default::default(), form)?);
+                let made = kinds::$create(caller, api.clone(), new).await?.1.0;
+                Ok(Created(record(KIND, &made, &settings(&api).await?)))
+            }
+
+            async fn change(caller: Caller, api: Node, id: Id, Json(form): Json<Form>) -> Answer<Data<Value>> {
+                is_changeable(&id.0)?;
+                let all = settings(&api).await?;
+                let new = Body(item(KIND, &all.$kind.get(&id.0).cloned().unwrap_or_default(), form)?);
+                Ok(Data(record(KIND, &kinds::$update(caller, api, id, new).await?.0, &all)))
+            }
+
+            async fn remove(caller: Caller, api: Node, id: Id) -> Answer<Done> {
+                is_changeable(&id.0)?;
+                Ok(Done(format!("{} is removed", kinds::$delete(caller, api, id).await?.0.id)))
+            }
+
+            pub(super) fn routes() -> Router<App> {
+                Router::new()
+                    .route(&format!("/api/v1/multiwan/{KIND}"), get(list).post(add))
+                    .route(&format!("/api/v1/multiwan/{KIND}/{{id}}"), get(show).put(change).delete(remove))
+            }
+        }
+    )+};
+}
+
+pages! {
+    instances: list_instances, create_instance, show_instance, update_instance, delete_instance;
+    gateways: list_gateways, create_gateway, show_gateway, update_gateway, delete_gateway;
+    groups: list_uplink_groups, create_uplink_group, show_uplink_group, update_uplink_group, delete_uplink_group;
+    policies: list_uplink_policies, create_uplink_policy, show_uplink_policy, update_uplink_policy, delete_uplink_policy;
+    leaks: list_leaks, create_leak, show_leak, update_leak, delete_leak;
+}
+
+async fn interfaces(api: Node, id: Id) -> Answer<Data<Vec<Value>>> {
+    if id.0 == DEFAULT_INSTANCE {
+        return Ok(Data(Vec::new()));
+    }
+    let one = parts::instance_members(api, id, read(NoQuery {})).await?.0;
+    let member = |name: &String| json!({ "instance_id": one.id, "interface": name });
+    Ok(Data(one.config.interfaces.iter().map(member).collect()))
+}
+
+async fn add_interface(
+    caller: Caller,
+    api: Node,
+    id: Id,
+    Json(form): Json<Form>,
+) -> Answer<Created<Value>> {
+    is_changeable(&id.0)?;
+    let member = json!({ "instance_id": id.0, "interface": form.get("interface") });
+    parts::add_instance_member(caller, api, id, Body(taken(form, &["interface"])?)).await?;
+    Ok(Created(member))
+}
+
+async fn remove_interface(caller: Caller, api: Node, ids: Both) -> Answer<Done> {
+    parts::remove_instance_member(caller, api, ids).await?;
+    Ok(Done("The interface has the routes of the machine again".to_owned()))
+}
+
+fn member(group: &str, UplinkMemberRequest { gateway_id, member }: &UplinkMemberRequest) -> Value {
+    json!({ "group_id": group, "gateway_id": gateway_id, "tier": member.tier, "weight": member.weight })
+}
+
+async fn members(api: Node, id: Id) -> Answer<Data<Vec<Value>>> {
+    let one = parts::uplink_group_members(api, id, read(NoQuery {})).await?.0;
+    let all = one
+        .config
+        .members
+        .into_iter()
+        .map(|(gateway_id, member)| UplinkMemberRequest { gateway_id, member });
+    Ok(Data(all.map(|each| member(&one.id, &each)).collect()))
+}
+
+async fn add_member(
+    caller: Caller,
+    api: Node,
+    id: Id,
+    Json(form): Json<Form>,
+) -> Answer<Created<Value>> {
+    let new = taken(form, &["gateway_id", "tier", "weight"])?;
+    let made = member(&id.0, &new);
+    parts::add_uplink_group_member(caller, api, id, Body(new)).await?;
+    Ok(Created(made))
+}
+
+async fn remove_member(caller: Caller, api: Node, ids: Both) -> Answer<Done> {
+    parts::remove_uplink_group_member(caller, api, ids).await?;
+    Ok(Done("The gateway has left the group".to_owned()))
+}
+
+async fn reorder(caller: Caller, api: Node, Json(order): Json<PolicyOrder>) -> Answer<Done> {
+    parts::reorder_uplink_policies(caller, api, Body(order)).await?;
+    Ok(Done("The policies have their new order".to_owned()))
+}
+
+async fn duplicate(caller: Caller, api: Node, id: Id) -> Answer<Created<Value>> {
+    let made = parts::duplicate_uplink_policy(caller, api.clone(), id).await?.1.0;
+    Ok(Created(record("policies", &made, &settings(&api).await?)))
+}
+
+async fn toggle(
+    caller: Caller,
+    api: Node,
+    id: Id,
+    Json(switch): Json<PolicySwitch>,
+) -> Answer<Data<Value>> {
+    let now = parts::switch_uplink_policy(caller, api.clone(), id, Body(switch)).await?.0;
+    Ok(Data(record("policies", &now, &settings(&api).await?)))
+}
+
+async fn export(api: Node) -> Answer<Data<Value>> {
+    Ok(Data(json!({
+        "instances": instances::list(api.clone()).await?.0, "gateways": gateways::list(api.clone()).await?.0,
+        "groups": groups::list(api.clone()).await?.0, "policies": policies::list(api.clone()).await?.0,
+        "leaks": leaks::list(api).await?.0,
+    })))
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct Records {
+    instances: Vec<Form>,
+    gateways: Vec<Form>,
+    groups: Vec<Form>,
+    policies: Vec<Form>,
+    leaks: Vec<Form>,
+}
+
+/// Items of records, which keep their ids; `main` is what they call the default instance.
+fn items<T: Clone + Default + Serialize + DeserializeOwned>(
+    kind: &str,
+    now: &BTreeMap<String, T>,
+    records: Vec<Form>,
+    main: Option<&Value>,
+) -> Answer<BTreeMap<String, T>> {
+    let one = |(n, mut form): (usize, Form)| {
+        form.values_mut()
+            .filter(|value| Some(&**value) == main)
+            .for_each(|value| *value = json!(DEFAULT_INSTANCE));
+        let id = form
+            .get("id")
+            .and_then(Value::as_str)
+            .map_or_else(|| format!("{kind}-{n}"), str::to_owned);
+        Ok((id.clone(), item(kind, &now.get(&id).cloned().unwrap_or_default(), form)?))
+    };
+    records.into_iter().enumerate().map(one).collect()
+}
+
+async fn import(caller: Caller, api: Node, Json(all): Json<Records>) -> Answer<Done> {
+    let now = settings(&api).await?;
+    let (main, others): (Vec<_>, _) =
+        all.instances.into_iter().partition(|one| one.get("fib_number") == Some(&json!(0)));
+    let main = main.first().and_then(|one| one.get("id"));
+    let new = UplinksConfig {
+        instances: items("instances", &now.instances, others, main)?,
+        gateways: items("gateways", &now.gateways, all.gateways, main)?,
+        groups: items("groups", &now.groups, all.groups, main)?,
+        policies: items("policies", &now.policies, all.policies, main)?,
+        leaks: items("leaks", &now.leaks, all.leaks, main)?,
+    };
+    parts::import_uplinks(caller, api, Body(new)).await?;
+    Ok(Done("All of it is in force".to_owned()))
+}
+
+pub(super) fn routes() -> Router<App> {
+    let pages = [
+        instances::routes(),
+        gateways::routes(),
+        groups::routes(),
+        policies::routes(),
+        leaks::routes(),
+    ];
+    pages
+        .into_iter()
+        .fold(live::routes(), Router::merge)
+        .route("/api/v1/multiwan/instances/{id}/members", get(interfaces).post(add_interface))
+        .route("/api/v1/multiwan/instances/{id}/members/{interface}", delete(remove_interface))
+        .route("/api/v1/multiwan/groups/{id}/members", get(members).post(add_member))
+        .route("/api/v1/multiwan/groups/{id}/members/{gateway}", delete(remove_member))
+        .route("/api/v1/multiwan/policies/reorder", put(reorder))
+        .route("/api/v1/multiwan/policies/{id}/duplicate", post(duplicate))
+        .route("/api/v1/multiwan/policies/{id}/toggle", put(toggle))
+        .route("/api/v1/multiwan/config.yaml", get(export))
+        .route("/api/v1/multiwan/apply-yaml", post(import))
+}

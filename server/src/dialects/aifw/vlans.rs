@@ -1,0 +1,134 @@
+//! VLAN devices of the node that answers.
+
+use super::interfaces::{Refusal, mtus, with_prefix_len};
+use super::rules::given;
+use super::{Created, Data, Done, Json, read};
+use crate::http::extract::{Body, Enveloped, PathArg};
+use crate::http::router::App;
+use crate::operations::vlans;
+use api::types::interface::{NodeQuery, Vlan, VlanDevice, VlanRequest};
+use axum::Router;
+use axum::extract::State;
+use axum::routing::{get, put};
+use management::caller::Caller;
+use management::service::Api;
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+/// The largest packet where neither the device nor the interface below is there yet.
+const MTU: u32 = 1500;
+
+#[derive(Serialize)]
+struct Record {
+    id: String,
+    vlan_id: u16,
+    parent: String,
+    ipv4_mode: String,
+    ipv4_address: Option<String>,
+    ipv6_address: Option<String>,
+    mtu: u32,
+    enabled: bool,
+    description: Option<String>,
+    /// Nobody keeps it.
+    created_at: &'static str,
+}
+
+impl Record {
+    /// `mtus` are those of the kernel.
+    fn new(device: VlanDevice, mtus: &BTreeMap<String, u32>) -> Self {
+        let there = mtus.get(&device.id).or_else(|| mtus.get(&device.parent));
+        Self {
+            id: device.id,
+            vlan_id: device.vlan_id,
+            parent: device.parent,
+            ipv4_mode: device.ipv4_mode,
+            ipv4_address: device.ipv4_address,
+            ipv6_address: device.ipv6_address,
+            mtu: device.mtu.or(there.copied()).unwrap_or(MTU),
+            enabled: device.enabled,
+            description: given(device.description),
+            created_at: "",
+        }
+    }
+}
+
+#[derive(Deserialize)]
+struct Form {
+    vlan_id: u16,
+    parent: String,
+    ipv4_mode: Option<String>,
+    ipv4_address: Option<String>,
+    ipv6_address: Option<String>,
+    mtu: Option<u32>,
+    enabled: Option<bool>,
+    description: Option<String>,
+}
+
+impl From<Form> for VlanRequest {
+    /// An address or words that are left off are taken away.
+    fn from(form: Form) -> Self {
+        let mode = form.ipv4_mode.unwrap_or_else(|| "none".to_owned());
+        let ipv6 = form.ipv6_address.filter(|address| !address.is_empty());
+        Self {
+            vlan_id: form.vlan_id,
+            parent: form.parent.trim().to_owned(),
+            ipv4_address: form.ipv4_address.filter(|_| mode == "static"),
+            ipv4_mode: Some(mode),
+            ipv6_address: Some(ipv6.as_deref().map(with_prefix_len).unwrap_or_default()),
+            mtu: form.mtu,
+            enabled: Some(form.enabled.unwrap_or(true)),
+            description: Some(form.description.unwrap_or_default()),
+        }
+    }
+}
+
+/// Only devices: AiFw knows no tags without one.
+async fn list(api: State<Arc<Api>>) -> Result<Data<Vec<Record>>, Refusal> {
+    let table = vlans::list_vlan_table(api.clone(), read(NodeQuery::default())).await?;
+    let mtus = mtus(api).await?;
+    let device = |vlan| match vlan {
+        Vlan::Device(device) => Some(Record::new(device, &mtus)),
+        Vlan::Tags(_) => None,
+    };
+    let mut all: Vec<_> = table.0.vlans.into_iter().filter_map(device).collect();
+    all.sort_by_key(|record| record.vlan_id);
+    Ok(Data(all))
+}
+
+async fn add(
+    caller: Caller,
+    api: State<Arc<Api>>,
+    Json(form): Json<Form>,
+) -> Result<Created<Record>, Refusal> {
+    let (query, request) = (read(NodeQuery::default()), Body(form.into()));
+    let (_, Enveloped(made, _)) = vlans::create_vlan(caller, api.clone(), query, request).await?;
+    Ok(Created(Record::new(made, &mtus(api).await?)))
+}
+
+async fn change(
+    caller: Caller,
+    api: State<Arc<Api>>,
+    id: PathArg<String>,
+    Json(form): Json<Form>,
+) -> Result<Data<Record>, Refusal> {
+    let (query, request) = (read(NodeQuery::default()), Body(form.into()));
+    let Enveloped(now, _) = vlans::update_vlan(caller, api.clone(), id, query, request).await?;
+    Ok(Data(Record::new(now, &mtus(api).await?)))
+}
+
+async fn remove(
+    caller: Caller,
+    api: State<Arc<Api>>,
+    id: PathArg<String>,
+) -> Result<Done, Refusal> {
+    let query = read(NodeQuery::default());
+    let Enveloped(gone, _) = vlans::delete_vlan(caller, api, id, query).await?;
+    Ok(Done(format!("VLAN device {} is removed", gone.id)))
+}
+
+pub(super) fn routes() -> Router<App> {
+    Router::new()
+        .route("/api/v1/vlans", get(list).post(add))
+        .route("/api/v1/vlans/{id}", put(change).delete(remove))
+}

@@ -1,0 +1,456 @@
+//! The PureNAS dialect: everything by GET, the key in the query, status 200 whatever happens.
+
+mod key;
+
+use crate::http::extract::{Answer, Body, Enveloped, NoQuery, PathArg, Read};
+use crate::http::routes::{Routes, routes};
+use crate::operations::policy::{
+    allow_subscriber, bind_subscriber, ipoe_subscribers, lift_ban, list_waiting, put_ban,
+    shape_address, unbind_subscriber,
+};
+use api::types::RateRequest;
+use api::types::policy::{AllowedRequest, BindRequest};
+use api::types::purenas::{
+    HostInfo, PureNasError, PureNasOutput, PureNasSubscribers, PureNasWaitingList,
+};
+use api::{ApiError, ReadLevel};
+use axum::extract::{Path, State};
+use axum::response::{IntoResponse, Response};
+use axum::routing::get;
+use axum::{Json, Router};
+use key::Keyed;
+use management::caller::Caller;
+use management::host;
+use management::service::Api;
+use model::{BanScope, Ipv4Net, MacAddr, RATE_BPS_MAX};
+use std::net::Ipv4Addr;
+use std::sync::Arc;
+use utoipa::OpenApi;
+
+const NO_ADDRESS: &str = "IP address is required";
+const BAD_ADDRESS: &str = "Invalid IP address format";
+const BAD_MAC: &str = "Invalid MAC address format";
+const BAD_DOWN: &str = "Download speed in kbit/s is required and must be greater than 0";
+const BAD_UP: &str = "Upload speed in kbit/s must be greater than 0";
+const NO_ACTION: &str = "Not specified action";
+
+/// The actions that are followed by an address, under the nouns that have them.
+const WITH_ADDRESS: [(&str, &[&str]); 3] = [
+    ("subscriber", &["allow", "disallow", "shape", "unshape", "mac", "unmac"]),
+    ("ban", &["ip", "icmp"]),
+    ("unban", &["ip", "icmp"]),
+];
+
+/// Whether a path belongs to the dialect.
+pub(crate) fn is_path(path: &str) -> bool {
+    ["subscriber", "ban", "unban", "system"].iter().any(|noun| {
+        let rest = path.strip_prefix("/api/").and_then(|rest| rest.strip_prefix(noun));
+        rest.is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
+    })
+}
+
+/// Why nothing was done, in the two forms of the dialect.
+#[derive(Debug)]
+enum Refusal {
+    /// The request was not looked at: `{"error": …}`.
+    Request(&'static str),
+    /// What the cluster answered. When it could not look at the request, as above; else
+    /// `{"success": false, "output": "Error: …"}`.
+    Action(ApiError),
+}
+
+impl From<ApiError> for Refusal {
+    fn from(error: ApiError) -> Self {
+        Self::Action(error)
+    }
+}
+
+impl IntoResponse for Refusal {
+    fn into_response(self) -> Response {
+        let error = match self {
+            Self::Request(text) => text.to_owned(),
+            Self::Action(error) => match error {
+                ApiError::Internal { ref cause } => {
+                    tracing::error!(%cause, "request failed");
+                    error.to_string()
+                }
+                ApiError::Unauthorized
+                | ApiError::BadCredentials
+                | ApiError::BadCode
+                | ApiError::NotProvided { .. }
+                | ApiError::Denied { .. }
+                | ApiError::PreconditionFailed { .. }
+                | ApiError::Forbidden
+                | ApiError::LockedOut { .. }
+                | ApiError::NoSuchPath
+                | ApiError::MethodNotAllowed
+                | ApiError::BadRequest { .. }
+                | ApiError::UnsupportedMediaType
+                | ApiError::TooLarge
+                | ApiError::Oversized { .. }
+                | ApiError::TooSlow
+                | ApiError::NotInitialised
+                | ApiError::Starting { .. }
+                | ApiError::Stopping
+                | ApiError::OutOfService { .. }
+                | ApiError::NoLeader { .. }
+                | ApiError::Overloaded { .. }
+                | ApiError::DiskFull
+                | ApiError::NotInstalled { .. }
+                | ApiError::Timeout => error.to_string(),
+                ApiError::NotFound { .. }
+                | ApiError::Invalid { .. }
+                | ApiError::Conflict { .. }
+                | ApiError::AlreadyInitialised
+                | ApiError::NotEligible { .. } => {
+                    let output = format!("Error: {error}");
+                    return Json(PureNasOutput { success: false, output }).into_response();
+                }
+            },
+        };
+        Json(PureNasError { error }).into_response()
+    }
+}
+
+type Done<T> = Result<Json<T>, Refusal>;
+
+fn address(text: &str) -> Result<Ipv4Addr, Refusal> {
+    text.parse().map_err(|_| Refusal::Request(BAD_ADDRESS))
+}
+
+fn kbits(text: &str, wrong: &'static str) -> Result<u64, Refusal> {
+    let bps = text.parse::<u64>().ok().and_then(|kbits| kbits.checked_mul(1000));
+    bps.filter(|bps| (1..=RATE_BPS_MAX).contains(bps)).ok_or(Refusal::Request(wrong))
+}
+
+/// Says what an action did, once it did it.
+fn output<T>(done: Answer<T>, text: &str) -> Done<PureNasOutput> {
+    done?;
+    Ok(Json(PureNasOutput { success: true, output: format!("== {text} ==") }))
+}
+
+/// List subscribers
+///
+/// All IPoE subscribers by address, static ones and DHCP clients; `[]` when there is none.
+#[utoipa::path(
+    get, path = "/api/subscriber/getall", tag = "purenas",
+    responses((status = 200, description = "All subscribers", body = PureNasSubscribers)),
+    security(("purenas_key" = [])),
+)]
+async fn purenas_getall(_: Keyed, api: State<Arc<Api>>) -> Done<PureNasSubscribers> {
+    let Enveloped(list, _) = ipoe_subscribers(&api, true, ReadLevel::Linearizable).await?;
+    let rows = list.subscribers.iter().map(|s| (s.ip_address.to_string(), s.into()));
+    Ok(Json(PureNasSubscribers(rows.collect())))
+}
+
+/// List sources that wait
+#[utoipa::path(
+    get, path = "/api/subscriber/getwaitauth", tag = "purenas",
+    responses((status = 200, description = "All sources that wait", body = PureNasWaitingList)),
+    security(("purenas_key" = [])),
+)]
+async fn purenas_getwaitauth(_: Keyed, api: State<Arc<Api>>) -> Done<PureNasWaitingList> {
+    let read = Read { level: ReadLevel::default(), query: NoQuery {} };
+    let Enveloped(list, _) = list_waiting(api, read).await?;
+    let waitauth = list.sources.iter().map(Into::into).collect();
+    Ok(Json(PureNasWaitingList { success: true, waitauth }))
+}
+
+/// Allow a subscriber
+///
+/// Static or with a DHCP lease; an unknown address of an IPoE network becomes a static subscriber.
+#[utoipa::path(
+    get, path = "/api/subscriber/allow/{ip}", tag = "purenas",
+    params(("ip" = String, Path, description = "IPv4 address")),
+    responses((status = 200, description = "What became of it", body = PureNasOutput)),
+    security(("purenas_key" = [])),
+)]
+async fn purenas_allow(
+    Keyed(caller): Keyed,
+    api: State<Arc<Api>>,
+    Path(ip): Path<String>,
+) -> Done<PureNasOutput> {
+    let ip = address(&ip)?;
+    let request = AllowedRequest { allowed: true };
+    let done = allow_subscriber(caller, api, PathArg(ip), Body(request)).await;
+    output(done, &format!("Added {ip} to allowed_clients set"))
+}
+
+/// Disallow a subscriber
+///
+/// Static or with a DHCP lease; it stays out until it is allowed, whichever address it gets.
+#[utoipa::path(
+    get, path = "/api/subscriber/disallow/{ip}", tag = "purenas",
+    params(("ip" = String, Path, description = "IPv4 address")),
+    responses((status = 200, description = "What became of it", body = PureNasOutput)),
+    security(("purenas_key" = [])),
+)]
+async fn purenas_disallow(
+    Keyed(caller): Keyed,
+    api: State<Arc<Api>>,
+    Path(ip): Path<String>,
+) -> Done<PureNasOutput> {
+    let ip = address(&ip)?;
+    let request = AllowedRequest { allowed: false };
+    let done = allow_subscriber(caller, api, PathArg(ip), Body(request)).await;
+    output(done, &format!("Removed {ip} from allowed_clients set"))
+}
+
+async fn shape(
+    caller: Caller,
+    api: State<Arc<Api>>,
+    ip: &str,
+    down: &str,
+    up: Option<&str>,
+) -> Done<PureNasOutput> {
+    let ip = address(ip)?;
+    let rate_down = kbits(down, BAD_DOWN)?;
+    let rate_up = up.map_or(Ok(rate_down), |up| kbits(up, BAD_UP))?;
+    let request = RateRequest { rate_down, rate_up };
+    let done = shape_address(caller, api, PathArg(ip), Body(request)).await;
+    let (down, up) = (rate_down / 1000, rate_up / 1000);
+    output(done, &format!("SHAPED: {ip} down {down} Kbit up {up} Kbit"))
+}
+
+/// Shape a subscriber, the same rate both ways
+///
+/// Also one with PPPoE or DHCP.
+#[utoipa::path(
+    get, path = "/api/subscriber/shape/{ip}/{down}", tag = "purenas",
+    params(
+        ("ip" = String, Path, description = "IPv4 address"),
+        ("down" = u64, Path, description = "kbit/s, more than 0"),
+    ),
+    responses((status = 200, description = "What became of it", body = PureNasOutput)),
+    security(("purenas_key" = [])),
+)]
+async fn purenas_shape(
+    Keyed(caller): Keyed,
+    api: State<Arc<Api>>,
+    Path((ip, down)): Path<(String, String)>,
+) -> Done<PureNasOutput> {
+    shape(caller, api, &ip, &down, None).await
+}
+
+/// Shape a subscriber, each way its rate
+///
+/// Also one with PPPoE or DHCP.
+#[utoipa::path(
+    get, path = "/api/subscriber/shape/{ip}/{down}/{up}", tag = "purenas",
+    params(
+        ("ip" = String, Path, description = "IPv4 address"),
+        ("down" = u64, Path, description = "kbit/s, more than 0"),
+        ("up" = u64, Path, description = "kbit/s, more than 0"),
+    ),
+    responses((status = 200, description = "What became of it", body = PureNasOutput)),
+    security(("purenas_key" = [])),
+)]
+async fn purenas_shape_both(
+    Keyed(caller): Keyed,
+    api: State<Arc<Api>>,
+    Path((ip, down, up)): Path<(String, String, String)>,
+) -> Done<PureNasOutput> {
+    shape(caller, api, &ip, &down, Some(&up)).await
+}
+
+/// Take the rates of a subscriber off
+#[utoipa::path(
+    get, path = "/api/subscriber/unshape/{ip}", tag = "purenas",
+    params(("ip" = String, Path, description = "IPv4 address")),
+    responses((status = 200, description = "What became of it", body = PureNasOutput)),
+    security(("purenas_key" = [])),
+)]
+async fn purenas_unshape(
+    Keyed(caller): Keyed,
+    api: State<Arc<Api>>,
+    Path(ip): Path<String>,
+) -> Done<PureNasOutput> {
+    let ip = address(&ip)?;
+    let request = RateRequest { rate_down: 0, rate_up: 0 };
+    let done = shape_address(caller, api, PathArg(ip), Body(request)).await;
+    output(done, &format!("UNSHAPED: {ip}"))
+}
+
+/// Bind an address to a MAC address
+///
+/// A DHCP lease has done so already: then it is an error to name another.
+#[utoipa::path(
+    get, path = "/api/subscriber/mac/{ip}/{mac}", tag = "purenas",
+    params(
+        ("ip" = String, Path, description = "IPv4 address"),
+        ("mac" = String, Path, description = "Six octets with colons"),
+    ),
+    responses((status = 200, description = "What became of it", body = PureNasOutput)),
+    security(("purenas_key" = [])),
+)]
+async fn purenas_mac(
+    Keyed(caller): Keyed,
+    api: State<Arc<Api>>,
+    Path((ip, mac)): Path<(String, String)>,
+) -> Done<PureNasOutput> {
+    let ip = address(&ip)?;
+    let mac: MacAddr = mac.parse().map_err(|_| Refusal::Request(BAD_MAC))?;
+    let done = bind_subscriber(caller, api, PathArg(ip), Body(BindRequest { mac })).await;
+    output(done, &format!("Bound {ip} to {mac}"))
+}
+
+/// Lift the binding of an address
+#[utoipa::path(
+    get, path = "/api/subscriber/unmac/{ip}", tag = "purenas",
+    params(("ip" = String, Path, description = "IPv4 address")),
+    responses((status = 200, description = "What became of it", body = PureNasOutput)),
+    security(("purenas_key" = [])),
+)]
+async fn purenas_unmac(
+    Keyed(caller): Keyed,
+    api: State<Arc<Api>>,
+    Path(ip): Path<String>,
+) -> Done<PureNasOutput> {
+    let ip = address(&ip)?;
+    let done = unbind_subscriber(caller, api, PathArg(ip)).await;
+    output(done, &format!("Unbound {ip}"))
+}
+
+async fn ban(
+    caller: Caller,
+    api: State<Arc<Api>>,
+    network: &str,
+    scope: BanScope,
+    banned: bool,
+) -> Done<PureNasOutput> {
+    let parsed: Ipv4Net = network.parse().map_err(|_| Refusal::Request(BAD_ADDRESS))?;
+    let at = PathArg((scope, parsed));
+    let (done, verb) = if banned {
+        (put_ban(caller, api, at).await, "Banned")
+    } else {
+        (lift_ban(caller, api, at).await, "Unbanned")
+    };
+    let icmp = match scope {
+        BanScope::All => "",
+        BanScope::Icmp => "ICMP of ",
+    };
+    output(done, &format!("{verb} {icmp}{network}"))
+}
+
+/// Ban an address or a network
+#[utoipa::path(
+    get, path = "/api/ban/ip/{network}", tag = "purenas",
+    params(("network" = String, Path, description = "IPv4 address or network")),
+    responses((status = 200, description = "What became of it", body = PureNasOutput)),
+    security(("purenas_key" = [])),
+)]
+async fn purenas_ban_ip(
+    Keyed(caller): Keyed,
+    api: State<Arc<Api>>,
+    Path(network): Path<String>,
+) -> Done<PureNasOutput> {
+    ban(caller, api, &network, BanScope::All, true).await
+}
+
+/// Lift the ban of an address or a network
+#[utoipa::path(
+    get, path = "/api/unban/ip/{network}", tag = "purenas",
+    params(("network" = String, Path, description = "IPv4 address or network, as it was banned")),
+    responses((status = 200, description = "What became of it", body = PureNasOutput)),
+    security(("purenas_key" = [])),
+)]
+async fn purenas_unban_ip(
+    Keyed(caller): Keyed,
+    api: State<Arc<Api>>,
+    Path(network): Path<String>,
+) -> Done<PureNasOutput> {
+    ban(caller, api, &network, BanScope::All, false).await
+}
+
+/// Ban the ICMP of an address or a network
+#[utoipa::path(
+    get, path = "/api/ban/icmp/{network}", tag = "purenas",
+    params(("network" = String, Path, description = "IPv4 address or network")),
+    responses((status = 200, description = "What became of it", body = PureNasOutput)),
+    security(("purenas_key" = [])),
+)]
+async fn purenas_ban_icmp(
+    Keyed(caller): Keyed,
+    api: State<Arc<Api>>,
+    Path(network): Path<String>,
+) -> Done<PureNasOutput> {
+    ban(caller, api, &network, BanScope::Icmp, true).await
+}
+
+/// Lift the ban of the ICMP of an address or a network
+#[utoipa::path(
+    get, path = "/api/unban/icmp/{network}", tag = "purenas",
+    params(("network" = String, Path, description = "IPv4 address or network, as it was banned")),
+    responses((status = 200, description = "What became of it", body = PureNasOutput)),
+    security(("purenas_key" = [])),
+)]
+async fn purenas_unban_icmp(
+    Keyed(caller): Keyed,
+    api: State<Arc<Api>>,
+    Path(network): Path<String>,
+) -> Done<PureNasOutput> {
+    ban(caller, api, &network, BanScope::Icmp, false).await
+}
+
+/// Show the machine of the node that answers
+#[utoipa::path(
+    get, path = "/api/system/info", tag = "purenas",
+    responses((status = 200, description = "The machine", body = HostInfo)),
+    security(("purenas_key" = [])),
+)]
+async fn purenas_system_info(_: Keyed) -> Json<HostInfo> {
+    Json(host::info())
+}
+
+/// What is incomplete, or no action of the dialect.
+fn unspecified(noun: &str, rest: &str) -> Refusal {
+    let mut parts = rest.split('/').filter(|part| !part.is_empty());
+    let action = parts.next().unwrap_or_default();
+    let takes_address =
+        WITH_ADDRESS.iter().any(|(of, actions)| *of == noun && actions.contains(&action));
+    Refusal::Request(match (takes_address, parts.next(), action) {
+        (true, None, _) => NO_ADDRESS,
+        (true, Some(ip), _) if ip.parse::<Ipv4Addr>().is_err() => BAD_ADDRESS,
+        (true, Some(_), "shape") => BAD_DOWN,
+        (true, Some(_), "mac") => BAD_MAC,
+        (true | false, _, _) => NO_ACTION,
+    })
+}
+
+/// Bans are served apart: their networks may have a slash, and the document has no word for the rest of a path.
+#[derive(OpenApi)]
+#[openapi(
+    paths(purenas_ban_ip, purenas_unban_ip, purenas_ban_icmp, purenas_unban_icmp),
+    components(schemas(PureNasError))
+)]
+struct Bans;
+
+pub(crate) fn routes() -> Routes {
+    let exact = routes![
+        purenas_getall,
+        purenas_getwaitauth,
+        purenas_allow,
+        purenas_disallow,
+        purenas_shape,
+        purenas_shape_both,
+        purenas_unshape,
+        purenas_mac,
+        purenas_unmac,
+        purenas_system_info,
+    ];
+    let mut router = Router::new()
+        .route("/api/ban/ip/{*network}", get(purenas_ban_ip))
+        .route("/api/unban/ip/{*network}", get(purenas_unban_ip))
+        .route("/api/ban/icmp/{*network}", get(purenas_ban_icmp))
+        .route("/api/unban/icmp/{*network}", get(purenas_unban_icmp));
+    for noun in ["subscriber", "ban", "unban", "system"] {
+        let other = get(async move |_: Keyed, rest: Option<Path<String>>| {
+            unspecified(noun, rest.as_ref().map_or("", |Path(rest)| rest))
+        });
+        router = router
+            .route(&format!("/api/{noun}"), other.clone())
+            .route(&format!("/api/{noun}/"), other.clone())
+            .route(&format!("/api/{noun}/{{*rest}}"), other);
+    }
+    exact.merge(Routes { router, document: Bans::openapi() })
+}

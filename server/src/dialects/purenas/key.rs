@@ -1,0 +1,96 @@
+//! Who may use the dialect: whoever has the configured key, at an address that may ask.
+
+use super::Refusal;
+use crate::http::extract::{dialect_caller, peer};
+use crate::http::router::{App, QueryCredential};
+use api::types::config::PurenasConfig;
+use axum::extract::FromRequestParts;
+use axum::http::Method;
+use axum::http::request::Parts;
+use gateway::settings::running;
+use ipnet::IpNet;
+use management::caller::Caller;
+use management::secret::same_secret;
+use model::Secret;
+use std::net::IpAddr;
+
+const UNAUTHORIZED: &str = "Unauthorized access";
+const WRONG_KEY: &str = "Invalid API key";
+/// A HEAD request must not change anything (RFC 9110 §9.3.2), and here a GET does.
+const ONLY_GET: &str = "Only GET is answered";
+/// Who a request with the configured key is, in logs.
+const CALLER: &str = "purenas";
+
+/// A request by GET with the right key.
+pub(super) struct Keyed(pub(super) Caller);
+
+impl FromRequestParts<App> for Keyed {
+    type Rejection = Refusal;
+
+    async fn from_request_parts(parts: &mut Parts, app: &App) -> Result<Self, Refusal> {
+        if parts.method != Method::GET {
+            return Err(Refusal::Request(ONLY_GET));
+        }
+        let member = app.api.process.member.get().ok_or(Refusal::Request(UNAUTHORIZED))?;
+        let running = running(&member.local.store.state());
+        let nothing = Secret::new("");
+        let given = parts.extensions.get::<QueryCredential>().map_or(&nothing, |given| &given.0);
+        check(&running.config.api.purenas, given, peer(parts)).map_err(Refusal::Request)?;
+        Ok(Self(dialect_caller(parts, CALLER.to_owned())))
+    }
+}
+
+/// Checks a key, and the address that it comes from. The dialect is shut while no key is configured, and to all but the configured
+/// networks, if there are any.
+fn check(config: &PurenasConfig, given: &Secret, from: Option<IpAddr>) -> Result<(), &'static str> {
+    let PurenasConfig { key, allowed } = config;
+    let key = key.as_ref().ok_or(UNAUTHORIZED)?;
+    if !same_secret(given.expose(), key.expose()) {
+        return Err(WRONG_KEY);
+    }
+    let holds = |network: &String| {
+        let address = network.parse::<IpAddr>().is_ok_and(|one| Some(one) == from);
+        address || network.parse::<IpNet>().is_ok_and(|net| from.is_some_and(|f| net.contains(&f)))
+    };
+    let open = allowed.is_empty() || allowed.iter().any(holds);
+    if open { Ok(()) } else { Err(UNAUTHORIZED) }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_configured_key_opens_and_none_opens_nothing() {
+        let key = "0123456789abcdef";
+        let shut = PurenasConfig::default();
+        let open = PurenasConfig { key: Some(Secret::new(key)), ..PurenasConfig::default() };
+        let ask = |config: &PurenasConfig, key: &str| check(config, &Secret::new(key), None);
+        assert_eq!(ask(&open, key), Ok(()));
+        for wrong in ["", "0123456789abcde", "0123456789abcdef0", "0123456789ABCDEF"] {
+            assert_eq!(ask(&open, wrong), Err(WRONG_KEY));
+        }
+        for any in ["", key] {
+            assert_eq!(ask(&shut, any), Err(UNAUTHORIZED));
+        }
+    }
+
+    #[test]
+    fn only_the_listed_networks_may_ask() {
+        let key = Secret::new("0123456789abcdef");
+        let anywhere = PurenasConfig { key: Some(key.clone()), allowed: Vec::new() };
+        let allowed = vec!["10.0.0.0/8".to_owned(), "192.0.2.7".to_owned()];
+        let listed = PurenasConfig { key: Some(key.clone()), allowed };
+        let rows = [
+            (Some("10.1.2.3"), true),
+            (Some("192.0.2.7"), true),
+            (Some("192.0.2.8"), false),
+            (None, false),
+        ];
+        for (from, want) in rows {
+            let from = from.map(|text| text.parse().unwrap());
+            assert_eq!(check(&listed, &key, from).is_ok(), want, "{from:?}");
+            assert!(check(&anywhere, &key, from).is_ok(), "no list");
+        }
+    }
+}

@@ -1,0 +1,45 @@
+//! Access to the management plane, on the replicated state.
+
+pub mod account;
+mod attempt;
+pub mod audit;
+mod credentials;
+pub mod keys;
+pub mod login;
+mod records;
+pub mod roles;
+mod sessions;
+pub mod settings;
+mod totp;
+pub mod users;
+
+pub use management::password::hash_user;
+
+use crate::http::routes::Routes;
+use api::ApiError;
+
+/// How often a write is tried anew when somebody else was faster.
+const RACES_MAX: u64 = 4;
+/// Characters of the name of a user or role.
+const NAME_CHARS_MAX: usize = 64;
+
+/// Says what is wrong with the name of a new user or role.
+fn check_name(field: &str, name: &str) -> Result<(), ApiError> {
+    let fits = (1..=NAME_CHARS_MAX).contains(&name.len())
+        && name.bytes().all(|b| b.is_ascii_alphanumeric() || b"._@-".contains(&b));
+    if fits {
+        return Ok(());
+    }
+    let message = format!("has 1 to {NAME_CHARS_MAX} of a-z, A-Z, 0-9, '.', '_', '@' and '-'");
+    Err(ApiError::invalid(field, message))
+}
+
+pub(crate) fn routes() -> Routes {
+    login::routes()
+        .merge(account::routes())
+        .merge(users::routes())
+        .merge(roles::routes())
+        .merge(audit::routes())
+        .merge(keys::routes())
+        .merge(settings::routes())
+}

@@ -1,0 +1,161 @@
+//! API keys.
+
+use super::records::{self, KeyDoc, sha256};
+use super::roles;
+use crate::http::extract::{Answer, Body, Enveloped, NoQuery, PathArg, Personal, Read};
+use crate::http::routes::{Routes, routes};
+use api::types::{
+    ApiKeyCreated, ApiKeyInfo, ApiKeyList, ApiKeyRequest, Deleted, Envelope, ErrorBody,
+};
+use api::{API_KEY_ID_DIGITS, API_KEY_MARK, ApiError, PermissionSet, ReadLevel};
+use axum::extract::State;
+use axum::http::StatusCode;
+use management::audit::{Act, Write};
+use management::caller::{Caller, Meta};
+use management::service::Api;
+use management::version::Subject;
+use model::{Collection, Secret};
+use raft_store::Expect;
+use serde_json::json;
+use std::sync::{Arc, PoisonError};
+
+/// Keys of one user.
+const KEYS_PER_USER_MAX: usize = 64;
+/// Characters of a key's name.
+const NAME_CHARS_MAX: usize = 64;
+
+fn not_found(id: &str) -> ApiError {
+    ApiError::not_found(format!("API key {id}"))
+}
+
+/// List API keys
+///
+/// Of all users, without their text.
+#[utoipa::path(
+    get, path = "/api/v1/auth/api-keys", tag = "auth",
+    responses((status = 200, description = "All keys", body = Envelope<ApiKeyList>)),
+    security(("jwt" = ["users:read"])),
+)]
+pub async fn list_api_keys(
+    State(api): State<Arc<Api>>,
+    Read { level, .. }: Read<NoQuery>,
+) -> Answer<ApiKeyList> {
+    let state = api.read(level).await?;
+    let used = api.keys_used.lock().unwrap_or_else(PoisonError::into_inner);
+    let all = state.documents(Collection::ApiKey).filter_map(|(id, document)| {
+        let key: KeyDoc = records::read(document)?;
+        Some(ApiKeyInfo {
+            id: id.to_owned(),
+            permissions: key.scope(),
+            name: key.name,
+            prefix: key.prefix,
+            owner: key.owner,
+            created_at: key.created_at_s,
+            expires_at: key.expires_at_s,
+            last_used_at: used.get(id).copied(),
+            revision: document.modified,
+        })
+    });
+    let api_keys: Vec<_> = all.collect();
+    Ok(Enveloped(ApiKeyList { count: api_keys.len(), api_keys }, Meta::at(state.applied())))
+}
+
+/// Make an API key
+///
+/// Its text is shown in this answer and never again: only a digest is kept. It belongs to the
+/// caller and never allows more than its owner may do.
+#[utoipa::path(
+    post, path = "/api/v1/auth/api-keys", tag = "auth",
+    request_body = ApiKeyRequest,
+    responses(
+        (status = 201, description = "The key", body = Envelope<ApiKeyCreated>),
+        (status = 422, description = "The body was refused", body = ErrorBody),
+    ),
+    security(("jwt" = ["users:write"])),
+)]
+pub async fn create_api_key(
+    Personal(caller): Personal,
+    State(api): State<Arc<Api>>,
+    Body(request): Body<ApiKeyRequest>,
+) -> Result<(StatusCode, Enveloped<ApiKeyCreated>), ApiError> {
+    let ApiKeyRequest { name, permissions, expires_at } = request;
+    let permissions = permissions.as_deref().map(roles::permissions).transpose()?;
+    let fits =
+        (1..=NAME_CHARS_MAX).contains(&name.chars().count()) && !name.chars().any(char::is_control);
+    if !fits {
+        return Err(ApiError::invalid("name", format!("has 1 to {NAME_CHARS_MAX} characters")));
+    }
+    let now_s = api.now().as_secs();
+    if expires_at.is_some_and(|expires| expires <= now_s) {
+        return Err(ApiError::invalid("expires_at", "has passed"));
+    }
+    if permissions.is_some_and(|wish| !wish.is_subset(caller.permissions)) {
+        return Err(ApiError::denied("A key cannot allow more than you may do"));
+    }
+    let state = api.read(ReadLevel::Linearizable).await?;
+    if records::keys_of(&state, &caller.username).len() >= KEYS_PER_USER_MAX {
+        return Err(ApiError::conflict(format!("you have {KEYS_PER_USER_MAX} keys already")));
+    }
+    let id = hex::encode(api.secret_for(&caller, "api-key-id")?);
+    let id = id.chars().take(API_KEY_ID_DIGITS).collect::<String>();
+    let secret = hex::encode(api.secret_for(&caller, "api-key")?);
+    let key = format!("{API_KEY_MARK}{id}{secret}");
+    let prefix = format!("{API_KEY_MARK}{id}");
+    let document = KeyDoc {
+        name: name.clone(),
+        owner: caller.username.clone(),
+        prefix: prefix.clone(),
+        digest: sha256(&key),
+        permissions: permissions.map(PermissionSet::names),
+        created_at_s: now_s,
+        expires_at_s: expires_at,
+    };
+    let op = records::put(Collection::ApiKey, &id, &document, Expect::Absent);
+    let act = Act::new("api_key.create", format!("api_key/{id}")).after(json!({
+        "name": name, "permissions": document.permissions, "expires_at": expires_at,
+    }));
+    let committed = api.commit(&(&caller).into(), vec![op], act).await?;
+    let created =
+        ApiKeyCreated { id, name, key: Secret::new(key), prefix, permissions, expires_at };
+    Ok((StatusCode::CREATED, Enveloped(created, Meta::at(committed.revision))))
+}
+
+/// Revoke an API key
+#[utoipa::path(
+    delete, path = "/api/v1/auth/api-keys/{id}", tag = "auth",
+    params(("id" = String, Path, description = "Id of the key")),
+    responses(
+        (status = 200, description = "Revoked", body = Envelope<Deleted>),
+        (status = 404, description = "No such key", body = ErrorBody),
+        (status = 412, description = "It has another version", body = ErrorBody),
+    ),
+    security(("jwt" = ["users:write"])),
+)]
+pub async fn delete_api_key(
+    caller: Caller,
+    State(api): State<Arc<Api>>,
+    PathArg(id): PathArg<String>,
+) -> Answer<Deleted> {
+    let state = api.read(ReadLevel::Linearizable).await?;
+    let stored = state.document(Collection::ApiKey, &id);
+    if stored.is_none() && caller.idempotency_key.is_none() {
+        return Err(not_found(&id));
+    }
+    let mut act = Act::new("api_key.delete", format!("api_key/{id}"));
+    if let Some(key) = stored.and_then(records::read::<KeyDoc>) {
+        let before =
+            json!({ "name": key.name, "owner": key.owner, "permissions": key.permissions });
+        act = act.before(before);
+    }
+    let op = records::delete(Collection::ApiKey, &id, Expect::Present);
+    let write = Write::from(vec![op]).about(Subject::document(Collection::ApiKey, &id));
+    match api.commit(&(&caller).into(), write, act).await {
+        Ok(committed) => Ok(Enveloped(Deleted { id }, Meta::at(committed.revision))),
+        Err(error) if error.is_unknown() => Err(not_found(&id)),
+        Err(error) => Err(error.into()),
+    }
+}
+
+pub(crate) fn routes() -> Routes {
+    routes![list_api_keys, create_api_key, delete_api_key]
+}

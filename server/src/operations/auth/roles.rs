@@ -1,0 +1,260 @@
+//! Roles of the API.
+
+use super::records::{self, RoleDoc};
+use super::{RACES_MAX, check_name};
+use crate::http::extract::{Answer, Body, Enveloped, NoQuery, PathArg, Read};
+use crate::http::routes::{Routes, routes};
+use api::types::{
+    Deleted, Envelope, ErrorBody, PermissionInfo, PermissionList, RoleCreate, RoleInfo, RoleList,
+    RoleUpdate,
+};
+use api::{
+    ApiError, Permission, PermissionSet, ReadLevel, builtin_role, builtin_roles, support_role,
+};
+use axum::extract::State;
+use axum::http::StatusCode;
+use management::audit::{Act, Write};
+use management::caller::{Caller, Meta};
+use management::service::Api;
+use management::version::Subject;
+use model::{Collection, Revision};
+use raft_store::Expect;
+use serde_json::{Value, json};
+use std::sync::Arc;
+
+/// Characters of a description.
+const DESCRIPTION_CHARS_MAX: usize = 256;
+
+/// Reads the names of a request's field `permissions`.
+pub(super) fn permissions(names: &[String]) -> Result<PermissionSet, ApiError> {
+    PermissionSet::parse(names)
+        .map_err(|(at, e)| ApiError::invalid(format!("permissions[{at}]"), e.to_string()))
+}
+
+fn info(name: &str, role: &RoleDoc, revision: Revision) -> RoleInfo {
+    RoleInfo {
+        id: name.to_owned(),
+        name: name.to_owned(),
+        description: role.description.clone(),
+        permissions: role.permissions(),
+        builtin: false,
+        revision,
+    }
+}
+
+fn not_found(id: &str) -> ApiError {
+    if id == support_role().name {
+        return ApiError::conflict(format!(
+            "role {id} is built in; a new one of this name takes its place"
+        ));
+    }
+    ApiError::not_found(format!("role {id}"))
+}
+
+fn built_in(id: &str) -> Result<(), ApiError> {
+    match builtin_role(id) {
+        None => Ok(()),
+        Some(_) => Err(ApiError::conflict(format!("role {id} is built in"))),
+    }
+}
+
+fn check(
+    caller: &Caller,
+    permissions: PermissionSet,
+    description: Option<&str>,
+) -> Result<(), ApiError> {
+    if description.is_some_and(|text| text.chars().count() > DESCRIPTION_CHARS_MAX) {
+        let message = format!("has at most {DESCRIPTION_CHARS_MAX} characters");
+        return Err(ApiError::invalid("description", message));
+    }
+    if !permissions.is_subset(caller.permissions) {
+        return Err(ApiError::denied("A role cannot allow more than you may do"));
+    }
+    Ok(())
+}
+
+fn role_json(role: &RoleDoc) -> Value {
+    json!({ "description": role.description, "permissions": role.permissions })
+}
+
+/// List permissions
+#[utoipa::path(
+    get, path = "/api/v1/auth/permissions", tag = "auth",
+    responses((status = 200, description = "All there are", body = Envelope<PermissionList>)),
+    security(("jwt" = ["users:read"])),
+)]
+pub async fn list_permissions(_: Read<NoQuery>) -> Enveloped<PermissionList> {
+    let info = |p: &Permission| PermissionInfo {
+        key: p.as_str().to_owned(),
+        category: p.category().to_owned(),
+        action: p.action().to_owned(),
+    };
+    let permissions: Vec<_> = Permission::ALL.iter().map(info).collect();
+    Enveloped(PermissionList { count: permissions.len(), permissions }, Meta::default())
+}
+
+/// List roles
+#[utoipa::path(
+    get, path = "/api/v1/auth/roles", tag = "auth",
+    responses((status = 200, description = "All roles", body = Envelope<RoleList>)),
+    security(("jwt" = ["users:read"])),
+)]
+pub async fn list_roles(
+    State(api): State<Arc<Api>>,
+    Read { level, .. }: Read<NoQuery>,
+) -> Answer<RoleList> {
+    let state = api.read(level).await?;
+    let support = records::built_in(&state, support_role().name);
+    let builtin = builtin_roles().into_iter().chain(support).map(|role| RoleInfo {
+        id: role.name.to_owned(),
+        name: role.name.to_owned(),
+        description: role.description.to_owned(),
+        permissions: role.permissions,
+        builtin: true,
+        revision: Revision(0),
+    });
+    let made = state.documents(Collection::Role).filter_map(|(name, document)| {
+        Some(info(name, &records::read::<RoleDoc>(document)?, document.modified))
+    });
+    let roles: Vec<_> = builtin.chain(made).collect();
+    Ok(Enveloped(RoleList { count: roles.len(), roles }, Meta::at(state.applied())))
+}
+
+/// Add a role
+///
+/// It may not allow more than the caller may do.
+#[utoipa::path(
+    post, path = "/api/v1/auth/roles", tag = "auth",
+    request_body = RoleCreate,
+    responses(
+        (status = 201, description = "The new role", body = Envelope<RoleInfo>),
+        (status = 409, description = "The name is taken", body = ErrorBody),
+        (status = 422, description = "The body was refused", body = ErrorBody),
+    ),
+    security(("jwt" = ["users:write"])),
+)]
+pub async fn create_role(
+    caller: Caller,
+    State(api): State<Arc<Api>>,
+    Body(request): Body<RoleCreate>,
+) -> Result<(StatusCode, Enveloped<RoleInfo>), ApiError> {
+    let permissions = permissions(&request.permissions)?;
+    check_name("name", &request.name)?;
+    built_in(&request.name)?;
+    check(&caller, permissions, Some(&request.description))?;
+    let name = request.name;
+    let role = RoleDoc { description: request.description, permissions: permissions.names() };
+    let op = records::put(Collection::Role, &name, &role, Expect::Absent);
+    let act = Act::new("role.create", format!("role/{name}")).after(role_json(&role));
+    let committed = api.commit(&(&caller).into(), vec![op], act).await.map_err(|error| {
+        if error.is_conflict() {
+            ApiError::conflict(format!("role {name} exists"))
+        } else {
+            error.into()
+        }
+    })?;
+    let revision = committed.revision;
+    let meta = Meta::at(revision).of(revision);
+    Ok((StatusCode::CREATED, Enveloped(info(&name, &role, revision), meta)))
+}
+
+/// Change a role
+///
+/// Holds at once for all users that have it. Built-in roles do not change.
+#[utoipa::path(
+    put, path = "/api/v1/auth/roles/{id}", tag = "auth",
+    params(("id" = String, Path, description = "Name of the role")),
+    request_body = RoleUpdate,
+    responses(
+        (status = 200, description = "The role now", body = Envelope<RoleInfo>),
+        (status = 404, description = "No such role", body = ErrorBody),
+        (status = 409, description = "It is built in", body = ErrorBody),
+        (status = 412, description = "It has another version", body = ErrorBody),
+        (status = 422, description = "The body was refused", body = ErrorBody),
+    ),
+    security(("jwt" = ["users:write"])),
+)]
+pub async fn update_role(
+    caller: Caller,
+    State(api): State<Arc<Api>>,
+    PathArg(id): PathArg<String>,
+    Body(request): Body<RoleUpdate>,
+) -> Answer<RoleInfo> {
+    let permissions = request.permissions.as_deref().map(permissions).transpose()?;
+    if request.name.as_ref().is_some_and(|name| *name != id) {
+        return Err(ApiError::invalid("name", "a role keeps its name"));
+    }
+    built_in(&id)?;
+    let subject = Subject::document(Collection::Role, &id);
+    for attempt in 0..RACES_MAX {
+        let state = api.read(ReadLevel::Linearizable).await?;
+        let stored = state.document(Collection::Role, &id).ok_or_else(|| not_found(&id))?;
+        let old: RoleDoc = records::read(stored).ok_or_else(|| not_found(&id))?;
+        // Also what it allowed before: nobody takes from others what it could not give.
+        check(&caller, old.permissions(), request.description.as_deref())?;
+        check(&caller, permissions.unwrap_or_default(), None)?;
+        let new = RoleDoc {
+            description: request.description.clone().unwrap_or(old.description.clone()),
+            permissions: permissions.map_or(old.permissions.clone(), PermissionSet::names),
+        };
+        let op = records::put(Collection::Role, &id, &new, Expect::Revision(stored.modified));
+        let act = Act::new("role.update", format!("role/{id}"))
+            .before(role_json(&old))
+            .after(role_json(&new));
+        let write = Write::from(vec![op]).attempt(attempt).about(subject.clone());
+        match api.commit(&(&caller).into(), write, act).await {
+            Ok(committed) => {
+                let revision = committed.revision;
+                let meta = Meta::at(revision).of(revision);
+                return Ok(Enveloped(info(&id, &new, revision), meta));
+            }
+            Err(error) if error.is_conflict() => {}
+            Err(error) => return Err(error.into()),
+        }
+    }
+    Err(ApiError::Overloaded { retry_after_s: 1 })
+}
+
+/// Remove a role
+#[utoipa::path(
+    delete, path = "/api/v1/auth/roles/{id}", tag = "auth",
+    params(("id" = String, Path, description = "Name of the role")),
+    responses(
+        (status = 200, description = "Removed", body = Envelope<Deleted>),
+        (status = 404, description = "No such role", body = ErrorBody),
+        (status = 409, description = "It is built in, or a user has it", body = ErrorBody),
+        (status = 412, description = "It has another version", body = ErrorBody),
+    ),
+    security(("jwt" = ["users:write"])),
+)]
+pub async fn delete_role(
+    caller: Caller,
+    State(api): State<Arc<Api>>,
+    PathArg(id): PathArg<String>,
+) -> Answer<Deleted> {
+    built_in(&id)?;
+    let state = api.read(ReadLevel::Linearizable).await?;
+    let stored = state.document(Collection::Role, &id);
+    if stored.is_none() && caller.idempotency_key.is_none() {
+        return Err(not_found(&id));
+    }
+    if let Some(user) = state.api_users().find(|user| user.role.as_str() == id) {
+        return Err(ApiError::conflict(format!("user {} has role {id}", user.username)));
+    }
+    let mut act = Act::new("role.delete", format!("role/{id}"));
+    if let Some(role) = stored.and_then(records::read::<RoleDoc>) {
+        check(&caller, role.permissions(), None)?;
+        act = act.before(role_json(&role));
+    }
+    let op = records::delete(Collection::Role, &id, Expect::Present);
+    let write = Write::from(vec![op]).about(Subject::document(Collection::Role, &id));
+    match api.commit(&(&caller).into(), write, act).await {
+        Ok(committed) => Ok(Enveloped(Deleted { id }, Meta::at(committed.revision))),
+        Err(error) if error.is_unknown() => Err(not_found(&id)),
+        Err(error) => Err(error.into()),
+    }
+}
+
+pub(crate) fn routes() -> Routes {
+    routes![list_permissions, list_roles, create_role, update_role, delete_role]
+}

@@ -1,0 +1,208 @@
+//! Sessions of users: a login begins one, its refresh tokens keep it going.
+
+use super::records::{self, FamilyDoc, sha256};
+use super::users::change_user;
+use api::ApiError;
+use api::types::{TokenAnswer, TokenPair};
+use management::audit::{Act, Who, Write, WriteError};
+use management::caller::{Origin, Refresh, Session, jwt};
+use management::secret::derive;
+use management::service::Api;
+use model::{ApiUser, ClusterId, Collection, Secret, UnixMs};
+use raft_store::{Command, DocumentBatch, Expect, State};
+
+/// How long after its use a spent refresh token still gets the answer that may have been lost.
+const GRACE_MS: u64 = 10_000;
+
+/// A refresh token: the id of its family and a secret.
+pub(super) struct RefreshText<'a> {
+    pub(super) family: &'a str,
+    text: &'a str,
+}
+
+impl<'a> RefreshText<'a> {
+    pub(super) fn parse(text: &'a str) -> Option<Self> {
+        let (family, secret) = text.split_once('.')?;
+        let hex = |t: &str, n: usize| t.len() == n && t.bytes().all(|b| b.is_ascii_hexdigit());
+        (hex(family, 32) && hex(secret, 64)).then_some(Self { family, text })
+    }
+}
+
+/// The key that signs tokens, and their issuer.
+pub(super) fn keys(api: &Api) -> Result<(Secret, ClusterId), ApiError> {
+    api.jwt_secret().zip(api.cluster_id()).ok_or_else(|| api.keyless())
+}
+
+/// The tokens of a session, as its user gets them.
+pub(super) fn tokens(api: &Api, session: &Session) -> Result<TokenAnswer, ApiError> {
+    let (key, iss) = keys(api)?;
+    let now = api.now();
+    let (access_token, claims) = jwt::sign(session, &iss, now, &key)?;
+    let refresh = session.refresh.as_ref();
+    let token_type = "bearer".to_owned();
+    let pair = TokenPair {
+        access_token,
+        refresh_token: refresh.map(|r| r.token.clone()),
+        access_expires_at: claims.exp,
+        refresh_expires_at: refresh.map(|r| r.expires_at),
+        token_type: token_type.clone(),
+    };
+    Ok(TokenAnswer {
+        access_token: pair.access_token.clone(),
+        token_type,
+        expires_in: claims.exp.saturating_sub(now.as_secs()),
+        access_expires_at: pair.access_expires_at,
+        refresh_token: pair.refresh_token.clone(),
+        refresh_expires_at: pair.refresh_expires_at,
+        role: session.role.clone(),
+        totp_required: false,
+        totp_setup_required: session.totp_setup_required,
+        tokens: Some(pair),
+    })
+}
+
+fn new_jti() -> String {
+    hex::encode(rand::random::<[u8; 16]>())
+}
+
+fn session_of(
+    state: &State,
+    user: &ApiUser,
+    jti: String,
+    now: UnixMs,
+    refresh: Option<Refresh>,
+) -> Session {
+    let (settings, _) = records::settings(state);
+    let identity = records::identity(state, user);
+    Session {
+        username: identity.username,
+        role: identity.role,
+        permissions: identity.permissions,
+        generation: user.generation,
+        jti,
+        access_expires_at: now.as_secs() + u64::from(settings.access_token_expiry_mins) * 60,
+        refresh,
+        totp_setup_required: records::lacks_totp(state, user),
+    }
+}
+
+/// A session that ends with its access token: nothing of it is written.
+pub(super) fn begin_short(api: &Api, user: &ApiUser) -> Result<Session, ApiError> {
+    let state = api.member()?.local.store.state();
+    Ok(session_of(&state, user, new_jti(), api.now(), None))
+}
+
+/// Writes a new family of refresh tokens, what else the login changes, and its record.
+pub(super) async fn begin(
+    api: &Api,
+    user: &ApiUser,
+    changed: Option<ApiUser>,
+    origin: &Origin,
+) -> Result<Session, WriteError> {
+    let state = api.member().map_err(WriteError::Failed)?.local.store.state();
+    let now = api.now();
+    let (settings, _) = records::settings(&state);
+    let family = records::family_id(&user.username, rand::random());
+    let token = format!("{family}.{}", hex::encode(rand::random::<[u8; 32]>()));
+    let expires_at_s = now.as_secs() + u64::from(settings.refresh_token_expiry_days) * 86_400;
+    let refresh = Refresh {
+        token: Secret::new(token.clone()),
+        family: family.clone(),
+        expires_at: expires_at_s,
+    };
+    let session = session_of(&state, user, new_jti(), now, Some(refresh));
+    let document = FamilyDoc {
+        username: user.username.clone(),
+        generation: user.generation,
+        current: sha256(&token),
+        previous: None,
+        rotated_at: now,
+        expires_at_s,
+        jti: session.jti.clone(),
+        access_expires_at_s: session.access_expires_at,
+    };
+    let mut ops = records::trim_families(&state, &user.username, now);
+    let key = records::family_key(&family);
+    ops.push(records::put(Collection::RefreshToken, &key, &document, Expect::Absent));
+    let expect = Expect::Revision(user.modified);
+    let also = changed.into_iter().map(|changed| change_user(changed, expect)).collect();
+    let who = Who::arriving(&user.username, user.role.as_str(), origin);
+    let act = Act::new("login", format!("user/{}", user.username));
+    api.commit(&who, Write { ops, also, ..Write::default() }, act).await?;
+    Ok(session)
+}
+
+/// Exchanges a refresh token, as `state` has it. One that was spent before ends its family.
+pub(super) async fn renew(
+    api: &Api,
+    state: &State,
+    token: &RefreshText<'_>,
+    origin: &Origin,
+) -> Result<Session, WriteError> {
+    let refused = || WriteError::Failed(ApiError::Unauthorized);
+    let now = api.now();
+    let key = records::family_key(token.family);
+    let stored = state.document(Collection::RefreshToken, &key).ok_or_else(refused)?;
+    let family: FamilyDoc = records::read(stored).ok_or_else(refused)?;
+    let user = records::live_user(state, &family.username, family.generation);
+    let user = user.filter(|_| family.expires_at_s > now.as_secs()).ok_or_else(refused)?;
+    // The next token follows from this one, so that a repetition gets the same answer.
+    let next = derive(state, "refresh", &[token.text]);
+    let next = format!("{}.{}", token.family, hex::encode(next));
+    let digest = sha256(token.text);
+    let refresh = |expires_at| Refresh {
+        token: Secret::new(next.clone()),
+        family: token.family.to_owned(),
+        expires_at,
+    };
+    if family.current == digest {
+        let (settings, _) = records::settings(state);
+        let days = u64::from(settings.refresh_token_expiry_days);
+        let expires_at_s = now.as_secs() + days * 86_400;
+        let session = session_of(state, user, new_jti(), now, Some(refresh(expires_at_s)));
+        let document = FamilyDoc {
+            current: sha256(&next),
+            previous: Some(digest),
+            rotated_at: now,
+            expires_at_s,
+            jti: session.jti.clone(),
+            access_expires_at_s: session.access_expires_at,
+            ..family
+        };
+        let expect = Expect::Revision(stored.modified);
+        let op = records::put(Collection::RefreshToken, &key, &document, expect);
+        // No record: programs refresh day and night, and would push out what people want to read.
+        api.propose(Command::Documents(DocumentBatch::from(vec![op])), None).await?;
+        return Ok(session);
+    }
+    let is_repetition = family.previous.as_deref() == Some(digest.as_str())
+        && now.0.saturating_sub(family.rotated_at.0) <= GRACE_MS;
+    if is_repetition {
+        let again = session_of(state, user, family.jti, now, Some(refresh(family.expires_at_s)));
+        return Ok(Session { access_expires_at: family.access_expires_at_s, ..again });
+    }
+    end_stolen(api, state, &key, &family, origin).await?;
+    Err(refused())
+}
+
+/// A token that was spent long ago came again: the login ends for both who have it.
+async fn end_stolen(
+    api: &Api,
+    state: &State,
+    key: &str,
+    family: &FamilyDoc,
+    origin: &Origin,
+) -> Result<(), WriteError> {
+    let address = origin.address.map(tracing::field::display);
+    tracing::warn!(
+        event = "TANDEM-TOKEN-REUSED",
+        user = family.username,
+        address,
+        "a spent refresh token came again; its login is ended"
+    );
+    let mut ops = records::revoke(state, &family.jti, family.access_expires_at_s, api.now());
+    ops.push(records::delete(Collection::RefreshToken, key, Expect::Any));
+    let who = Who::arriving(&family.username, "", origin);
+    let act = Act::new("token.reused", format!("user/{}", family.username));
+    api.commit(&who, ops, act).await.map(|_| ())
+}

@@ -1,0 +1,92 @@
+//! The settings of logins.
+
+use super::RACES_MAX;
+use super::records::{self, SETTINGS};
+use crate::http::extract::{Answer, Body, Enveloped, NoQuery, Read};
+use crate::http::routes::{Routes, routes};
+use api::types::{AuthSettings, AuthSettingsUpdate, Envelope, ErrorBody};
+use api::{ApiError, ReadLevel};
+use axum::extract::State;
+use management::audit::{Act, Who, Write};
+use management::caller::{Caller, Meta};
+use management::service::Api;
+use management::version::Subject;
+use model::{ApiUser, Collection, Revision};
+use raft_store::Expect;
+use serde_json::Value;
+use std::sync::Arc;
+
+/// Show the settings of logins
+#[utoipa::path(
+    get, path = "/api/v1/auth/settings", tag = "auth",
+    responses((status = 200, description = "The settings", body = Envelope<AuthSettings>)),
+    security(("jwt" = ["settings:read"])),
+)]
+pub async fn auth_settings(
+    State(api): State<Arc<Api>>,
+    Read { level, .. }: Read<NoQuery>,
+) -> Answer<AuthSettings> {
+    let state = api.read(level).await?;
+    let (settings, revision) = records::settings(&state);
+    Ok(Enveloped(settings, Meta::at(state.applied()).of(revision)))
+}
+
+fn settings_json(settings: &AuthSettings) -> Value {
+    serde_json::to_value(settings).unwrap_or(Value::Null)
+}
+
+/// Change the settings of logins
+#[utoipa::path(
+    put, path = "/api/v1/auth/settings", tag = "auth",
+    request_body = AuthSettingsUpdate,
+    responses(
+        (status = 200, description = "The settings now", body = Envelope<AuthSettings>),
+        (status = 412, description = "They have another version", body = ErrorBody),
+        (status = 422, description = "The body was refused", body = ErrorBody),
+    ),
+    security(("jwt" = ["settings:write"])),
+)]
+pub async fn update_auth_settings(
+    caller: Caller,
+    State(api): State<Arc<Api>>,
+    Body(request): Body<AuthSettingsUpdate>,
+) -> Answer<AuthSettings> {
+    let who = Who::from(&caller);
+    let subject = Subject::document(Collection::Setting, SETTINGS);
+    for attempt in 0..RACES_MAX {
+        let state = api.read(ReadLevel::Linearizable).await?;
+        let (old, present) = records::settings(&state);
+        who.demand(&subject, present)?;
+        let new = request.apply(&old).map_err(|errors| ApiError::Invalid { errors })?;
+        if new.require_totp && !old.require_totp {
+            let has = state.api_user(&caller.username).is_some_and(ApiUser::has_totp);
+            if !has {
+                let message = "set up your own second factor first";
+                return Err(ApiError::invalid("require_totp", message));
+            }
+        }
+        // Version 0 is that of settings that nobody has changed yet.
+        let condition = match present {
+            Revision(0) => Expect::Absent,
+            present => Expect::Revision(present),
+        };
+        let op = records::put(Collection::Setting, SETTINGS, &new, condition);
+        let act = Act::new("settings.update", "settings/auth")
+            .before(settings_json(&old))
+            .after(settings_json(&new));
+        let write = Write::from(vec![op]).attempt(attempt).about(subject.clone());
+        match api.commit(&who, write, act).await {
+            Ok(committed) => {
+                let revision = committed.revision;
+                return Ok(Enveloped(new, Meta::at(revision).of(revision)));
+            }
+            Err(error) if error.is_conflict() => {}
+            Err(error) => return Err(error.into()),
+        }
+    }
+    Err(ApiError::Overloaded { retry_after_s: 1 })
+}
+
+pub(crate) fn routes() -> Routes {
+    routes![auth_settings, update_auth_settings]
+}

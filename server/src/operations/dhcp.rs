@@ -1,0 +1,324 @@
+//! DHCP as the dialect of AiFw asks for it: pools of the service `dhcp`, their reservations, their leases.
+
+mod leases;
+mod options;
+mod reservations;
+pub mod service;
+mod subnets;
+
+pub use leases::{end_lease, list_leases};
+pub use reservations::{
+    create_reservation, delete_reservation, list_reservations, update_reservation,
+};
+pub use subnets::{create_subnet, delete_subnet, list_subnets, update_subnet};
+
+use crate::http::extract::{Answer, Body, Enveloped, Message, NoQuery, Read};
+use crate::http::router::App;
+use crate::http::routes::{Routes, routes};
+use crate::operations::cluster::status_of_all;
+use crate::operations::config::amend;
+use api::types::dhcp::{
+    DhcpHaConfig, DhcpHaStatus, DhcpPoolStats, DhcpPoolStatsList, DhcpStatus, DhcpV4Config,
+};
+use api::types::{Envelope, ErrorBody, MessageAnswer, NodeStatus, RaftState};
+use api::{ApiError, ReadLevel};
+use axum::extract::State;
+use axum::http::header;
+use axum::response::IntoResponse;
+use gateway::clock;
+use gateway::settings::{running, settings};
+use management::caller::{Caller, Meta};
+use management::config::{Amendment, meta_of_running};
+use management::metrics;
+use management::service::Api;
+use management::telemetry;
+use model::{Group, GroupService, Pool, Revision, Session, SessionKind};
+use serde::Serialize;
+use std::sync::Arc;
+use utoipa::IntoResponses;
+
+/// How the log keeps the leases, in the words of the dialect.
+const MODE: &str = "raft";
+/// Families of the metrics that are about leases.
+const METRICS: [&str; 2] = ["tandem_sessions", "tandem_pool_"];
+
+/// How a write may be refused.
+#[derive(IntoResponses)]
+#[expect(dead_code, reason = "only describes answers")]
+enum Refusals {
+    /// No such object
+    #[response(status = 404)]
+    NotFound(ErrorBody),
+    /// It is there already, in use, or others keep changing the configuration
+    #[response(status = 409)]
+    Conflict(ErrorBody),
+    /// The configuration, or the lease, is not at the version that `If-Match` names
+    #[response(status = 412)]
+    Changed(ErrorBody),
+    /// Everything that is wrong, also what a data node refuses
+    #[response(status = 422)]
+    Invalid(ErrorBody),
+}
+
+/// The state of this node once it has what was committed.
+pub(crate) async fn caught_up(api: &Api, meta: Meta) -> Result<Arc<raft_store::State>, ApiError> {
+    let store = &api.member()?.local.store;
+    let revision = meta.revision.unwrap_or(Revision(0));
+    // A store that stopped says so at the next request.
+    let _ = store.applied().wait_for(|at| *at >= revision).await;
+    Ok(store.state())
+}
+
+fn pools(state: &raft_store::State) -> impl Iterator<Item = &Pool> {
+    state.pools().filter(|pool| pool.service == GroupService::Dhcp)
+}
+
+fn pool<'a>(state: &'a raft_store::State, id: &str) -> Result<&'a Pool, ApiError> {
+    let unknown = || ApiError::not_found(format!("DHCP pool {id}"));
+    pools(state).find(|pool| pool.name == id).ok_or_else(unknown)
+}
+
+fn network(pool: &Pool) -> String {
+    let network = pool.network();
+    network.map_or_else(|| pool.range.to_string(), |network| network.to_string())
+}
+
+fn serves(group: &Group) -> bool {
+    group.services.contains(&GroupService::Dhcp)
+}
+
+fn stats(state: &raft_store::State, pool: &Pool) -> DhcpPoolStats {
+    let usage = state.pool_usage(&pool.name).unwrap_or_default();
+    let allocated = usage.total.saturating_sub(usage.free);
+    let per_mille = u32::try_from(allocated * 1000 / usage.total.max(1)).unwrap_or(1000);
+    DhcpPoolStats {
+        id: pool.name.clone(),
+        subnet: network(pool),
+        total: usage.total,
+        allocated,
+        available: usage.free,
+        utilization: f64::from(per_mille) / 10.0,
+    }
+}
+
+/// How DHCP survives a node.
+async fn survival(api: &Api) -> Result<DhcpHaStatus, ApiError> {
+    let cluster = status_of_all(api).await?;
+    let me = &api.process.config.name;
+    let reachable = cluster.nodes.iter().filter(|node| node.reachable).count();
+    let leads = |node: &NodeStatus| node.name == *me && node.raft_state == RaftState::Leader;
+    let role = if cluster.nodes.iter().any(leads) { "leader" } else { "follower" };
+    Ok(DhcpHaStatus {
+        mode: MODE.to_owned(),
+        role: role.to_owned(),
+        peer_state: format!("{reachable}/{} reachable", cluster.nodes.len()),
+        healthy: cluster.leader.is_some() && reachable == cluster.nodes.len(),
+    })
+}
+
+/// The value that all have, if they have one.
+fn common<T: PartialEq>(mut values: impl Iterator<Item = T>) -> Option<T> {
+    let first = values.next()?;
+    values.all(|other| other == first).then_some(first)
+}
+
+/// `api_port` is that of the node that answers.
+fn general(state: &raft_store::State, api_port: u16) -> DhcpV4Config {
+    let lease_s = common(pools(state).map(|pool| pool.lease_s));
+    let (log_level, log_format) = telemetry::lines();
+    let plain = DhcpV4Config {
+        enabled: Some(state.groups().any(serves)),
+        interfaces: Some(Vec::new()),
+        authoritative: Some(true),
+        accept_relayed: Some(true),
+        relay_rate_limit_burst: Some(0),
+        relay_rate_limit_pps: Some(0.0),
+        default_lease_time: lease_s,
+        max_lease_time: lease_s,
+        dns_servers: common(pools(state).map(|pool| pool.dns.clone())),
+        log_level: Some(log_level.to_owned()),
+        log_format: Some(log_format.to_owned()),
+        api_port: Some(api_port),
+        workers: Some(1),
+        ..DhcpV4Config::default()
+    };
+    options::show_all(&settings(state).dhcp.options, plain)
+}
+
+/// Sets one value of a pool.
+fn set<T: Serialize>(pool: &str, key: &str, value: &T) -> Result<Amendment, ApiError> {
+    Amendment::put(&["pools", pool, key], value)
+}
+
+/// Show how DHCP is
+#[utoipa::path(
+    get, path = "/api/v1/dhcp/status", tag = "dhcp",
+    responses((status = 200, description = "Counts and pools", body = Envelope<DhcpStatus>)),
+    security(("jwt" = ["dhcp:read"])),
+)]
+pub async fn dhcp_status(
+    State(api): State<Arc<Api>>,
+    Read { level, .. }: Read<NoQuery>,
+) -> Answer<DhcpStatus> {
+    let state = api.read(level).await?;
+    let ha = survival(&api).await?;
+    let mut serving = state.groups().filter(|group| serves(group));
+    let has_lease =
+        |s: &&Arc<Session>| matches!(s.kind, SessionKind::Dhcp(_)) && !s.waits_for_dhcp();
+    let leases = state.sessions().filter(has_lease).count();
+    let pool_stats: Vec<_> = pools(&state).map(|pool| stats(&state, pool)).collect();
+    let status = DhcpStatus {
+        running: !running(&state).config.dhcp.stopped
+            && state.groups().any(serves)
+            && serving.all(|g| g.owner.is_some()),
+        version: env!("CARGO_PKG_VERSION").to_owned(),
+        uptime: clock::now().since(api.process.started).as_secs(),
+        total_subnets: pool_stats.len(),
+        total_reservations: pools(&state).map(|pool| pool.reservations.len()).sum(),
+        active_leases: u64::try_from(leases).unwrap_or(u64::MAX),
+        ha,
+        pool_stats,
+    };
+    Ok(Enveloped(status, Meta::at(state.applied())))
+}
+
+/// Show how DHCP survives a node
+#[utoipa::path(
+    get, path = "/api/v1/dhcp/ha/status", tag = "dhcp",
+    responses((status = 200, description = "The cluster that keeps the leases", body = Envelope<DhcpHaStatus>)),
+    security(("jwt" = ["dhcp:read"])),
+)]
+pub async fn dhcp_ha_status(State(api): State<Arc<Api>>, _: Read<NoQuery>) -> Answer<DhcpHaStatus> {
+    Ok(Enveloped(survival(&api).await?, Meta::default()))
+}
+
+/// Show who keeps the leases
+///
+/// Members join and leave under `/api/v1/cluster`.
+#[utoipa::path(
+    get, path = "/api/v1/dhcp/ha/config", tag = "dhcp",
+    responses((status = 200, description = "The members", body = Envelope<DhcpHaConfig>)),
+    security(("jwt" = ["dhcp:read"])),
+)]
+pub async fn dhcp_ha_config(State(api): State<Arc<Api>>, _: Read<NoQuery>) -> Answer<DhcpHaConfig> {
+    let node_id = api.process.config.name.clone();
+    let state = api.member()?.local.store.state();
+    let peers = state.nodes().map(|node| node.name.clone()).filter(|name| *name != node_id);
+    let config = DhcpHaConfig { mode: MODE.to_owned(), peers: peers.collect(), node_id };
+    Ok(Enveloped(config, Meta::default()))
+}
+
+/// Show how full the DHCP pools are
+#[utoipa::path(
+    get, path = "/api/v1/dhcp/pool-stats", tag = "dhcp",
+    responses((status = 200, description = "All DHCP pools", body = Envelope<DhcpPoolStatsList>)),
+    security(("jwt" = ["dhcp:read"])),
+)]
+pub async fn dhcp_pool_stats(
+    State(api): State<Arc<Api>>,
+    Read { level, .. }: Read<NoQuery>,
+) -> Answer<DhcpPoolStatsList> {
+    let state = api.read(level).await?;
+    let pools: Vec<_> = pools(&state).map(|pool| stats(&state, pool)).collect();
+    let list = DhcpPoolStatsList { count: pools.len(), pools };
+    Ok(Enveloped(list, Meta::at(state.applied())))
+}
+
+/// Metrics about leases
+///
+/// Those of `/metrics` that count sessions and pools.
+#[utoipa::path(
+    get, path = "/api/v1/dhcp/metrics", tag = "dhcp",
+    responses((status = 200, description = "Prometheus text format", body = String, content_type = "text/plain")),
+    security(("jwt" = ["dhcp:read"])),
+)]
+pub(crate) async fn dhcp_metrics(State(app): State<App>, _: Read<NoQuery>) -> impl IntoResponse {
+    let all = metrics::text(&app.api.process, &app.counters.counts());
+    let family = |line: &&str| {
+        let name = line.trim_start_matches("# HELP ").trim_start_matches("# TYPE ");
+        METRICS.iter().any(|family| name.starts_with(family))
+    };
+    let text: String = all.lines().filter(family).flat_map(|line| [line, "\n"]).collect();
+    ([(header::CONTENT_TYPE, "text/plain; version=0.0.4")], text)
+}
+
+/// Show what is the same for all DHCP pools
+#[utoipa::path(
+    get, path = "/api/v1/dhcp/v4/config", tag = "dhcp",
+    responses((status = 200, description = "The settings", body = Envelope<DhcpV4Config>)),
+    security(("jwt" = ["dhcp:read"])),
+)]
+pub async fn dhcp_config(
+    State(api): State<Arc<Api>>,
+    Read { level, .. }: Read<NoQuery>,
+) -> Answer<DhcpV4Config> {
+    let state = api.read(level).await?;
+    let config = general(&state, api.process.config.api_addr.port());
+    Ok(Enveloped(config, meta_of_running(&state)))
+}
+
+/// Change what is the same for all DHCP pools
+///
+/// Each pool gets the value; what is left out stays.
+#[utoipa::path(
+    put, path = "/api/v1/dhcp/v4/config", tag = "dhcp",
+    request_body = DhcpV4Config,
+    responses((status = 200, description = "As it is now", body = Envelope<DhcpV4Config>), Refusals),
+    security(("jwt" = ["dhcp:write"])),
+)]
+pub async fn set_dhcp_config(
+    caller: Caller,
+    State(api): State<Arc<Api>>,
+    Body(request): Body<DhcpV4Config>,
+) -> Answer<DhcpV4Config> {
+    let api_port = api.process.config.api_addr.port();
+    let plan = |state: &raft_store::State| {
+        let now = general(state, api_port);
+        request.check(&now).map_err(|errors| ApiError::Invalid { errors })?;
+        let mut all = options::change_all(&settings(state).dhcp.options, &request)?;
+        for pool in pools(state) {
+            if let Some(lease_s) = &request.default_lease_time {
+                all.push(set(&pool.name, "lease_s", lease_s)?);
+            }
+            if let Some(dns) = &request.dns_servers {
+                all.push(set(&pool.name, "dns", dns)?);
+            }
+        }
+        Ok(all)
+    };
+    let meta = amend(&api, "all DHCP pools", &caller, plan).await?;
+    let state = caught_up(&api, meta).await?;
+    Ok(Enveloped(general(&state, api_port), meta))
+}
+
+/// Apply the configuration of DHCP
+///
+/// Every change is in force when it is answered, so there is nothing left to do.
+#[utoipa::path(
+    post, path = "/api/v1/dhcp/v4/apply", tag = "dhcp",
+    responses((status = 200, description = "Says so", body = MessageAnswer)),
+    security(("jwt" = ["dhcp:write"])),
+)]
+pub async fn apply_dhcp(State(api): State<Arc<Api>>) -> Result<Message, ApiError> {
+    let state = api.read(ReadLevel::Linearizable).await?;
+    let text = "Nothing to apply: changes are in force when they are answered";
+    Ok(Message(text, meta_of_running(&state)))
+}
+
+pub(crate) fn routes() -> Routes {
+    let general = routes![
+        dhcp_status,
+        dhcp_ha_status,
+        dhcp_ha_config,
+        dhcp_pool_stats,
+        dhcp_metrics,
+        dhcp_config,
+        set_dhcp_config,
+        apply_dhcp,
+    ];
+    general
+        .merge(subnets::routes())
+        .merge(reservations::routes())
+        .merge(leases::routes())
+        .merge(service::routes())
+}

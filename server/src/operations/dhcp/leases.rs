@@ -1,0 +1,85 @@
+//! DHCP leases.
+
+use super::Refusals;
+use crate::http::extract::{Answer, Enveloped, PathArg, Read, check_limit};
+use crate::http::routes::{Routes, routes};
+use crate::operations::network::page;
+use crate::operations::subscribers::end_session;
+use api::types::dhcp::{DhcpLease, DhcpLeaseList};
+use api::types::network::PageQuery;
+use api::types::{Deleted, Envelope};
+use api::{ApiError, ReadLevel};
+use axum::extract::State;
+use management::caller::{Caller, Meta};
+use management::service::Api;
+use model::{DhcpClient, DownReason, Session, SessionKind, octets_text};
+use std::net::Ipv4Addr;
+use std::sync::Arc;
+
+fn lease(state: &raft_store::State, session: &Session) -> Option<DhcpLease> {
+    let SessionKind::Dhcp(dhcp) = &session.kind else { return None };
+    if session.waits_for_dhcp() {
+        return None;
+    }
+    let pool = state.pool(&session.pool);
+    let reservation = pool.and_then(|pool| pool.reservations.get(&session.address));
+    let named = reservation.map(|r| r.hostname.clone()).unwrap_or_default();
+    let client = DhcpClient::of(session);
+    Some(DhcpLease {
+        session_id: session.id,
+        ip_address: session.address,
+        mac_address: session.attachment.mac,
+        hostname: if dhcp.hostname.is_empty() { named } else { dhcp.hostname.clone() },
+        client_id: octets_text(&dhcp.client_id),
+        state: "active".to_owned(),
+        lease_time: pool.map_or(0, |pool| pool.lease_s),
+        starts: session.started_at.as_secs(),
+        expires: dhcp.expires_at.as_secs(),
+        subnet: session.pool.clone(),
+        reserved: reservation.is_some() && !state.is_for_another(session.address, client.as_ref()),
+    })
+}
+
+/// List leases
+#[utoipa::path(
+    get, path = "/api/v1/dhcp/v4/leases", tag = "dhcp", params(PageQuery),
+    responses((status = 200, description = "A page of leases", body = Envelope<DhcpLeaseList>)),
+    security(("jwt" = ["dhcp:read"])),
+)]
+pub async fn list_leases(
+    State(api): State<Arc<Api>>,
+    Read { level, query }: Read<PageQuery>,
+) -> Answer<DhcpLeaseList> {
+    check_limit(query.limit, PageQuery::LIMIT_MAX)?;
+    let state = api.read(level).await?;
+    let (leases, next) = page(&state, &query, |session| lease(&state, session));
+    let list = DhcpLeaseList { count: leases.len(), leases, next };
+    Ok(Enveloped(list, Meta::at(state.applied())))
+}
+
+/// End a lease
+///
+/// The session ends, and its packets are dropped; the client learns it when it renews.
+#[utoipa::path(
+    delete, path = "/api/v1/dhcp/v4/leases/{ip}", tag = "dhcp",
+    params(("ip" = String, Path, description = "The leased address")),
+    responses((status = 200, description = "It is over", body = Envelope<Deleted>), Refusals),
+    security(("jwt" = ["dhcp:write"])),
+)]
+pub async fn end_lease(
+    caller: Caller,
+    State(api): State<Arc<Api>>,
+    PathArg(ip): PathArg<Ipv4Addr>,
+) -> Answer<Deleted> {
+    let state = api.read(ReadLevel::Linearizable).await?;
+    let session = state.session_by_address(ip);
+    let lease = session.filter(|session| DhcpClient::of(session).is_some());
+    let id = lease.ok_or_else(|| ApiError::not_found(format!("lease {ip}")))?.id;
+    // Ended by an operator, its client would get it back at once.
+    let meta = end_session(&api, id, DownReason::Expired, &caller).await?;
+    Ok(Enveloped(Deleted { id: ip.to_string() }, meta))
+}
+
+pub(super) fn routes() -> Routes {
+    routes![list_leases, end_lease]
+}

@@ -1,0 +1,196 @@
+//! Reserved addresses.
+
+use super::{Refusals, caught_up, pool, pools};
+use crate::http::extract::{Answer, Body, Enveloped, NoQuery, PathArg, Read};
+use crate::http::routes::{Routes, routes};
+use crate::operations::config::amend;
+use api::ApiError;
+use api::types::config::ReservationConfig;
+use api::types::dhcp::{DhcpReservation, DhcpReservationList, DhcpReservationRequest};
+use api::types::{Deleted, Envelope};
+use axum::extract::State;
+use axum::http::StatusCode;
+use management::caller::Caller;
+use management::config::{Amendment, meta_of_running};
+use management::service::Api;
+use model::{ClientMark, DhcpClient, Pool, Reservation, Session, octets_text};
+use std::net::Ipv4Addr;
+use std::sync::Arc;
+
+fn reservation(
+    state: &raft_store::State,
+    pool: &Pool,
+    address: Ipv4Addr,
+    reservation: &Reservation,
+) -> DhcpReservation {
+    let holder = state.session_by_address(address);
+    let own =
+        |session: &Arc<Session>| !state.is_for_another(address, DhcpClient::of(session).as_ref());
+    let (mut mac_address, mut client_id, mut circuit_id) = (None, None, None);
+    match &reservation.client {
+        ClientMark::Mac(mac) => mac_address = Some(mac.to_string()),
+        ClientMark::ClientId(id) => client_id = Some(octets_text(id)),
+        ClientMark::CircuitId(id) => circuit_id = Some(octets_text(id)),
+    }
+    DhcpReservation {
+        id: address.to_string(),
+        subnet_id: pool.name.clone(),
+        ip_address: address,
+        mac_address,
+        client_id,
+        circuit_id,
+        hostname: reservation.hostname.clone(),
+        description: reservation.description.clone(),
+        state: match holder.map(own) {
+            None => "free",
+            Some(true) => "leased",
+            Some(false) => "held",
+        }
+        .to_owned(),
+    }
+}
+
+fn reservation_at(
+    state: &raft_store::State,
+    address: Ipv4Addr,
+) -> Result<DhcpReservation, ApiError> {
+    let found = pools(state)
+        .find_map(|pool| Some(reservation(state, pool, address, pool.reservations.get(&address)?)));
+    found.ok_or_else(|| ApiError::not_found(format!("reservation {address}")))
+}
+
+fn reservation_keys<'a>(pool: &'a str, address: &'a str) -> [&'a str; 4] {
+    ["pools", pool, "reservations", address]
+}
+
+/// The changes that make a reservation what is asked for, and the pool that it is in.
+fn reservation_change(
+    state: &raft_store::State,
+    id: Option<Ipv4Addr>,
+    request: &DhcpReservationRequest,
+) -> Result<Vec<Amendment>, ApiError> {
+    let address = request.ip_address;
+    let holds = |p: &&Pool| p.network().is_some_and(|net| net.contains(address));
+    let within = match &request.subnet_id {
+        Some(name) => pool(state, name)?,
+        // The range tells apart pools of one network.
+        None => pools(state)
+            .find(|p| p.range.contains(address))
+            .or_else(|| pools(state).find(holds))
+            .ok_or_else(|| ApiError::invalid("ip_address", "lies in no DHCP pool's network"))?,
+    };
+    let in_pool = |address: Ipv4Addr| pools(state).find(|p| p.reservations.contains_key(&address));
+    let mut all = Vec::new();
+    if let Some(old) = id {
+        let was = in_pool(old).ok_or_else(|| ApiError::not_found(format!("reservation {old}")))?;
+        if (old, &was.name) != (address, &within.name) {
+            all.push(Amendment::remove(&reservation_keys(&was.name, &old.to_string())));
+        }
+    }
+    if id != Some(address) && in_pool(address).is_some() {
+        return Err(ApiError::conflict(format!("{address} is reserved already")));
+    }
+    let config = ReservationConfig {
+        mac: request.mac_address.map(|mac| mac.to_string()),
+        client_id: request.client_id.clone(),
+        circuit_id: request.circuit_id.clone(),
+        hostname: request.hostname.clone(),
+        description: request.description.clone(),
+    };
+    all.push(Amendment::put(&reservation_keys(&within.name, &address.to_string()), &config)?);
+    Ok(all)
+}
+
+/// Adds a reservation, or changes the one of that address.
+async fn put_reservation(
+    api: &Api,
+    id: Option<Ipv4Addr>,
+    request: &DhcpReservationRequest,
+    caller: &Caller,
+) -> Answer<DhcpReservation> {
+    let address = request.ip_address;
+    let plan = |state: &raft_store::State| reservation_change(state, id, request);
+    let meta = amend(api, &format!("{address} reserved"), caller, plan).await?;
+    let state = caught_up(api, meta).await?;
+    Ok(Enveloped(reservation_at(&state, address)?, meta))
+}
+
+/// List reserved addresses
+#[utoipa::path(
+    get, path = "/api/v1/dhcp/v4/reservations", tag = "dhcp",
+    responses((status = 200, description = "All reservations", body = Envelope<DhcpReservationList>)),
+    security(("jwt" = ["dhcp:read"])),
+)]
+pub async fn list_reservations(
+    State(api): State<Arc<Api>>,
+    Read { level, .. }: Read<NoQuery>,
+) -> Answer<DhcpReservationList> {
+    let state = api.read(level).await?;
+    let all = pools(&state).flat_map(|pool| pool.reservations.iter().map(move |r| (pool, r)));
+    let shown = all.map(|(pool, (address, r))| reservation(&state, pool, *address, r));
+    let reservations: Vec<_> = shown.collect();
+    let list = DhcpReservationList { count: reservations.len(), reservations };
+    Ok(Enveloped(list, meta_of_running(&state)))
+}
+
+/// Reserve an address for a client
+///
+/// Who holds the address keeps it until its next renewal, which is refused.
+#[utoipa::path(
+    post, path = "/api/v1/dhcp/v4/reservations", tag = "dhcp",
+    request_body = DhcpReservationRequest,
+    responses((status = 201, description = "The new reservation", body = Envelope<DhcpReservation>), Refusals),
+    security(("jwt" = ["dhcp:write"])),
+)]
+pub async fn create_reservation(
+    caller: Caller,
+    State(api): State<Arc<Api>>,
+    Body(request): Body<DhcpReservationRequest>,
+) -> Result<(StatusCode, Enveloped<DhcpReservation>), ApiError> {
+    Ok((StatusCode::CREATED, put_reservation(&api, None, &request, &caller).await?))
+}
+
+/// Change a reservation
+///
+/// Another address moves it, and changes its id.
+#[utoipa::path(
+    put, path = "/api/v1/dhcp/v4/reservations/{id}", tag = "dhcp",
+    params(("id" = String, Path, description = "The reserved address")),
+    request_body = DhcpReservationRequest,
+    responses((status = 200, description = "As it is now", body = Envelope<DhcpReservation>), Refusals),
+    security(("jwt" = ["dhcp:write"])),
+)]
+pub async fn update_reservation(
+    caller: Caller,
+    State(api): State<Arc<Api>>,
+    PathArg(id): PathArg<Ipv4Addr>,
+    Body(request): Body<DhcpReservationRequest>,
+) -> Answer<DhcpReservation> {
+    put_reservation(&api, Some(id), &request, &caller).await
+}
+
+/// Remove a reservation
+///
+/// A lease on the address stays.
+#[utoipa::path(
+    delete, path = "/api/v1/dhcp/v4/reservations/{id}", tag = "dhcp",
+    params(("id" = String, Path, description = "The reserved address")),
+    responses((status = 200, description = "It is gone", body = Envelope<Deleted>), Refusals),
+    security(("jwt" = ["dhcp:write"])),
+)]
+pub async fn delete_reservation(
+    caller: Caller,
+    State(api): State<Arc<Api>>,
+    PathArg(id): PathArg<Ipv4Addr>,
+) -> Answer<Deleted> {
+    let plan = |state: &raft_store::State| {
+        let within = reservation_at(state, id)?.subnet_id;
+        Ok(vec![Amendment::remove(&reservation_keys(&within, &id.to_string()))])
+    };
+    let meta = amend(&api, &format!("{id} no longer reserved"), &caller, plan).await?;
+    Ok(Enveloped(Deleted { id: id.to_string() }, meta))
+}
+
+pub(super) fn routes() -> Routes {
+    routes![list_reservations, create_reservation, update_reservation, delete_reservation]
+}

@@ -1,0 +1,243 @@
+//! Pools of DHCP, as subnets.
+
+use super::{Refusals, caught_up, network, options, pool, pools, serves, set};
+use crate::http::extract::{Answer, Body, Enveloped, NoQuery, PathArg, Read};
+use crate::http::routes::{Routes, routes};
+use crate::operations::config::amend;
+use api::ApiError;
+use api::types::config::{DhcpConfig, PoolConfig, ServiceName};
+use api::types::dhcp::{DhcpSubnet, DhcpSubnetList, DhcpSubnetRequest};
+use api::types::{Deleted, Envelope};
+use axum::extract::State;
+use axum::http::StatusCode;
+use gateway::settings::settings;
+use management::caller::Caller;
+use management::config::{Amendment, meta_of_running};
+use management::service::Api;
+use model::{Ipv4Net, Pool};
+use std::collections::BTreeMap;
+use std::net::Ipv4Addr;
+use std::sync::Arc;
+
+const LEASE_DEFAULT_S: u32 = 3600;
+
+/// Addresses of the relay agents that a pool names.
+fn relays(pool: &Pool) -> Vec<String> {
+    pool.relays.keys().map(ToString::to_string).collect()
+}
+
+/// `told` is what the configuration says of DHCP.
+fn subnet(state: &raft_store::State, told: &DhcpConfig, pool: &Pool) -> DhcpSubnet {
+    let group = state.group(pool.group);
+    let own = told.pools.get(&pool.name).cloned().unwrap_or_default();
+    let plain = DhcpSubnet {
+        id: pool.name.clone(),
+        network: network(pool),
+        pool_start: pool.range.first,
+        pool_end: pool.range.last,
+        gateway: pool.gateway,
+        dns_servers: pool.dns.clone(),
+        lease_time: pool.lease_s,
+        group: group.map_or_else(|| pool.group.to_string(), |group| group.name.clone()),
+        enabled: group.is_some_and(serves),
+        reservations: pool.reservations.len(),
+        subnet_type: DhcpSubnetRequest::TYPE.to_owned(),
+        max_lease_time: pool.lease_s,
+        renewal_time: 0,
+        rebinding_time: 0,
+        domain_name: None,
+        ntp_servers: Vec::new(),
+        options: Vec::new(),
+        description: told.descriptions.get(&pool.name).cloned().unwrap_or_default(),
+        trusted_relays: relays(pool),
+    };
+    options::show_pool(&own, &told.options, pool, plain)
+}
+
+/// The group of a new pool: the named one, or the only one that serves DHCP.
+fn group_for(state: &raft_store::State, name: Option<&String>) -> Result<String, ApiError> {
+    if let Some(name) = name {
+        return Ok(name.clone());
+    }
+    let mut serving = state.groups().filter(|group| serves(group));
+    match (serving.next(), serving.next()) {
+        (Some(only), None) => Ok(only.name.clone()),
+        (None, _) => Err(ApiError::invalid("group", "no group serves DHCP; name one that shall")),
+        (Some(_), Some(_)) => {
+            Err(ApiError::invalid("group", "several groups serve DHCP; name the one to use"))
+        }
+    }
+}
+
+/// The changes that make a pool what is asked for.
+fn subnet_change(
+    state: &raft_store::State,
+    id: Option<&str>,
+    name: &str,
+    request: &DhcpSubnetRequest,
+) -> Result<Vec<Amendment>, ApiError> {
+    let wanted: Ipv4Net = request
+        .network
+        .parse()
+        .map_err(|e: model::ParseNetError| ApiError::invalid("network", e.to_string()))?;
+    let old = id.map(|id| pool(state, id)).transpose()?;
+    if old.is_none() && state.pool(name).is_some() {
+        return Err(ApiError::conflict(format!("there is a pool {name:?}")));
+    }
+    let range = format!("{}-{}", request.pool_start, request.pool_end);
+    if !wanted.contains(request.pool_start) || !wanted.contains(request.pool_end) {
+        return Err(ApiError::invalid("pool_start", format!("{range} is not within {wanted}")));
+    }
+    let lease_s = request.lease_time.or(old.map(|old| old.lease_s)).unwrap_or(LEASE_DEFAULT_S);
+    let group = match (old, &request.group) {
+        (Some(old), None) => state.group(old.group).map_or_else(String::new, |g| g.name.clone()),
+        (Some(_) | None, name) => group_for(state, name.as_ref())?,
+    };
+    let served = state.group_by_name(&group).is_some_and(serves);
+    let relays = old.map(relays).unwrap_or_default();
+    request.check(lease_s, served, &relays).map_err(|errors| ApiError::Invalid { errors })?;
+    let told = settings(state).dhcp;
+    let own = told.pools.get(name).cloned().unwrap_or_default();
+    let mut more = options::change_pool(&own, &told.options, (name, lease_s), request)?;
+    match request.description.as_deref() {
+        Some("") if told.descriptions.contains_key(name) => {
+            more.push(Amendment::remove(&["dhcp", "descriptions", name]));
+        }
+        None | Some("") => {}
+        Some(words) => more.push(Amendment::put(&["dhcp", "descriptions", name], &words)?),
+    }
+    let dns = |servers: &[Ipv4Addr]| servers.iter().map(ToString::to_string).collect::<Vec<_>>();
+    let Some(old) = old else {
+        let config = PoolConfig {
+            group,
+            service: ServiceName::Dhcp,
+            range,
+            prefix_len: wanted.prefix_len(),
+            gateway: request.gateway.to_string(),
+            dns: dns(request.dns_servers.as_deref().unwrap_or_default()),
+            lease_s,
+            nat: None,
+            rate_down: None,
+            rate_up: None,
+            reservations: BTreeMap::new(),
+            ipv6: None,
+            relays: BTreeMap::new(),
+        };
+        more.push(Amendment::put(&["pools", name], &config)?);
+        return Ok(more);
+    };
+    // Single values, so that what this dialect does not know stays.
+    let mut all = vec![
+        set(name, "range", &range)?,
+        set(name, "prefix_len", &wanted.prefix_len())?,
+        set(name, "gateway", &request.gateway)?,
+        set(name, "dns", request.dns_servers.as_ref().unwrap_or(&old.dns))?,
+        set(name, "lease_s", &lease_s)?,
+        set(name, "group", &group)?,
+    ];
+    all.append(&mut more);
+    Ok(all)
+}
+
+/// Adds a pool, or changes the one of that id.
+async fn put_subnet(
+    api: &Api,
+    id: Option<&str>,
+    request: &DhcpSubnetRequest,
+    caller: &Caller,
+) -> Answer<DhcpSubnet> {
+    let made = || request.name.clone().unwrap_or_else(|| request.network.replace('/', "-"));
+    let name = id.map_or_else(made, str::to_owned);
+    let plan = |state: &raft_store::State| subnet_change(state, id, &name, request);
+    let meta = amend(api, &format!("DHCP pool {name}"), caller, plan).await?;
+    let state = caught_up(api, meta).await?;
+    Ok(Enveloped(subnet(&state, &settings(&state).dhcp, pool(&state, &name)?), meta))
+}
+
+/// List DHCP pools
+#[utoipa::path(
+    get, path = "/api/v1/dhcp/v4/subnets", tag = "dhcp",
+    responses((status = 200, description = "All DHCP pools", body = Envelope<DhcpSubnetList>)),
+    security(("jwt" = ["dhcp:read"])),
+)]
+pub async fn list_subnets(
+    State(api): State<Arc<Api>>,
+    Read { level, .. }: Read<NoQuery>,
+) -> Answer<DhcpSubnetList> {
+    let state = api.read(level).await?;
+    let told = settings(&state).dhcp;
+    let subnets: Vec<_> = pools(&state).map(|pool| subnet(&state, &told, pool)).collect();
+    let list = DhcpSubnetList { count: subnets.len(), subnets };
+    Ok(Enveloped(list, meta_of_running(&state)))
+}
+
+/// Add a DHCP pool
+#[utoipa::path(
+    post, path = "/api/v1/dhcp/v4/subnets", tag = "dhcp",
+    request_body = DhcpSubnetRequest,
+    responses((status = 201, description = "The new pool", body = Envelope<DhcpSubnet>), Refusals),
+    security(("jwt" = ["dhcp:write"])),
+)]
+pub async fn create_subnet(
+    caller: Caller,
+    State(api): State<Arc<Api>>,
+    Body(request): Body<DhcpSubnetRequest>,
+) -> Result<(StatusCode, Enveloped<DhcpSubnet>), ApiError> {
+    Ok((StatusCode::CREATED, put_subnet(&api, None, &request, &caller).await?))
+}
+
+/// Change a DHCP pool
+///
+/// Sessions stay; a range that would lose one is refused.
+#[utoipa::path(
+    put, path = "/api/v1/dhcp/v4/subnets/{id}", tag = "dhcp",
+    params(("id" = String, Path, description = "Name of the pool")),
+    request_body = DhcpSubnetRequest,
+    responses((status = 200, description = "As it is now", body = Envelope<DhcpSubnet>), Refusals),
+    security(("jwt" = ["dhcp:write"])),
+)]
+pub async fn update_subnet(
+    caller: Caller,
+    State(api): State<Arc<Api>>,
+    PathArg(id): PathArg<String>,
+    Body(request): Body<DhcpSubnetRequest>,
+) -> Answer<DhcpSubnet> {
+    put_subnet(&api, Some(&id), &request, &caller).await
+}
+
+/// Remove a DHCP pool
+///
+/// Refused while sessions draw from it.
+#[utoipa::path(
+    delete, path = "/api/v1/dhcp/v4/subnets/{id}", tag = "dhcp",
+    params(("id" = String, Path, description = "Name of the pool")),
+    responses((status = 200, description = "It is gone", body = Envelope<Deleted>), Refusals),
+    security(("jwt" = ["dhcp:write"])),
+)]
+pub async fn delete_subnet(
+    caller: Caller,
+    State(api): State<Arc<Api>>,
+    PathArg(id): PathArg<String>,
+) -> Answer<Deleted> {
+    let plan = |state: &raft_store::State| {
+        let pool = pool(state, &id)?;
+        if state.pool_usage(&id).is_some_and(|usage| usage.sessions > 0) {
+            return Err(ApiError::conflict(format!("sessions draw from pool {id:?}")));
+        }
+        let mut all = vec![Amendment::remove(&["pools", &pool.name])];
+        let told = settings(state).dhcp;
+        if told.pools.contains_key(&pool.name) {
+            all.push(Amendment::remove(&["dhcp", "pools", &pool.name]));
+        }
+        if told.descriptions.contains_key(&pool.name) {
+            all.push(Amendment::remove(&["dhcp", "descriptions", &pool.name]));
+        }
+        Ok(all)
+    };
+    let meta = amend(&api, &format!("no DHCP pool {id}"), &caller, plan).await?;
+    Ok(Enveloped(Deleted { id }, meta))
+}
+
+pub(super) fn routes() -> Routes {
+    routes![list_subnets, create_subnet, update_subnet, delete_subnet]
+}

@@ -1,0 +1,93 @@
+//! The name service of one node, second by second.
+
+use super::dns_stats;
+use crate::http::extract::{NoQuery, Read};
+use crate::http::router::App;
+use crate::http::routes::{Routes, routes};
+use crate::http::stream::StreamRight;
+use crate::operations::live::open;
+use api::types::ErrorBody;
+use api::types::dns::{DnsBlocked, DnsFrame};
+use api::{ApiError, ReadLevel};
+use axum::extract::ws::WebSocketUpgrade;
+use axum::extract::ws::rejection::WebSocketUpgradeRejection;
+use axum::extract::{Extension, State};
+use axum::response::Response;
+use futures::{Stream, StreamExt as _, stream};
+use gateway::clock;
+use gateway::services::DNS;
+use gateway::settings::running;
+use management::service::Api;
+use std::sync::Arc;
+use std::time::Duration;
+
+const BEAT: Duration = Duration::from_secs(1);
+/// Blocked questions that are told in one second: the newest.
+const BLOCKED_MAX: usize = 100;
+
+/// Reads what unbound logs of a local zone: `info: ZONE KIND CLIENT@PORT NAME TYPE CLASS`.
+fn blocked(line: &str, ts: u64) -> Option<DnsBlocked> {
+    let words: Vec<_> = line.split_once("info: ")?.1.split(' ').collect();
+    let [zone, kind, _, name, _, _] = words[..] else { return None };
+    let action = match kind {
+        "always_nxdomain" => "nxdomain",
+        "always_nodata" => "nodata",
+        "always_deny" | "deny" => "drop",
+        "redirect" => "redirect",
+        _ => return None,
+    };
+    let [qname, zone] = [name, zone].map(|name| name.trim_end_matches('.').to_owned());
+    Some(DnsBlocked { ts, qname, action: action.to_owned(), zone })
+}
+
+/// The newest lines about blocked names.
+async fn lines(api: &Api) -> Option<Vec<String>> {
+    let member = api.member().ok()?;
+    running(&member.local.store.state()).config.dns.log_blocked.then_some(())?;
+    member.companions.log(DNS.name, BLOCKED_MAX, |line| blocked(line, 0).is_some()).await.ok()
+}
+
+/// Frames until the node stops. The first come at once.
+pub(crate) fn frames(api: Arc<Api>) -> impl Stream<Item = DnsFrame> + Send {
+    let each_second = stream::unfold((api, None), async |(api, seen): (_, Option<Vec<String>>)| {
+        if seen.is_some() {
+            clock::until(Some(clock::now() + BEAT)).await;
+        }
+        let read = Read { level: ReadLevel::Local, query: NoQuery {} };
+        let stats = dns_stats(State(api.clone()), read).await.ok()?.0;
+        let (lines, now) = (lines(&api).await.unwrap_or_default(), api.now().0);
+        let new =
+            lines.iter().filter(|line| seen.as_ref().is_some_and(|seen| !seen.contains(line)));
+        let blocks = new.filter_map(|line| blocked(line, now)).map(DnsFrame::Block);
+        let frames: Vec<_> = [DnsFrame::Stats(stats)].into_iter().chain(blocks).collect();
+        Some((stream::iter(frames), (api, Some(lines))))
+    });
+    each_second.flatten()
+}
+
+/// Watch the name service of this node
+///
+/// A WebSocket: its counts every second, and with `dns.log_blocked` up to 100 questions for blocked names. Nothing says who has asked.
+#[utoipa::path(
+    get, path = "/api/v1/dns/stream", tag = "dns",
+    responses(
+        (status = 101, description = "Frames without end", body = DnsFrame),
+        (status = 400, description = "Not a WebSocket handshake", body = ErrorBody),
+    ),
+    security(("jwt" = ["dns:read"]), ("ticket" = ["dns:read"])),
+)]
+pub(crate) async fn dns_stream(
+    State(app): State<App>,
+    Extension(right): Extension<StreamRight>,
+    _: Read<NoQuery>,
+    upgrade: Result<WebSocketUpgrade, WebSocketUpgradeRejection>,
+) -> Result<Response, ApiError> {
+    app.api.member()?;
+    let texts =
+        frames(app.api.clone()).map(|frame| serde_json::to_string(&frame).unwrap_or_default());
+    open(&app, right, upgrade, texts.boxed())
+}
+
+pub(super) fn routes() -> Routes {
+    routes![dns_stream]
+}

@@ -1,0 +1,160 @@
+//! Redundancy groups: who owns what, and planned moves.
+
+use crate::http::extract::{Answer, Enveloped, NoQuery, OptionalBody, PathArg, Read, check_limit};
+use crate::http::routes::{Routes, routes};
+use crate::operations::cluster::status_of_all;
+use api::ApiError;
+use api::types::past::{PastQuery, Takeover, TakeoverList, TakeoverQuery};
+use api::types::{Envelope, ErrorBody, FailoverRequest, FailoverResponse, GroupList, GroupStatus};
+use axum::extract::State;
+use gateway::clock;
+use management::audit::Act;
+use management::caller::{Caller, Meta};
+use management::moves::{switch, wait_open};
+use management::service::Api;
+use model::{MoveReason, NodeId};
+use serde_json::{Value, json};
+use std::sync::Arc;
+
+/// List redundancy groups
+///
+/// As the answering node sees them, also without a quorum.
+#[utoipa::path(
+    get, path = "/api/v1/groups", tag = "groups",
+    responses((status = 200, description = "All groups", body = Envelope<GroupList>)),
+    security(("jwt" = ["cluster:read"])),
+)]
+pub async fn list_groups(State(api): State<Arc<Api>>, _: Read<NoQuery>) -> Answer<GroupList> {
+    let status = status_of_all(&api).await?;
+    let list = GroupList { count: status.groups.len(), groups: status.groups };
+    Ok(Enveloped(list, Meta::at(status.revision)))
+}
+
+/// Show a redundancy group
+#[utoipa::path(
+    get, path = "/api/v1/groups/{name}", tag = "groups",
+    params(("name" = String, Path, description = "Name of the group")),
+    responses(
+        (status = 200, description = "The group", body = Envelope<GroupStatus>),
+        (status = 404, description = "No such group", body = ErrorBody),
+    ),
+    security(("jwt" = ["cluster:read"])),
+)]
+pub async fn show_group(
+    State(api): State<Arc<Api>>,
+    PathArg(name): PathArg<String>,
+    _: Read<NoQuery>,
+) -> Answer<GroupStatus> {
+    let status = status_of_all(&api).await?;
+    let group = status.groups.into_iter().find(|g| g.name == name);
+    let group = group.ok_or_else(|| ApiError::not_found(format!("group {name}")))?;
+    Ok(Enveloped(group, Meta::at(status.revision)))
+}
+
+/// List takeovers
+///
+/// Newest first, planned moves among them, as the answering node knows them, also without a quorum.
+#[utoipa::path(
+    get, path = "/api/v1/groups/takeovers", tag = "groups", params(TakeoverQuery),
+    responses((status = 200, description = "Newest first", body = Envelope<TakeoverList>)),
+    security(("jwt" = ["cluster:read"])),
+)]
+pub async fn list_takeovers(
+    State(api): State<Arc<Api>>,
+    Read { query, .. }: Read<TakeoverQuery>,
+) -> Answer<TakeoverList> {
+    check_limit(query.limit, PastQuery::LIMIT_MAX)?;
+    let limit = query.limit.unwrap_or(PastQuery::LIMIT_DEFAULT);
+    let state = api.member()?.local.store.state();
+    let shown = |takeover: &raft_store::Takeover| Takeover {
+        at: takeover.at.as_secs(),
+        group: takeover.group_name.clone(),
+        from: takeover.from.clone(),
+        to: takeover.to.clone(),
+        epoch: takeover.epoch,
+        planned: takeover.reason.is_some_and(MoveReason::is_planned),
+        reason: takeover.reason.map(|reason| reason.label().to_owned()),
+        no_fence_ms: takeover.gap.map(|gap| gap.shut_ms),
+        unheard_ms: takeover.gap.map(|gap| gap.unheard_ms),
+    };
+    let is_wanted = |takeover: &&raft_store::Takeover| {
+        query.group.as_ref().is_none_or(|group| takeover.group_name == *group)
+    };
+    let wanted = state.takeovers().rev().filter(is_wanted);
+    let takeovers: Vec<_> =
+        wanted.take(usize::try_from(limit).unwrap_or(usize::MAX)).map(shown).collect();
+    Ok(Enveloped(TakeoverList { count: takeovers.len(), takeovers }, Meta::at(state.applied())))
+}
+
+/// Give a group to another node
+///
+/// A planned change: the owner stops first. The answer comes when the change is committed; the new
+/// owner forwards when its fence is `open`.
+#[utoipa::path(
+    post, path = "/api/v1/groups/{name}/failover", tag = "groups",
+    params(("name" = String, Path, description = "Name of the group")),
+    request_body(content = Option<FailoverRequest>, description = "May be left off"),
+    responses(
+        (status = 200, description = "The new owner", body = Envelope<FailoverResponse>),
+        (status = 404, description = "No such group or node", body = ErrorBody),
+        (status = 409, description = "The node is not ready to own it", body = ErrorBody),
+    ),
+    security(("jwt" = ["cluster:write"])),
+)]
+pub async fn failover_group(
+    caller: Caller,
+    State(api): State<Arc<Api>>,
+    PathArg(group): PathArg<String>,
+    OptionalBody(request): OptionalBody<FailoverRequest>,
+) -> Answer<FailoverResponse> {
+    let member = api.member()?;
+    let started = clock::now();
+    let state = member.local.store.state();
+    let record =
+        state.group_by_name(&group).ok_or_else(|| ApiError::not_found(format!("group {group}")))?;
+    let to = match &request.to {
+        Some(name) => {
+            let node = state.nodes().find(|n| n.name == *name);
+            Some(node.ok_or_else(|| ApiError::not_found(format!("member {name}")))?.id)
+        }
+        None => None,
+    };
+    tracing::info!(
+        event = "TANDEM-SWITCH-REQUESTED",
+        group,
+        to = request.to,
+        by = caller.username,
+        "planned switch requested"
+    );
+    // The leader moves the group, not an entry of this caller: the record comes before, so that
+    // it is there also when this node stops in between.
+    let act = Act::new("group.failover", format!("group/{group}"))
+        .before(json!({ "owner": record.owner, "epoch": record.epoch }));
+    let journal = api.journal()?;
+    let note = journal.begin(&(&caller).into(), act).await;
+    let moved = match switch(member, record.id, to).await {
+        Ok(moved) => moved,
+        Err(error) => {
+            journal.end(note, &format!("refused: {error}"), Value::Null).await;
+            return Err(error);
+        }
+    };
+    let after = json!({ "owner": moved.to, "epoch": moved.epoch });
+    journal.end(note, "done", after).await;
+    wait_open(member, record.id, &moved).await?;
+    let state = member.local.store.state();
+    let name = |id: NodeId| state.node(id).map_or_else(|| id.to_string(), |n| n.name.clone());
+    let took_ms = u64::try_from(clock::now().since(started).as_millis()).unwrap_or(u64::MAX);
+    let response = FailoverResponse {
+        group,
+        from: moved.from.map(name),
+        to: name(moved.to),
+        epoch: moved.epoch,
+        took_ms,
+    };
+    Ok(Enveloped(response, Meta::at(state.applied())))
+}
+
+pub(crate) fn routes() -> Routes {
+    routes![list_groups, show_group, list_takeovers, failover_group]
+}

@@ -1,0 +1,103 @@
+//! Items of the configuration that operations make, change and remove one by one, each under an id of its own.
+
+use crate::operations::config::amend;
+use api::ApiError;
+use api::types::Configuration;
+use gateway::settings::running;
+use management::caller::{Caller, Meta};
+use management::config::Amendment;
+use management::service::Api;
+use raft_store::State;
+use serde::Serialize;
+use std::collections::BTreeMap;
+
+/// Random octets in the id of a new item.
+const ID_OCTETS: usize = 8;
+
+/// An id for a new item; the same one for the same `Idempotency-Key` of the same user.
+pub(super) fn new_id(api: &Api, caller: &Caller, label: &str) -> Result<String, ApiError> {
+    let random = api.secret_for(caller, label)?;
+    Ok(hex::encode(&random[..ID_OCTETS]))
+}
+
+/// A map in the configuration.
+pub(super) struct Items<T> {
+    /// Its place.
+    pub(super) at: &'static [&'static str],
+    pub(super) of: fn(&Configuration) -> &BTreeMap<String, T>,
+}
+
+impl<T: Clone + Serialize + Send + Sync> Items<T> {
+    fn name(&self, id: &str) -> String {
+        format!("{}.{id}", self.at.join("."))
+    }
+
+    pub(super) fn put(&self, id: &str, item: &T) -> Result<Vec<Amendment>, ApiError> {
+        Ok(vec![Amendment::put(&[self.at, &[id]].concat(), item)?])
+    }
+
+    pub(super) fn all(&self, state: &State) -> BTreeMap<String, T> {
+        (self.of)(&running(state).config).clone()
+    }
+
+    pub(super) fn one(&self, state: &State, id: &str) -> Result<T, ApiError> {
+        let item = (self.of)(&running(state).config).get(id).cloned();
+        item.ok_or_else(|| ApiError::not_found(self.name(id)))
+    }
+
+    /// Adds one, and returns its id.
+    pub(super) async fn add(
+        &self,
+        api: &Api,
+        item: &T,
+        caller: &Caller,
+    ) -> Result<(String, Meta), ApiError> {
+        let id = new_id(api, caller, self.at.last().unwrap_or(&""))?;
+        let meta = amend(api, &format!("{} made", self.name(&id)), caller, |_| self.put(&id, item))
+            .await?;
+        Ok((id, meta))
+    }
+
+    /// Changes one that is there.
+    pub(super) async fn edit(
+        &self,
+        api: &Api,
+        id: &str,
+        caller: &Caller,
+        edit: impl Fn(&mut T) -> Result<(), ApiError> + Send + Sync,
+    ) -> Result<Meta, ApiError> {
+        let plan = |state: &State| {
+            let mut item = self.one(state, id)?;
+            edit(&mut item)?;
+            self.put(id, &item)
+        };
+        amend(api, &format!("{} changed", self.name(id)), caller, plan).await
+    }
+
+    /// Puts another in its place.
+    pub(super) async fn replace(
+        &self,
+        api: &Api,
+        id: &str,
+        new: &T,
+        caller: &Caller,
+    ) -> Result<Meta, ApiError> {
+        let edit = |item: &mut T| {
+            item.clone_from(new);
+            Ok(())
+        };
+        self.edit(api, id, caller, edit).await
+    }
+
+    pub(super) async fn remove(
+        &self,
+        api: &Api,
+        id: &str,
+        caller: &Caller,
+    ) -> Result<Meta, ApiError> {
+        let plan = |state: &State| {
+            self.one(state, id).map(|_| vec![Amendment::remove(&[self.at, &[id]].concat())])
+        };
+        amend(api, &format!("{} removed", self.name(id)), caller, plan).await
+    }
+}

@@ -1,0 +1,455 @@
+//! What the node that answers is connected to: its interfaces, routes and NAT, and how its subscribers are told apart.
+
+use crate::http::extract::{Answer, Body, Enveloped, NoQuery, Read, check_limit};
+use crate::http::routes::{Routes, routes};
+use crate::operations::interfaces::shown;
+use crate::operations::pools::cgnat_pool;
+use crate::operations::system;
+use api::types::network::{
+    BgpNeighborInfo, BgpStatus, CgnatList, CgnatSession, CgnatStats, DemuxConfig, DemuxProfile,
+    DemuxState, DisconnectByInterface, DisconnectedMany, InterfaceList, OverheadList,
+    OverheadProfile, PageQuery, RouteInfo, RouteList, ShapedList, ShapedSession, SystemHealth,
+    VlanInterface, VlanList,
+};
+use api::types::{Envelope, ErrorBody};
+use api::{ApiError, ReadLevel};
+use axum::extract::State;
+use dataplane::host::{self, HostRoute};
+use dataplane::{DataplaneError, Overhead};
+use futures::StreamExt as _;
+use gateway::clock;
+use gateway::config::AccessConfig;
+use gateway::settings::running;
+use management::audit::{Act, WriteError};
+use management::caller::{Caller, Meta};
+use management::errors::internal;
+use management::service::Api;
+use management::view::{group_name, interface};
+use model::{DownReason, GroupId, GroupService, Session, SessionId};
+use raft_store::{Command, Refusal};
+use serde_json::json;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+/// The longest name of an interface with tags, in octets.
+const INTERFACE_OCTETS_MAX: usize = 64;
+/// Disconnects that are under way at once.
+const IN_FLIGHT_MAX: usize = 16;
+
+/// A page of the sessions that `pick` makes something of.
+pub(crate) fn page<T>(
+    state: &raft_store::State,
+    query: &PageQuery,
+    pick: impl Fn(&Arc<Session>) -> Option<T>,
+) -> (Vec<T>, Option<SessionId>) {
+    let (mut picked, mut last, mut more) = (Vec::new(), None, false);
+    for session in state.sessions_after(query.after) {
+        if let Some(one) = pick(session) {
+            if picked.len() == query.limit() {
+                more = true;
+                break;
+            }
+            picked.push(one);
+            last = Some(session.id);
+        }
+    }
+    (picked, last.filter(|_| more))
+}
+
+fn route(r: HostRoute) -> RouteInfo {
+    let HostRoute { destination, kind, gateway, interface, protocol, metric, table } = r;
+    RouteInfo { destination, kind, gateway, interface, protocol, metric, table }
+}
+
+/// Whether `name` is `wanted` or lies below it.
+fn within(name: &str, wanted: &str) -> bool {
+    name.strip_prefix(wanted).is_some_and(|rest| rest.is_empty() || rest.starts_with('.'))
+}
+
+/// Why FRR did not answer, and what to do.
+fn no_frr(error: &DataplaneError) -> String {
+    if matches!(error, DataplaneError::ToolMissing { .. }) {
+        return "FRR is not installed on this node (Debian package frr)".to_owned();
+    }
+    format!(
+        "FRR does not answer on this node: {error}; does it run (systemctl status frr), and is the daemon's user in the group frrvty?"
+    )
+}
+
+/// List interfaces
+#[utoipa::path(
+    get, path = "/api/v1/interfaces", tag = "interfaces",
+    responses((status = 200, description = "Interfaces of the node that answers", body = Envelope<InterfaceList>)),
+    security(("jwt" = ["interfaces:read"])),
+)]
+pub async fn list_interfaces(
+    State(api): State<Arc<Api>>,
+    _: Read<NoQuery>,
+) -> Answer<InterfaceList> {
+    let links = host::links().await.map_err(internal)?;
+    let own = &api.process.config;
+    let state = api.process.member.get().map(|member| member.local.store.state());
+    let set = state.and_then(|state| running(&state).config.nodes.get(&own.name).cloned());
+    let set = set.unwrap_or_default();
+    let interfaces: Vec<_> = links.into_iter().map(|link| shown(link, own, &set)).collect();
+    let node = own.name.clone();
+    let list = InterfaceList { node, count: interfaces.len(), interfaces };
+    Ok(Enveloped(list, Meta::default()))
+}
+
+/// List VLAN tags in use
+#[utoipa::path(
+    get, path = "/api/v1/interfaces/vlans", tag = "interfaces",
+    responses((status = 200, description = "VLAN tags in use", body = Envelope<VlanList>)),
+    security(("jwt" = ["interfaces:read"])),
+)]
+pub async fn list_vlans(
+    State(api): State<Arc<Api>>,
+    Read { level, .. }: Read<NoQuery>,
+) -> Answer<VlanList> {
+    let state = api.read(level).await?;
+    let plane = api.process.config.dataplane.as_ref();
+    let trunk = |port: u16| {
+        let access = plane.and_then(|p| p.access.iter().find(|a| a.port == port));
+        access.map_or_else(|| format!("port{port}"), |a| a.interface.clone())
+    };
+    let mut vlans: BTreeMap<_, VlanInterface> = BTreeMap::new();
+    for session in state.sessions() {
+        let at = session.attachment;
+        let entry = vlans.entry((at.port.0, at.vlans.outer, at.vlans.inner, session.group));
+        let vlan = entry.or_insert_with(|| VlanInterface {
+            name: interface(at.line()),
+            trunk_interface: trunk(at.port.0),
+            outer: at.vlans.outer,
+            inner: at.vlans.inner,
+            group: group_name(&state, session),
+            sessions: 0,
+        });
+        vlan.sessions += 1;
+    }
+    let vlans: Vec<_> = vlans.into_values().collect();
+    Ok(Enveloped(VlanList { count: vlans.len(), vlans }, Meta::at(state.applied())))
+}
+
+/// Show how subscribers are told apart
+#[utoipa::path(
+    get, path = "/api/v1/demux/config", tag = "interfaces",
+    responses((status = 200, description = "Access ports of the node that answers", body = Envelope<DemuxConfig>)),
+    security(("jwt" = ["interfaces:read"])),
+)]
+pub async fn demux_config(State(api): State<Arc<Api>>, _: Read<NoQuery>) -> Answer<DemuxConfig> {
+    let state = api.member()?.local.store.state();
+    let services = |group: &str| {
+        let group = state.groups().find(|g| g.name == group);
+        let label = |s: &GroupService| s.label().to_owned();
+        group.map(|g| g.services.iter().map(label).collect()).unwrap_or_default()
+    };
+    let plane = api.process.config.dataplane.as_ref();
+    let access = plane.map(|p| p.access.as_slice()).unwrap_or_default();
+    let profile = |a: &AccessConfig| DemuxProfile {
+        name: format!("port{}", a.port),
+        trunk_interface: a.interface.clone(),
+        group: a.group.clone(),
+        stag_range: (plane.and_then(|p| p.vlans_of(a)))
+            .map_or_else(|| "0-4094".to_owned(), |vlans| vlans.to_string()),
+        ctag_range: "0-4094".to_owned(),
+        stag_protocols: vec!["802.1Q".to_owned(), "802.1ad".to_owned()],
+        services: services(&a.group),
+    };
+    let profiles: Vec<_> = access.iter().map(profile).collect();
+    let config = DemuxConfig { enabled: true, count: profiles.len(), profiles };
+    Ok(Enveloped(config, Meta::default()))
+}
+
+/// List VLAN tags in use, as AthenaBNG names them
+#[utoipa::path(
+    get, path = "/api/v1/demux/state", tag = "interfaces",
+    responses((status = 200, description = "VLAN tags in use", body = Envelope<DemuxState>)),
+    security(("jwt" = ["interfaces:read"])),
+)]
+pub async fn demux_state(api: State<Arc<Api>>, read: Read<NoQuery>) -> Answer<DemuxState> {
+    let Enveloped(VlanList { count, vlans }, meta) = list_vlans(api, read).await?;
+    Ok(Enveloped(DemuxState { count, interfaces: vlans }, meta))
+}
+
+/// List sessions with a rate
+#[utoipa::path(
+    get, path = "/api/v1/qos", tag = "qos", params(PageQuery),
+    responses((status = 200, description = "A page of sessions with a rate", body = Envelope<ShapedList>)),
+    security(("jwt" = ["qos:read"])),
+)]
+pub async fn list_shaped(
+    State(api): State<Arc<Api>>,
+    Read { level, query }: Read<PageQuery>,
+) -> Answer<ShapedList> {
+    check_limit(query.limit, PageQuery::LIMIT_MAX)?;
+    let state = api.read(level).await?;
+    let plane = api.member()?.local.dataplane.clone();
+    let (sessions, next) = page(&state, &query, |s| {
+        if s.rate.down_bps == 0 && s.rate.up_bps == 0 {
+            return None;
+        }
+        let shaped = plane.as_ref().and_then(|plane| plane.shaped(s.id));
+        let (shaper, line) = shaped.map_or(("none", Overhead::IP), |s| (s.by, s.overhead));
+        Some(ShapedSession {
+            id: s.id,
+            session_type: s.kind.service().into(),
+            username: s.username.clone(),
+            interface: interface(s.attachment.line()),
+            rate_down: s.rate.down_bps,
+            rate_up: s.rate.up_bps,
+            shaper: shaper.to_owned(),
+            overhead_profile: line.name.to_owned(),
+        })
+    });
+    let list = ShapedList { count: sessions.len(), sessions, next };
+    Ok(Enveloped(list, Meta::at(state.applied())))
+}
+
+/// List overhead profiles
+#[utoipa::path(
+    get, path = "/api/v1/qos/profiles", tag = "qos",
+    responses((status = 200, description = "All profiles", body = Envelope<OverheadList>)),
+    security(("jwt" = ["qos:read"])),
+)]
+pub async fn overhead_profiles(_: State<Arc<Api>>, _: Read<NoQuery>) -> Answer<OverheadList> {
+    let profile = |line: Overhead| OverheadProfile {
+        name: line.name.to_owned(),
+        overhead: line.octets.into(),
+        mpu: line.mpu.into(),
+        encoding: line.encoding.label().map(str::to_owned),
+    };
+    let lines = std::iter::once(Overhead::IP).chain(Overhead::LINES);
+    let profiles: Vec<_> = lines.map(profile).collect();
+    Ok(Enveloped(OverheadList { count: profiles.len(), profiles }, Meta::default()))
+}
+
+/// Show BGP neighbours
+#[utoipa::path(
+    get, path = "/api/v1/routing/bgp/summary", tag = "routing",
+    responses((status = 200, description = "Neighbours, or why there is no answer from FRR", body = Envelope<BgpStatus>)),
+    security(("jwt" = ["interfaces:read"])),
+)]
+pub async fn bgp_summary(State(api): State<Arc<Api>>, _: Read<NoQuery>) -> Answer<BgpStatus> {
+    let node = api.process.config.name.clone();
+    let socket = gateway::services::frr_socket(&api.member()?.local);
+    let summary = match host::bgp_summary(socket.as_deref()).await {
+        Ok(summary) => summary,
+        Err(error) => {
+            let reason = Some(no_frr(&error));
+            let status = BgpStatus { node, reason, ..BgpStatus::default() };
+            return Ok(Enveloped(status, Meta::default()));
+        }
+    };
+    let neighbor = |n: host::BgpNeighbor| BgpNeighborInfo {
+        address: n.address.to_string(),
+        remote_as: n.remote_as,
+        state: n.state,
+        uptime_s: n.since_ms / 1000,
+        prefixes_received: n.prefixes_received,
+        prefixes_sent: n.prefixes_sent,
+    };
+    let neighbors: Vec<_> = summary.neighbors.into_iter().map(neighbor).collect();
+    let status = BgpStatus {
+        node,
+        running: true,
+        reason: None,
+        router_id: summary.router_id,
+        local_as: summary.local_as,
+        count: neighbors.len(),
+        neighbors,
+    };
+    Ok(Enveloped(status, Meta::default()))
+}
+
+/// List kernel routes
+#[utoipa::path(
+    get, path = "/api/v1/routing/routes", tag = "routing",
+    responses((status = 200, description = "Routes of the kernel of the node that answers", body = Envelope<RouteList>)),
+    security(("jwt" = ["interfaces:read"])),
+)]
+pub async fn list_routes(State(api): State<Arc<Api>>, _: Read<NoQuery>) -> Answer<RouteList> {
+    let routes = host::routes().await.map_err(internal)?;
+    let routes: Vec<_> = routes.into_iter().map(route).collect();
+    let node = api.process.config.name.clone();
+    Ok(Enveloped(RouteList { node, count: routes.len(), routes }, Meta::default()))
+}
+
+/// List sessions behind NAT
+#[utoipa::path(
+    get, path = "/api/v1/cgnat/sessions", tag = "cgnat", params(PageQuery),
+    responses((status = 200, description = "A page of sessions behind NAT", body = Envelope<CgnatList>)),
+    security(("jwt" = ["nat:read"])),
+)]
+pub async fn cgnat_sessions(
+    State(api): State<Arc<Api>>,
+    Read { level, query }: Read<PageQuery>,
+) -> Answer<CgnatList> {
+    check_limit(query.limit, PageQuery::LIMIT_MAX)?;
+    let state = api.read(level).await?;
+    let (sessions, next) = page(&state, &query, |s| {
+        s.nat.map(|block| CgnatSession {
+            id: s.id,
+            username: s.username.clone(),
+            pool: s.pool.clone(),
+            private_ip: s.address,
+            public_ip: block.public,
+            first_port: block.first_port,
+            last_port: block.last_port,
+        })
+    });
+    let list = CgnatList { count: sessions.len(), sessions, next };
+    Ok(Enveloped(list, Meta::at(state.applied())))
+}
+
+/// Show how full NAT is
+#[utoipa::path(
+    get, path = "/api/v1/cgnat/stats", tag = "cgnat",
+    responses((status = 200, description = "Counts, and port blocks of each pool", body = Envelope<CgnatStats>)),
+    security(("jwt" = ["nat:read"])),
+)]
+pub async fn cgnat_stats(
+    State(api): State<Arc<Api>>,
+    Read { level, .. }: Read<NoQuery>,
+) -> Answer<CgnatStats> {
+    let state = api.read(level).await?;
+    let behind = state.sessions().filter(|s| s.nat.is_some()).count();
+    let cgnat = u64::try_from(behind).unwrap_or(u64::MAX);
+    let all = u64::try_from(state.sessions().len()).unwrap_or(u64::MAX);
+    let pools: Vec<_> = state.pools().filter_map(|pool| cgnat_pool(&state, pool)).collect();
+    let stats = CgnatStats { cgnat, public: all - cgnat, count: pools.len(), pools };
+    Ok(Enveloped(stats, Meta::at(state.applied())))
+}
+
+/// Show how the node is
+#[utoipa::path(
+    get, path = "/api/v1/system/health", tag = "system",
+    responses((status = 200, description = "The node that answers", body = Envelope<SystemHealth>)),
+    security(("jwt" = ["dashboard:view"])),
+)]
+pub async fn system_health(State(api): State<Arc<Api>>, _: Read<NoQuery>) -> Answer<SystemHealth> {
+    let member = api.member()?;
+    let Enveloped(health, _) = system::health(State(api.clone())).await;
+    let status = member.local.status();
+    let state = member.local.store.state();
+    let leader = member.local.store.status().borrow().leader;
+    let name = |id| state.node(id).map(|n| n.name.clone());
+    let group = |id: &GroupId| state.group(*id).map(|g| g.name.clone());
+    let health = SystemHealth {
+        status: health.status,
+        node: health.node,
+        leader: leader.and_then(name),
+        uptime_s: clock::now().since(api.process.started).as_secs(),
+        sessions: health.sessions,
+        revision: status.applied.0,
+        programmed: status.programmed.map(|r| r.0),
+        unfit: status.unfit,
+        serving: status.open.keys().filter_map(group).collect(),
+        timezone: running(&state).config.system.timezone.clone(),
+    };
+    Ok(Enveloped(health, Meta::default()))
+}
+
+/// Disconnect all sessions of an interface
+///
+/// Of a port, or of tags on it with all further tags below them.
+#[utoipa::path(
+    post, path = "/api/v1/subscribers/disconnect-by-interface", tag = "subscribers",
+    request_body = DisconnectByInterface,
+    responses(
+        (status = 200, description = "The sessions that were ended; none is no error", body = Envelope<DisconnectedMany>),
+        (status = 422, description = "Not the name of an interface", body = ErrorBody),
+    ),
+    security(("jwt" = ["subscribers:write"])),
+)]
+pub async fn disconnect_by_interface(
+    caller: Caller,
+    State(api): State<Arc<Api>>,
+    Body(request): Body<DisconnectByInterface>,
+) -> Answer<DisconnectedMany> {
+    if request.interface.is_empty() || request.interface.len() > INTERFACE_OCTETS_MAX {
+        let text = "names a port, or a port with tags, such as port1.200";
+        return Err(ApiError::invalid("interface", text));
+    }
+    let state = api.read(ReadLevel::Linearizable).await?;
+    let there =
+        state.sessions().filter(|s| within(&interface(s.attachment.line()), &request.interface));
+    let wanted: Vec<SessionId> = there.map(|s| s.id).collect();
+    // One record for all of them: the list may be long.
+    let object = format!("interface/{}", request.interface);
+    let act = Act::new("session.disconnect", object).before(json!({ "sessions": wanted.len() }));
+    let journal = api.journal()?;
+    let note = journal.begin(&(&caller).into(), act).await;
+    let one = async |id: SessionId| {
+        let command = Command::Disconnect { session: id, reason: DownReason::AdminReset };
+        match api.propose(command, None).await {
+            Ok(committed) => Ok(Some((id, committed.revision))),
+            // It ended by itself meanwhile.
+            Err(WriteError::Refused(Refusal::UnknownSession)) => Ok(None),
+            Err(other) => Err(ApiError::from(other)),
+        }
+    };
+    let mut ended = futures::stream::iter(wanted).map(one).buffered(IN_FLIGHT_MAX);
+    let (mut ids, mut revision) = (Vec::new(), state.applied());
+    while let Some(done) = ended.next().await {
+        match done {
+            Ok(Some((id, at))) => {
+                ids.push(id);
+                revision = revision.max(at);
+            }
+            Ok(None) => {}
+            Err(error) => {
+                let after = json!({ "sessions": ids.len() });
+                journal.end(note, &format!("failed: {error}"), after).await;
+                return Err(error);
+            }
+        }
+    }
+    journal.end(note, "done", json!({ "sessions": ids.len() })).await;
+    tracing::info!(
+        event = "TANDEM-INTERFACE-RESET",
+        interface = request.interface,
+        sessions = ids.len(),
+        by = caller.username,
+        "all sessions of an interface ended by an operator"
+    );
+    let done = DisconnectedMany { interface: request.interface, count: ids.len(), ids };
+    Ok(Enveloped(done, Meta::at(revision)))
+}
+
+pub(crate) fn routes() -> Routes {
+    routes![
+        list_interfaces,
+        list_vlans,
+        demux_config,
+        demux_state,
+        list_shaped,
+        overhead_profiles,
+        bgp_summary,
+        list_routes,
+        cgnat_sessions,
+        cgnat_stats,
+        system_health,
+        disconnect_by_interface,
+    ]
+}
+
+#[cfg(test)]
+mod tests {
+    use super::within;
+
+    #[test]
+    fn an_interface_holds_the_tags_below_it_and_no_other_port() {
+        let rows = [
+            ("port1", "port1", true),
+            ("port1.200.20", "port1", true),
+            ("port1.200.20", "port1.200", true),
+            ("port10.200", "port1", false),
+            ("port1.2000", "port1.200", false),
+            ("port1", "port1.200", false),
+        ];
+        for (name, wanted, want) in rows {
+            assert_eq!(within(name, wanted), want, "{name} in {wanted}");
+        }
+    }
+}

@@ -1,0 +1,189 @@
+//! Address pools, and what their addresses are used for.
+
+use crate::http::extract::{Answer, Enveloped, NoQuery, PathArg, Read, check_limit};
+use crate::http::routes::{Routes, routes};
+use crate::operations::network::page;
+use api::ApiError;
+use api::types::address::{
+    LeaseInfo, LeaseList, NatHolder, NatHolders, NatQuery, PoolInfo, PoolList,
+};
+use api::types::network::{CgnatPool, PageQuery};
+use api::types::{Envelope, ErrorBody};
+use axum::extract::State;
+use management::audit::Act;
+use management::caller::{Caller, Meta};
+use management::service::Api;
+use management::view::{group_name, interface};
+use model::{Pool, Session, SessionKind, UnixMs};
+use raft_store::NatRecord;
+use serde_json::json;
+use std::net::Ipv4Addr;
+use std::sync::Arc;
+
+fn pool_info(state: &raft_store::State, pool: &Pool) -> PoolInfo {
+    let usage = state.pool_usage(&pool.name).unwrap_or_default();
+    let group = state.group(pool.group);
+    PoolInfo {
+        name: pool.name.clone(),
+        group: group.map_or_else(|| pool.group.to_string(), |g| g.name.clone()),
+        service: pool.service,
+        range: pool.range.to_string(),
+        prefix_len: pool.prefix_len,
+        gateway: pool.gateway,
+        dns: pool.dns.clone(),
+        lease_s: pool.lease_s,
+        rate_down: pool.rate.down_bps,
+        rate_up: pool.rate.up_bps,
+        total: usage.total,
+        free: usage.free,
+        sessions: usage.sessions,
+        nat: cgnat_pool(state, pool),
+    }
+}
+
+/// The port blocks of a pool; `None` without NAT.
+pub(crate) fn cgnat_pool(state: &raft_store::State, pool: &Pool) -> Option<CgnatPool> {
+    let (nat, usage) = (pool.nat.as_ref()?, state.nat_usage(&pool.name)?);
+    Some(CgnatPool {
+        name: pool.name.clone(),
+        public: nat.public.to_string(),
+        ports_per_block: nat.ports_per_block,
+        blocks: usage.blocks,
+        used: usage.used,
+    })
+}
+
+fn lease(state: &raft_store::State, session: &Session) -> Option<LeaseInfo> {
+    let SessionKind::Dhcp(dhcp) = &session.kind else { return None };
+    (!session.waits_for_dhcp()).then(|| LeaseInfo {
+        id: session.id,
+        ip_address: session.address,
+        mac_address: session.attachment.mac,
+        hostname: dhcp.hostname.clone(),
+        expires_at: dhcp.expires_at.as_secs(),
+        interface: interface(session.attachment.line()),
+        group: group_name(state, session),
+        pool: session.pool.clone(),
+    })
+}
+
+fn present_holder(session: &Session) -> Option<NatHolder> {
+    let block = session.nat?;
+    Some(NatHolder {
+        id: session.id,
+        username: session.username.clone(),
+        mac_address: session.attachment.mac,
+        private_ip: session.address,
+        first_port: block.first_port,
+        last_port: block.last_port,
+        from: session.started_at.as_secs(),
+        until: None,
+    })
+}
+
+fn former_holder(record: &NatRecord) -> NatHolder {
+    NatHolder {
+        id: record.session,
+        username: record.username.clone(),
+        mac_address: record.mac,
+        private_ip: record.address,
+        first_port: record.block.first_port,
+        last_port: record.block.last_port,
+        from: record.from.as_secs(),
+        until: Some(record.until.as_secs()),
+    }
+}
+
+/// List address pools
+///
+/// With how full they are.
+#[utoipa::path(
+    get, path = "/api/v1/pools", tag = "subscribers",
+    responses((status = 200, description = "All pools", body = Envelope<PoolList>)),
+    security(("jwt" = ["dhcp:read"])),
+)]
+pub async fn list_pools(
+    State(api): State<Arc<Api>>,
+    Read { level, .. }: Read<NoQuery>,
+) -> Answer<PoolList> {
+    let state = api.read(level).await?;
+    let pools: Vec<_> = state.pools().map(|pool| pool_info(&state, pool)).collect();
+    Ok(Enveloped(PoolList { count: pools.len(), pools }, Meta::at(state.applied())))
+}
+
+/// Show an address pool
+#[utoipa::path(
+    get, path = "/api/v1/pools/{pool}", tag = "subscribers",
+    params(("pool" = String, Path, description = "Its name")),
+    responses(
+        (status = 200, description = "The pool", body = Envelope<PoolInfo>),
+        (status = 404, description = "No such pool", body = ErrorBody),
+    ),
+    security(("jwt" = ["dhcp:read"])),
+)]
+pub async fn show_pool(
+    State(api): State<Arc<Api>>,
+    PathArg(name): PathArg<String>,
+    Read { level, .. }: Read<NoQuery>,
+) -> Answer<PoolInfo> {
+    let state = api.read(level).await?;
+    let pool = state.pool(&name).ok_or_else(|| ApiError::not_found(format!("pool {name}")))?;
+    Ok(Enveloped(pool_info(&state, pool), Meta::at(state.applied())))
+}
+
+/// List DHCP leases
+#[utoipa::path(
+    get, path = "/api/v1/leases", tag = "subscribers", params(PageQuery),
+    responses((status = 200, description = "A page of them", body = Envelope<LeaseList>)),
+    security(("jwt" = ["dhcp:read"])),
+)]
+pub async fn list_leases(
+    State(api): State<Arc<Api>>,
+    Read { level, query }: Read<PageQuery>,
+) -> Answer<LeaseList> {
+    check_limit(query.limit, PageQuery::LIMIT_MAX)?;
+    let state = api.read(level).await?;
+    let (leases, next) = page(&state, &query, |session| lease(&state, session));
+    let list = LeaseList { count: leases.len(), leases, next };
+    Ok(Enveloped(list, Meta::at(state.applied())))
+}
+
+/// Find who was behind a public address
+///
+/// Sessions that last, and the last 65,536 behind NAT that have ended. The audit trail keeps who has asked.
+#[utoipa::path(
+    get, path = "/api/v1/cgnat/holders/{address}", tag = "cgnat",
+    params(("address" = String, Path, description = "Public IPv4 address"), NatQuery),
+    responses((status = 200, description = "The newest first", body = Envelope<NatHolders>)),
+    security(("jwt" = ["nat:read"])),
+)]
+pub async fn find_nat_holder(
+    caller: Caller,
+    State(api): State<Arc<Api>>,
+    PathArg(address): PathArg<Ipv4Addr>,
+    Read { level, query }: Read<NatQuery>,
+) -> Answer<NatHolders> {
+    let state = api.read(level).await?;
+    let at = query.at.map(|s| UnixMs(s.saturating_mul(1000)));
+    let there = |s: &&Arc<Session>| {
+        s.nat.is_some_and(|block| {
+            block.public == address
+                && query.port.is_none_or(|p| (block.first_port..=block.last_port).contains(&p))
+        }) && at.is_none_or(|at| s.started_at <= at)
+    };
+    let present = state.sessions().filter(there).filter_map(|s| present_holder(s));
+    let former = state.former_nat(address, query.port, at).map(former_holder);
+    let holders: Vec<_> = present.chain(former).take(NatHolders::MAX).collect();
+    let known_since = state.nat_known_since().map(UnixMs::as_secs);
+    let found = NatHolders { count: holders.len(), holders, known_since };
+    let act = Act::new("address.ask", format!("address/{address}"))
+        .after(json!({ "port": query.port, "at": query.at, "found": found.count }));
+    if !api.journal()?.note(&(&caller).into(), act).await {
+        tracing::warn!(by = caller.username, %address, port = query.port, "a question for a public address is not in the audit trail");
+    }
+    Ok(Enveloped(found, Meta::at(state.applied())))
+}
+
+pub(crate) fn routes() -> Routes {
+    routes![list_pools, show_pool, list_leases, find_nat_holder]
+}

@@ -1,0 +1,254 @@
+//! What the node that answers does, now and over time.
+
+use crate::http::extract::{Answer, Enveloped, NoQuery, Read, Told, check_limit};
+use crate::http::routes::{Routes, routes};
+use crate::operations::network::system_health;
+use crate::operations::system::version;
+use api::ApiError;
+use api::types::status::{
+    About, Connection, ConnectionList, ConnectionQuery, LogList, LogQuery, MetricNames,
+    MetricsSnapshot, NodeOverview, ProcessMemory, ReloadResponse, Reloaded, Series, SeriesQuery,
+};
+use api::types::{ActionAnswer, Envelope, ErrorBody};
+use axum::extract::State;
+use dataplane::Flow;
+use futures::future::join_all;
+use gateway::peer::Request;
+use gateway::resync::RECHECK_TIMEOUT;
+use gateway::settings;
+use management::audit::Act;
+use management::caller::{Caller, Meta};
+use management::errors::internal;
+use management::host;
+use management::live;
+use management::service::Api;
+use management::telemetry;
+use model::{Node, NodeRole};
+use serde_json::json;
+use std::net::{IpAddr, Ipv4Addr};
+use std::sync::Arc;
+use std::time::Duration;
+
+/// How much longer than the comparison its answer may take.
+const ANSWER: Duration = Duration::from_secs(1);
+
+fn connection(flow: &Flow) -> Connection {
+    let address = |address: Option<Ipv4Addr>| IpAddr::V4(address.unwrap_or(Ipv4Addr::UNSPECIFIED));
+    let seen = if flow.assured { "assured" } else { "new" };
+    Connection {
+        id: flow.id,
+        protocol: api::types::status::protocol_name(flow.protocol),
+        src_addr: address(flow.source.0),
+        src_port: flow.source.1,
+        dst_addr: address(flow.destination.0),
+        dst_port: flow.destination.1,
+        reply_addr: address(flow.answers_to.0),
+        reply_port: flow.answers_to.1,
+        state: flow.tcp.unwrap_or(seen).to_owned(),
+        packets_in: flow.sent.map(|(packets, _)| packets),
+        packets_out: flow.received.map(|(packets, _)| packets),
+        bytes_in: flow.sent.map(|(_, octets)| octets),
+        bytes_out: flow.received.map(|(_, octets)| octets),
+        expires_secs: flow.expires_s,
+    }
+}
+
+/// Status of this node
+#[utoipa::path(
+    get, path = "/api/v1/status", tag = "system",
+    responses((status = 200, description = "How the node is and what it carries", body = Envelope<NodeOverview>)),
+    security(("jwt" = ["dashboard:view"])),
+)]
+pub async fn node_status(State(api): State<Arc<Api>>, read: Read<NoQuery>) -> Answer<NodeOverview> {
+    let carried = host::carried();
+    let Enveloped(health, _) = system_health(State(api.clone()), read).await?;
+    let running = settings::running(&api.member()?.local.store.state());
+    let firewall = &running.config.firewall;
+    let overview = NodeOverview {
+        pf_running: health.programmed.is_some() && health.unfit.is_none(),
+        health,
+        pf_states: host::tracked_flows(),
+        aifw_rules: firewall.rules.len(),
+        aifw_active_rules: firewall.rules.values().filter(|rule| rule.enabled).count(),
+        nat_rules: firewall.nat.len(),
+        packets_in: carried.packets_in,
+        packets_out: carried.packets_out,
+        bytes_in: carried.bytes_in,
+        bytes_out: carried.bytes_out,
+    };
+    Ok(Enveloped(overview, Meta::default()))
+}
+
+/// What runs on this node, and what it takes
+#[utoipa::path(
+    get, path = "/api/v1/about", tag = "system",
+    responses((status = 200, description = "Versions and memory", body = Envelope<About>)),
+    security(("jwt" = ["dashboard:view"])),
+)]
+pub async fn about(State(api): State<Arc<Api>>, read: Read<NoQuery>) -> Answer<About> {
+    let (resident_bytes, peak_bytes) = host::process_memory();
+    let Enveloped(version, _) = version(State(api.clone()), read).await?;
+    let about = About {
+        version,
+        git_commit: option_env!("TANDEM_COMMIT").map(str::to_owned),
+        built_at: option_env!("SOURCE_DATE_EPOCH").and_then(|s| s.parse().ok()),
+        cluster_level: api.member()?.local.store.state().level(),
+        memory: ProcessMemory { resident_bytes, peak_bytes },
+    };
+    Ok(Enveloped(about, Meta::default()))
+}
+
+/// The newest metrics of this node
+///
+/// For Prometheus there is `/metrics`.
+#[utoipa::path(
+    get, path = "/api/v1/metrics", tag = "system",
+    responses((status = 200, description = "The newest value of every series", body = Envelope<MetricsSnapshot>)),
+    security(("jwt" = ["dashboard:view"])),
+)]
+pub async fn metrics_now(State(api): State<Arc<Api>>, _: Read<NoQuery>) -> Answer<MetricsSnapshot> {
+    let newest = api.process.live.snapshot(api.process.config.name.clone());
+    Ok(Enveloped(newest, Meta::default()))
+}
+
+/// Names of the recorded series
+#[utoipa::path(
+    get, path = "/api/v1/metrics/list", tag = "system",
+    responses((status = 200, description = "The names", body = Envelope<MetricNames>)),
+    security(("jwt" = ["dashboard:view"])),
+)]
+pub async fn metric_names(_: Read<NoQuery>) -> Answer<MetricNames> {
+    let names: Vec<_> = live::NAMES.iter().map(|name| (*name).to_owned()).collect();
+    Ok(Enveloped(MetricNames { count: names.len(), names }, Meta::default()))
+}
+
+/// One series of this node over time
+///
+/// Each node records its own, in memory: 30 minutes by the second, 6 hours by 10 seconds, a week by the minute, 30 days by 5 minutes. The
+/// finest of these that reaches back `range_secs` answers. A restart of the daemon begins anew.
+#[utoipa::path(
+    get, path = "/api/v1/metrics/series", tag = "system", params(SeriesQuery),
+    responses(
+        (status = 200, description = "The points, oldest first", body = Envelope<Series>),
+        (status = 404, description = "No such series", body = ErrorBody),
+    ),
+    security(("jwt" = ["dashboard:view"])),
+)]
+pub async fn metric_series(
+    State(api): State<Arc<Api>>,
+    Read { query, .. }: Read<SeriesQuery>,
+) -> Answer<Series> {
+    check_limit(query.limit, SeriesQuery::LIMIT_MAX)?;
+    if !(1..=SeriesQuery::RANGE_MAX).contains(&query.range_secs()) {
+        let message = format!("range_secs must be 1 to {}", SeriesQuery::RANGE_MAX);
+        return Err(ApiError::BadRequest { message });
+    }
+    let series = api.process.live.series(&query, api.process.config.name.clone())?;
+    Ok(Enveloped(series, Meta::default()))
+}
+
+/// Connections that the kernel of this node tracks, in its order.
+pub(crate) async fn tracked(
+    api: &Api,
+    offset: usize,
+    limit: usize,
+) -> Result<Vec<Connection>, ApiError> {
+    let _one_of_few = api.process.live.flow_lists.acquire().await.map_err(internal)?;
+    // A witness forwards nothing.
+    let Some(plane) = &api.member()?.local.dataplane else { return Ok(Vec::new()) };
+    let flows = plane.flows(offset, limit).await.map_err(internal)?;
+    Ok(flows.iter().map(connection).collect())
+}
+
+/// Connections through this node
+///
+/// As its kernel tracks them, which are those behind translation and those of the node itself. Their order is the kernel's, so a page may
+/// repeat or miss what changed in between.
+#[utoipa::path(
+    get, path = "/api/v1/connections", tag = "system", params(ConnectionQuery),
+    responses((status = 200, description = "A page", body = Envelope<ConnectionList>)),
+    security(("jwt" = ["connections:view"])),
+)]
+pub async fn connections(
+    State(api): State<Arc<Api>>,
+    Read { query, .. }: Read<ConnectionQuery>,
+) -> Answer<ConnectionList> {
+    check_limit(query.limit, ConnectionQuery::LIMIT_MAX)?;
+    if query.offset.is_some_and(|offset| offset > ConnectionQuery::OFFSET_MAX) {
+        let message = format!("offset must be at most {}", ConnectionQuery::OFFSET_MAX);
+        return Err(ApiError::BadRequest { message });
+    }
+    let number = |n: u32| usize::try_from(n).unwrap_or(usize::MAX);
+    let (offset, limit) = (number(query.offset.unwrap_or(0)), number(query.limit()));
+    let connections = tracked(&api, offset, limit).await?;
+    let list = ConnectionList {
+        node: api.process.config.name.clone(),
+        count: connections.len(),
+        connections,
+        total: host::tracked_flows(),
+    };
+    Ok(Enveloped(list, Meta::default()))
+}
+
+/// What this node has logged
+///
+/// Newest first, warnings and errors and what is worth an operator's look, since the daemon started: the last 1,000 lines. Who changed what is under
+/// `/api/v1/auth/audit`, for the whole cluster.
+#[utoipa::path(
+    get, path = "/api/v1/logs", tag = "system", params(LogQuery),
+    responses((status = 200, description = "The lines", body = Envelope<LogList>)),
+    security(("jwt" = ["logs:view"])),
+)]
+pub async fn logs(
+    State(api): State<Arc<Api>>,
+    Read { query, .. }: Read<LogQuery>,
+) -> Answer<LogList> {
+    check_limit(query.limit, LogQuery::LIMIT_MAX)?;
+    let logs = telemetry::recent(query.limit());
+    let node = api.process.config.name.clone();
+    Ok(Enveloped(LogList { node, count: logs.len(), logs }, Meta::default()))
+}
+
+/// Program all kernels anew
+///
+/// Every data node compares its kernel with the replicated state and repairs what differs. Traffic goes on. They do so by themselves once a minute; 200
+/// also when some node did not answer, which the message tells.
+#[utoipa::path(
+    post, path = "/api/v1/reload", tag = "system",
+    responses((status = 200, description = "What became of each data node", body = ActionAnswer<ReloadResponse>)),
+    security(("jwt" = ["rules:write"])),
+)]
+pub async fn reload(
+    caller: Caller,
+    State(api): State<Arc<Api>>,
+) -> Result<Told<ReloadResponse>, ApiError> {
+    let member = api.member()?;
+    let local = &member.local;
+    let state = local.store.state();
+    let journal = api.journal()?;
+    let note = journal.begin(&(&caller).into(), Act::new("kernel.reload", "nodes")).await;
+    let one = async |node: &Node| {
+        let done: Result<(), String> = if node.id == local.me {
+            member.compare_kernel().await
+        } else {
+            local.ask(node.id, &Request::Recheck, RECHECK_TIMEOUT + ANSWER).await
+        };
+        Reloaded { node: node.name.clone(), ok: done.is_ok(), error: done.err() }
+    };
+    let data = state.nodes().filter(|node| node.role == NodeRole::Data);
+    let nodes = join_all(data.map(one)).await;
+    let why = |node: &Reloaded| Some(format!("{}: {}", node.node, node.error.as_ref()?));
+    let failed: Vec<_> = nodes.iter().filter_map(why).collect();
+    let (outcome, words) = if failed.is_empty() {
+        ("done", format!("Reloaded on {} nodes", nodes.len()))
+    } else {
+        ("partly done", format!("Partial reload: {}", failed.join("; ")))
+    };
+    journal.end(note, outcome, json!({ "nodes": nodes.len(), "failed": failed.len() })).await;
+    let response = ReloadResponse { count: nodes.len(), nodes };
+    Ok(Told(words, response, Meta::at(local.store.state().applied())))
+}
+
+pub(crate) fn routes() -> Routes {
+    routes![node_status, about, metrics_now, metric_names, metric_series, connections, logs, reload]
+}

@@ -1,0 +1,200 @@
+//! Sessions of subscribers.
+
+mod past;
+
+pub use past::{disturbances, line_history, past_sessions};
+
+use crate::http::extract::{Answer, Body, Enveloped, NoQuery, PathArg, Read, check_limit};
+use crate::http::routes::{Routes, routes};
+use api::ApiError;
+use api::types::{
+    Disconnected, Envelope, ErrorBody, RateChanged, RateRequest, SubscriberDetail, SubscriberList,
+    SubscriberQuery, SubscriberTotals,
+};
+use axum::extract::State;
+use gateway::settings::scan;
+use gateway::subscribers::forwarding_status::Serving;
+use management::audit::{Act, Write, WriteError};
+use management::caller::{Caller, Meta};
+use management::service::Api;
+use management::version::Subject;
+use management::view;
+use model::{DownReason, Rate, Session, SessionId};
+use raft_store::{Command, Refusal};
+use serde_json::{Value, json};
+use std::sync::Arc;
+
+/// Names the session that the log does not know.
+fn about_session(error: WriteError, id: SessionId) -> ApiError {
+    match error {
+        WriteError::Refused(Refusal::UnknownSession) => {
+            ApiError::not_found(format!("subscriber {id}"))
+        }
+        WriteError::Refused(_) | WriteError::Failed(_) => error.into(),
+    }
+}
+
+fn session_json(session: Option<&Arc<Session>>) -> Value {
+    session.map_or(Value::Null, |s| {
+        json!({
+            "username": s.username, "address": s.address, "group": s.group,
+            "rate_down": s.rate.down_bps, "rate_up": s.rate.up_bps,
+        })
+    })
+}
+
+/// Ends a session on an operator's word.
+pub(super) async fn end_session(
+    api: &Api,
+    id: SessionId,
+    reason: DownReason,
+    caller: &Caller,
+) -> Result<Meta, ApiError> {
+    let command = Command::Disconnect { session: id, reason };
+    let state = api.member()?.local.store.state();
+    let act = Act::new("session.disconnect", format!("session/{id}"))
+        .before(session_json(state.session(id)));
+    let write = Write::from(command).about(Subject::Session(id));
+    let committed = api.commit(&caller.into(), write, act).await;
+    let committed = committed.map_err(|e| about_session(e, id))?;
+    tracing::info!(event = "TANDEM-SESSION-RESET", session = %id, by = caller.username, "session ended by an operator");
+    Ok(Meta::at(committed.revision))
+}
+
+/// List sessions
+///
+/// In pages, in order of their ids: pass `next` as `after` to get the next page.
+#[utoipa::path(
+    get, path = "/api/v1/subscribers", tag = "subscribers", params(SubscriberQuery),
+    responses((status = 200, description = "A page of sessions", body = Envelope<SubscriberList>)),
+    security(("jwt" = ["subscribers:read"])),
+)]
+pub async fn list_subscribers(
+    State(api): State<Arc<Api>>,
+    Read { level, query }: Read<SubscriberQuery>,
+) -> Answer<SubscriberList> {
+    check_limit(query.limit, SubscriberQuery::LIMIT_MAX)?;
+    let limit = query.limit();
+    let state = api.read(level).await?;
+    let meta = Meta::at(state.applied());
+    let (member, is_paged) = (api.member()?.clone(), query.order.is_none());
+    if !is_paged && query.after.is_some() {
+        return Err(ApiError::invalid("after", "cannot go with order: that list has one page"));
+    }
+    let is_long = query.username.is_some() || query.mac.is_some() || query.search.is_some();
+    let sessions = if is_long || !is_paged {
+        scan(move || view::subscribers(&state, &member, &query)).await?
+    } else {
+        view::subscribers(&state, &member, &query)
+    };
+    let full = is_paged && u32::try_from(sessions.len()).is_ok_and(|n| n >= limit);
+    let next = sessions.last().filter(|_| full).map(|s| s.id);
+    Ok(Enveloped(SubscriberList { count: sessions.len(), sessions, next }, meta))
+}
+
+/// Count sessions
+#[utoipa::path(
+    get, path = "/api/v1/subscribers/summary", tag = "subscribers",
+    responses((status = 200, description = "Counts by type", body = Envelope<SubscriberTotals>)),
+    security(("jwt" = ["subscribers:read"])),
+)]
+pub async fn subscriber_totals(
+    State(api): State<Arc<Api>>,
+    Read { level, .. }: Read<NoQuery>,
+) -> Answer<SubscriberTotals> {
+    let state = api.read(level).await?;
+    let meta = Meta::at(state.applied());
+    Ok(Enveloped(view::totals(&state), meta))
+}
+
+/// Show a session
+#[utoipa::path(
+    get, path = "/api/v1/subscribers/{id}", tag = "subscribers",
+    params(("id" = u64, Path, description = "Session id")),
+    responses(
+        (status = 200, description = "The session", body = Envelope<SubscriberDetail>),
+        (status = 404, description = "No such session", body = ErrorBody),
+    ),
+    security(("jwt" = ["subscribers:read"])),
+)]
+pub async fn show_subscriber(
+    State(api): State<Arc<Api>>,
+    PathArg(id): PathArg<SessionId>,
+    Read { level, .. }: Read<NoQuery>,
+) -> Answer<SubscriberDetail> {
+    let state = api.read(level).await?;
+    let session =
+        state.session(id).ok_or_else(|| ApiError::not_found(format!("subscriber {id}")))?;
+    let member = api.member()?;
+    let (counters, serving) = tokio::join!(
+        member.traffic.read(session, level),
+        Serving::of(&member.local, session, level)
+    );
+    let meta = Meta::at(state.applied()).of(session.modified);
+    let detail = view::subscriber(&state, session, counters, serving.unwrap_or_default());
+    Ok(Enveloped(detail, meta))
+}
+
+/// Disconnect a session
+#[utoipa::path(
+    delete, path = "/api/v1/subscribers/{id}", tag = "subscribers",
+    params(("id" = u64, Path, description = "Session id")),
+    responses(
+        (status = 200, description = "The session is ended", body = Envelope<Disconnected>),
+        (status = 404, description = "No such session", body = ErrorBody),
+        (status = 412, description = "Not at the revision that `If-Match` names", body = ErrorBody),
+    ),
+    security(("jwt" = ["subscribers:write"])),
+)]
+pub async fn disconnect_subscriber(
+    caller: Caller,
+    State(api): State<Arc<Api>>,
+    PathArg(id): PathArg<SessionId>,
+) -> Answer<Disconnected> {
+    let reason = DownReason::AdminReset;
+    let meta = end_session(&api, id, reason, &caller).await?;
+    Ok(Enveloped(Disconnected { id, reason: reason.label().to_owned() }, meta))
+}
+
+/// Change the rates of a session
+#[utoipa::path(
+    put, path = "/api/v1/subscribers/{id}/rate", tag = "subscribers",
+    params(("id" = u64, Path, description = "Session id")),
+    request_body = RateRequest,
+    responses(
+        (status = 200, description = "The rates now in force", body = Envelope<RateChanged>),
+        (status = 404, description = "No such session", body = ErrorBody),
+        (status = 412, description = "Not at the revision that `If-Match` names", body = ErrorBody),
+        (status = 422, description = "A rate is out of range", body = ErrorBody),
+    ),
+    security(("jwt" = ["subscribers:write"])),
+)]
+pub async fn set_subscriber_rate(
+    caller: Caller,
+    State(api): State<Arc<Api>>,
+    PathArg(id): PathArg<SessionId>,
+    Body(request): Body<RateRequest>,
+) -> Answer<RateChanged> {
+    request.check()?;
+    let rate = Rate { down_bps: request.rate_down, up_bps: request.rate_up };
+    let state = api.member()?.local.store.state();
+    let act = Act::new("session.rate", format!("session/{id}"))
+        .before(session_json(state.session(id)))
+        .after(json!({ "rate_down": rate.down_bps, "rate_up": rate.up_bps }));
+    let write = Write::from(Command::SetRate { session: id, rate });
+    let committed = api.commit(&(&caller).into(), write.about(Subject::Session(id)), act).await;
+    let committed = committed.map_err(|e| about_session(e, id))?;
+    let changed = RateChanged { id: Some(id), rate_down: rate.down_bps, rate_up: rate.up_bps };
+    Ok(Enveloped(changed, Meta::at(committed.revision)))
+}
+
+pub(crate) fn routes() -> Routes {
+    routes![
+        list_subscribers,
+        subscriber_totals,
+        show_subscriber,
+        disconnect_subscriber,
+        set_subscriber_rate,
+    ]
+    .merge(past::routes())
+}

@@ -1,0 +1,108 @@
+//! Health, metrics and version of the node that answers.
+
+use crate::http::extract::{Answer, Enveloped, NoQuery, Read};
+use crate::http::router::App;
+use crate::http::routes::{Routes, routes};
+use api::types::{Envelope, Health, HealthStatus, Version};
+use axum::extract::State;
+use axum::http::header;
+use axum::response::{IntoResponse, Response};
+use gateway::clock;
+use gateway::settings::running;
+use management::caller::Meta;
+use management::metrics;
+use management::service::Api;
+use std::sync::Arc;
+
+/// What `prometheus-client` writes; its text ends with `# EOF`.
+const OPEN_METRICS: &str = "application/openmetrics-text; version=1.0.0; charset=utf-8";
+/// The older Prometheus text format.
+const PROMETHEUS: &str = "text/plain; version=0.0.4; charset=utf-8";
+
+/// Health of this node
+///
+/// Open to everybody. The status code is 200 as long as the daemon answers.
+#[utoipa::path(
+    get, path = "/api/v1/health", tag = "system",
+    responses((status = 200, description = "How the node feels", body = Envelope<Health>)),
+)]
+pub async fn health(State(api): State<Arc<Api>>) -> Enveloped<Health> {
+    let process = &api.process;
+    let uptime_s = clock::now().since(process.started).as_secs();
+    let node = process.config.name.clone();
+    let Some(member) = process.member.get() else {
+        let initialised = process.belongs();
+        let status = if initialised { HealthStatus::Degraded } else { HealthStatus::Uninitialised };
+        let health = Health {
+            status,
+            node,
+            initialised,
+            has_leader: false,
+            uptime_s,
+            sessions: 0,
+            banner: String::new(),
+            step: process.phase.step(),
+            warnings: Vec::new(),
+        };
+        return Enveloped(health, Meta::default());
+    };
+    let state = member.local.store.state();
+    let has_leader = member.local.store.has_leader();
+    let is_fit = member.local.fitness.refusal().is_none();
+    let healthy = has_leader && is_fit && !process.phase.is_stopping();
+    let health = Health {
+        status: if healthy { HealthStatus::Ok } else { HealthStatus::Degraded },
+        node,
+        initialised: true,
+        has_leader,
+        uptime_s,
+        sessions: u64::try_from(state.sessions().len()).unwrap_or(u64::MAX),
+        banner: running(&state).config.system.banner.clone(),
+        step: process.phase.step(),
+        warnings: process.aifw_fault.borrow().iter().cloned().collect(),
+    };
+    Enveloped(health, Meta::default())
+}
+
+/// Prometheus metrics of this node
+///
+/// Open to everybody.
+#[utoipa::path(
+    get, path = "/metrics", tag = "system",
+    responses((
+        status = 200, description = "Prometheus text format",
+        body = String, content_type = "text/plain",
+    )),
+)]
+pub(crate) async fn metrics(State(app): State<App>) -> Response {
+    let text = metrics::text(&app.api.process, &app.counters.counts());
+    let kind = if text.ends_with("# EOF\n") { OPEN_METRICS } else { PROMETHEUS };
+    ([(header::CONTENT_TYPE, kind)], text).into_response()
+}
+
+/// What runs on this node
+#[utoipa::path(
+    get, path = "/api/v1/system/version", tag = "system",
+    responses((status = 200, description = "Versions", body = Envelope<Version>)),
+    security(("jwt" = ["dashboard:view"])),
+)]
+pub async fn version(State(api): State<Arc<Api>>, _: Read<NoQuery>) -> Answer<Version> {
+    let kernel = std::fs::read_to_string("/proc/sys/kernel/osrelease").unwrap_or_default();
+    let version = Version {
+        product: "Tandem".into(),
+        version: env!("CARGO_PKG_VERSION").into(),
+        api: "v1".into(),
+        node: api.process.config.name.clone(),
+        kernel: kernel.trim().to_owned(),
+    };
+    Ok(Enveloped(version, Meta::default()))
+}
+
+pub(crate) fn routes() -> Routes {
+    routes![version]
+}
+
+/// The only paths that answer without a credential.
+pub(crate) fn open_routes() -> Routes {
+    routes![health, metrics]
+}

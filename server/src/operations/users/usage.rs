@@ -1,0 +1,190 @@
+//! What customers have carried, and who was refused.
+
+use super::page_size;
+use crate::http::extract::{Answer, Enveloped, Read, check_limit};
+use crate::http::routes::{Routes, routes};
+use api::ApiError;
+use api::types::local_user::{
+    LocalUserQuery, RefusedList, RefusedLogin, RefusedQuery, UsageDay, UsageList, UsageQuery,
+};
+use api::types::zone::local_day;
+use api::types::{Envelope, parse_timestamp, timestamp};
+use axum::extract::State;
+use futures::future::join_all;
+use gateway::peer;
+use gateway::settings::{running, scan};
+use gateway::subscribers::access::Refused;
+use gateway::subscribers::counters::Traffic;
+use gateway::subscribers::radius::usage;
+use management::caller::Meta;
+use management::service::Api;
+use model::{NodeRole, UnixMs};
+use raft_store::DayUsage;
+use std::collections::BTreeMap;
+use std::ops::RangeInclusive;
+use std::sync::Arc;
+use std::time::Duration;
+
+/// How long another node may take to tell whom it has refused.
+const ASK_WITHIN: Duration = Duration::from_millis(500);
+/// Milliseconds of a day.
+const DAY_MS: u64 = 86_400_000;
+
+/// The day that a text names.
+fn day(field: &str, text: Option<&str>) -> Result<Option<u32>, ApiError> {
+    let Some(text) = text else { return Ok(None) };
+    let at = parse_timestamp(text).filter(|_| text.trim().len() == 10);
+    let at = at.ok_or_else(|| ApiError::invalid(field, "is no day such as 2026-12-24"))?;
+    Ok(u32::try_from(at.0 / DAY_MS).ok())
+}
+
+fn day_text(day: u32) -> String {
+    timestamp(UnixMs(u64::from(day) * DAY_MS)).chars().take(10).collect()
+}
+
+/// What sessions that go on have carried since they were counted last, by user.
+fn open_usage(
+    state: &raft_store::State,
+    traffic: &Traffic,
+    (now, today): (UnixMs, u32),
+    is_wanted: impl Fn(&str) -> bool,
+) -> BTreeMap<String, DayUsage> {
+    let mut open = BTreeMap::new();
+    for session in state.sessions().filter(|session| is_wanted(session.account())) {
+        let usage = usage(traffic.known(session.id));
+        let all = open.entry(session.account().to_owned());
+        all.or_insert(DayUsage { day: today, ..DayUsage::default() })
+            .add(&state.usage_mark(session).since(usage, now, today));
+    }
+    open
+}
+
+/// The days of one user, with what is not in the book yet.
+fn with_open(kept: &[DayUsage], open: Option<&DayUsage>) -> Vec<DayUsage> {
+    let mut days = kept.to_vec();
+    if let Some(open) = open {
+        match days.iter_mut().find(|day| day.day == open.day) {
+            Some(today) => today.add(open),
+            None => days.push(*open),
+        }
+    }
+    days
+}
+
+/// The customers that are asked for, with their days.
+fn page(
+    state: &raft_store::State,
+    traffic: &Traffic,
+    query: &UsageQuery,
+    wanted: &RangeInclusive<u32>,
+    now: (UnixMs, u32),
+) -> UsageList {
+    let (limit, after) = (page_size(query.limit), query.after.as_deref());
+    let open = open_usage(state, traffic, now, |name| match &query.username {
+        Some(only) => name == only,
+        None => after.is_none_or(|after| name > after),
+    });
+    let mut names: Vec<&str> = match &query.username {
+        Some(name) => vec![name.as_str()],
+        None => {
+            let kept = state.usage_after(after).map(|(name, _)| name).take(limit);
+            kept.chain(open.keys().map(String::as_str).take(limit)).collect()
+        }
+    };
+    names.sort_unstable();
+    names.dedup();
+    names.truncate(limit);
+    let is_full = query.username.is_none() && names.len() == limit;
+    let next = names.last().filter(|_| is_full).map(|name| (*name).to_owned());
+    let mut days = Vec::new();
+    for name in names {
+        let all = with_open(state.usage_of(name), open.get(name));
+        days.extend(all.into_iter().filter(|day| wanted.contains(&day.day)).map(|day| UsageDay {
+            username: name.to_owned(),
+            day: day_text(day.day),
+            octets_down: day.octets_down,
+            octets_up: day.octets_up,
+            seconds: day.seconds,
+        }));
+    }
+    UsageList { count: days.len(), days, next }
+}
+
+/// List subscribers that were refused last
+///
+/// From all nodes, the newest first, with the reason: a wrong password, a refusal of a RADIUS server, an address that another one has.
+#[utoipa::path(
+    get, path = "/api/v1/subscribers/refused", tag = "subscribers", params(RefusedQuery),
+    responses((status = 200, description = "Newest first", body = Envelope<RefusedList>)),
+    security(("jwt" = ["subscribers:read"])),
+)]
+pub async fn refused_logins(
+    State(api): State<Arc<Api>>,
+    Read { query, .. }: Read<RefusedQuery>,
+) -> Answer<RefusedList> {
+    check_limit(query.limit, LocalUserQuery::LIMIT_MAX)?;
+    let member = api.member()?;
+    let local = &member.local;
+    let state = local.store.state();
+    let data = state.nodes().filter(|node| node.role == NodeRole::Data || node.id == local.me);
+    let lists = data.map(|node| async move {
+        let refused = if node.id == local.me {
+            member.counters.refused.list()
+        } else {
+            local.ask(node.id, &peer::Request::Refused, ASK_WITHIN).await.unwrap_or_default()
+        };
+        let shown = |refused: Refused| RefusedLogin {
+            at: refused.at.as_secs(),
+            times: refused.times,
+            username: refused.username,
+            mac_address: refused.mac,
+            interface: refused.interface,
+            circuit_id: refused.circuit_id,
+            reason: refused.reason,
+            node: node.name.clone(),
+        };
+        refused.into_iter().map(shown).collect::<Vec<_>>()
+    });
+    let mut refused = join_all(lists).await.concat();
+    if let Some(wanted) = query.search.map(|text| text.to_lowercase()) {
+        refused.retain(|login| {
+            let mac = login.mac_address.to_string();
+            let texts = [&login.username, &login.circuit_id, &login.interface, &mac];
+            texts.iter().any(|text| text.to_lowercase().contains(&wanted))
+        });
+    }
+    refused.sort_by_key(|login| std::cmp::Reverse(login.at));
+    refused.truncate(page_size(query.limit));
+    Ok(Enveloped(RefusedList { count: refused.len(), refused }, Meta::at(state.applied())))
+}
+
+/// Show what customers have carried
+///
+/// Octets and time for each customer and day, over all sessions and takeovers, for the last 63 days on which it carried anything.
+#[utoipa::path(
+    get, path = "/api/v1/subscribers/usage", tag = "subscribers", params(UsageQuery),
+    responses((status = 200, description = "By name, then by day", body = Envelope<UsageList>)),
+    security(("jwt" = ["subscribers:read"])),
+)]
+pub async fn subscriber_usage(
+    State(api): State<Arc<Api>>,
+    Read { level, query }: Read<UsageQuery>,
+) -> Answer<UsageList> {
+    check_limit(query.limit, LocalUserQuery::LIMIT_MAX)?;
+    let state = api.read(level).await?;
+    let member = api.member()?;
+    let now = member.local.store.now();
+    let today = local_day(&running(&state).config.system.timezone, now);
+    let from = day("from", query.from.as_deref())?.unwrap_or(0);
+    let to = day("to", query.to.as_deref())?.unwrap_or(u32::MAX);
+    if from > to {
+        return Err(ApiError::invalid("to", "comes before from"));
+    }
+    let (meta, traffic) = (Meta::at(state.applied()), member.traffic.clone());
+    let list = scan(move || page(&state, &traffic, &query, &(from..=to), (now, today))).await?;
+    Ok(Enveloped(list, meta))
+}
+
+pub(super) fn routes() -> Routes {
+    routes![refused_logins, subscriber_usage]
+}

@@ -1,0 +1,255 @@
+//! Tunnels of WireGuard.
+
+pub mod ipsec;
+pub mod peers;
+
+use crate::http::extract::{Answer, Body, Enveloped, NoQuery, PathArg, Read};
+use crate::http::routes::{Routes, routes};
+use crate::operations::config::{Refusals, amend};
+use crate::operations::dhcp::caught_up;
+use crate::operations::items::Items;
+use crate::operations::services::ask_all;
+use api::ApiError;
+use api::types::config::{TunnelConfig, wireguard_key};
+use api::types::vpn::{Tunnel, TunnelList, TunnelStatus};
+use api::types::{Deleted, Envelope, ErrorBody};
+use axum::extract::State;
+use axum::http::StatusCode;
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use curve25519_dalek::MontgomeryPoint;
+use curve25519_dalek::scalar::clamp_integer;
+use gateway::peer::Request;
+use management::caller::{Caller, Meta};
+use management::config::meta_of_running;
+use management::service::Api;
+use model::Secret;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use utoipa::IntoResponses;
+
+const TUNNELS: Items<TunnelConfig> =
+    Items { at: &["vpn", "wireguard"], of: |all| &all.vpn.wireguard };
+
+/// No such tunnel or peer
+#[derive(IntoResponses)]
+#[response(status = 404)]
+#[expect(dead_code, reason = "only describes answers")]
+struct Unknown(ErrorBody);
+
+/// A private key; the same one for the same `Idempotency-Key` of the same user.
+fn new_key(api: &Api, caller: &Caller, label: &str) -> Result<Secret, ApiError> {
+    Ok(Secret::new(STANDARD.encode(clamp_integer(api.secret_for(caller, label)?))))
+}
+
+/// The other half of a private key. RFC 7748 §6.1.
+fn public_key(private: Option<&Secret>) -> String {
+    let private = private.and_then(|key| wireguard_key(key.expose()));
+    private.map(|key| STANDARD.encode(MontgomeryPoint::mul_base_clamped(key).0)).unwrap_or_default()
+}
+
+fn shown((id, tunnel): (String, TunnelConfig)) -> Tunnel {
+    let (public_key, peer_count) = (public_key(tunnel.private_key.as_ref()), tunnel.peers.len());
+    let tunnel = TunnelConfig { private_key: None, peers: BTreeMap::new(), ..tunnel };
+    Tunnel { id, public_key, tunnel, peer_count }
+}
+
+/// A tunnel as a change has left it.
+async fn changed(api: &Api, id: String, meta: Meta) -> Answer<Tunnel> {
+    let tunnel = TUNNELS.one(&*caught_up(api, meta).await?, &id)?;
+    Ok(Enveloped(shown((id, tunnel)), meta))
+}
+
+async fn switch(api: &Api, id: String, enabled: bool, caller: &Caller) -> Answer<Tunnel> {
+    let edit = |tunnel: &mut TunnelConfig| {
+        tunnel.enabled = enabled;
+        Ok(())
+    };
+    let meta = TUNNELS.edit(api, &id, caller, edit).await?;
+    changed(api, id, meta).await
+}
+
+/// List the tunnels
+#[utoipa::path(
+    get, path = "/api/v1/vpn/wg", tag = "vpn",
+    responses((status = 200, description = "All of them", body = Envelope<TunnelList>)),
+    security(("jwt" = ["vpn:read"])),
+)]
+pub async fn list_tunnels(
+    State(api): State<Arc<Api>>,
+    Read { level, .. }: Read<NoQuery>,
+) -> Answer<TunnelList> {
+    let state = api.read(level).await?;
+    let tunnels: Vec<_> = TUNNELS.all(&state).into_iter().map(shown).collect();
+    Ok(Enveloped(TunnelList { count: tunnels.len(), tunnels }, meta_of_running(&state)))
+}
+
+/// Make a tunnel
+///
+/// It gets the first free device, and a key unless it brings one. Peers dial `vpn.address` of the configuration.
+#[utoipa::path(
+    post, path = "/api/v1/vpn/wg", tag = "vpn",
+    request_body = TunnelConfig,
+    responses((status = 201, description = "The tunnel", body = Envelope<Tunnel>), Refusals),
+    security(("jwt" = ["vpn:write"])),
+)]
+pub async fn create_tunnel(
+    caller: Caller,
+    State(api): State<Arc<Api>>,
+    Body(mut tunnel): Body<TunnelConfig>,
+) -> Result<(StatusCode, Enveloped<Tunnel>), ApiError> {
+    if tunnel.private_key.is_none() {
+        tunnel.private_key = Some(new_key(&api, &caller, "tunnel-key")?);
+    }
+    let plan = |state: &raft_store::State| {
+        let all = TUNNELS.all(state);
+        let free =
+            (0..=all.len()).map(|n| format!("wg{n}")).find(|device| !all.contains_key(device));
+        TUNNELS.put(&free.unwrap_or_default(), &tunnel)
+    };
+    let meta = amend(&api, "tunnel made", &caller, plan).await?;
+    // No two have one port.
+    let mut all = TUNNELS.all(&*caught_up(&api, meta).await?).into_iter();
+    let made = all.find(|(_, made)| made.listen_port == tunnel.listen_port);
+    let made = made.ok_or_else(|| ApiError::conflict("the tunnel was made, and is gone again"))?;
+    Ok((StatusCode::CREATED, Enveloped(shown(made), meta)))
+}
+
+/// Show a tunnel
+#[utoipa::path(
+    get, path = "/api/v1/vpn/wg/{id}", tag = "vpn",
+    params(("id" = String, Path, description = "Device of the tunnel")),
+    responses((status = 200, description = "The tunnel", body = Envelope<Tunnel>), Unknown),
+    security(("jwt" = ["vpn:read"])),
+)]
+pub async fn show_tunnel(
+    State(api): State<Arc<Api>>,
+    PathArg(id): PathArg<String>,
+    Read { level, .. }: Read<NoQuery>,
+) -> Answer<Tunnel> {
+    let state = api.read(level).await?;
+    let tunnel = TUNNELS.one(&state, &id)?;
+    Ok(Enveloped(shown((id, tunnel)), meta_of_running(&state)))
+}
+
+/// Change a tunnel
+///
+/// The body takes the place of what is there. The peers stay, and so does the key unless the body has one.
+#[utoipa::path(
+    put, path = "/api/v1/vpn/wg/{id}", tag = "vpn",
+    params(("id" = String, Path, description = "Device of the tunnel")),
+    request_body = TunnelConfig,
+    responses((status = 200, description = "As it is now", body = Envelope<Tunnel>), Unknown, Refusals),
+    security(("jwt" = ["vpn:write"])),
+)]
+pub async fn update_tunnel(
+    caller: Caller,
+    State(api): State<Arc<Api>>,
+    PathArg(id): PathArg<String>,
+    Body(new): Body<TunnelConfig>,
+) -> Answer<Tunnel> {
+    if !new.peers.is_empty() {
+        return Err(ApiError::invalid("peers", "are changed one by one, below the tunnel"));
+    }
+    let edit = |tunnel: &mut TunnelConfig| {
+        let private_key = new.private_key.clone().or(tunnel.private_key.take());
+        *tunnel =
+            TunnelConfig { private_key, peers: std::mem::take(&mut tunnel.peers), ..new.clone() };
+        Ok(())
+    };
+    let meta = TUNNELS.edit(&api, &id, &caller, edit).await?;
+    changed(&api, id, meta).await
+}
+
+/// Remove a tunnel with its peers
+#[utoipa::path(
+    delete, path = "/api/v1/vpn/wg/{id}", tag = "vpn",
+    params(("id" = String, Path, description = "Device of the tunnel")),
+    responses((status = 200, description = "It is gone", body = Envelope<Deleted>), Unknown, Refusals),
+    security(("jwt" = ["vpn:write"])),
+)]
+pub async fn delete_tunnel(
+    caller: Caller,
+    State(api): State<Arc<Api>>,
+    PathArg(id): PathArg<String>,
+) -> Answer<Deleted> {
+    let meta = TUNNELS.remove(&api, &id, &caller).await?;
+    Ok(Enveloped(Deleted { id }, meta))
+}
+
+/// Switch a tunnel on
+#[utoipa::path(
+    post, path = "/api/v1/vpn/wg/{id}/start", tag = "vpn",
+    params(("id" = String, Path, description = "Device of the tunnel")),
+    responses((status = 200, description = "As it is now", body = Envelope<Tunnel>), Unknown, Refusals),
+    security(("jwt" = ["vpn:write"])),
+)]
+pub async fn start_tunnel(
+    caller: Caller,
+    State(api): State<Arc<Api>>,
+    PathArg(id): PathArg<String>,
+) -> Answer<Tunnel> {
+    switch(&api, id, true, &caller).await
+}
+
+/// Switch a tunnel off
+#[utoipa::path(
+    post, path = "/api/v1/vpn/wg/{id}/stop", tag = "vpn",
+    params(("id" = String, Path, description = "Device of the tunnel")),
+    responses((status = 200, description = "As it is now", body = Envelope<Tunnel>), Unknown, Refusals),
+    security(("jwt" = ["vpn:write"])),
+)]
+pub async fn stop_tunnel(
+    caller: Caller,
+    State(api): State<Arc<Api>>,
+    PathArg(id): PathArg<String>,
+) -> Answer<Tunnel> {
+    switch(&api, id, false, &caller).await
+}
+
+/// Show which node has a tunnel, and who is connected
+#[utoipa::path(
+    get, path = "/api/v1/vpn/wg/{id}/status", tag = "vpn",
+    params(("id" = String, Path, description = "Device of the tunnel")),
+    responses((status = 200, description = "As that node sees it", body = Envelope<TunnelStatus>), Unknown),
+    security(("jwt" = ["vpn:read"])),
+)]
+pub async fn tunnel_status(
+    State(api): State<Arc<Api>>,
+    PathArg(id): PathArg<String>,
+    Read { level, .. }: Read<NoQuery>,
+) -> Answer<TunnelStatus> {
+    let state = api.read(level).await?;
+    TUNNELS.one(&state, &id)?;
+    let told = ask_all::<Option<TunnelStatus>>(&api, &Request::Tunnel { name: id }).await?;
+    let status = told.into_iter().find_map(|(_, status)| status.flatten());
+    Ok(Enveloped(status.unwrap_or_default(), Meta::at(state.applied())))
+}
+
+pub(crate) fn routes() -> Routes {
+    let tunnels = routes![
+        list_tunnels,
+        create_tunnel,
+        show_tunnel,
+        update_tunnel,
+        delete_tunnel,
+        start_tunnel,
+        stop_tunnel,
+        tunnel_status
+    ];
+    tunnels.merge(peers::routes()).merge(ipsec::routes())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_public_key_is_that_of_the_standards_example() {
+        // RFC 7748 §6.1.
+        let key = |digits| STANDARD.encode(hex::decode(digits).unwrap());
+        let private = key("77076d0a7318a57d3c16c17251b26645df4c2f87ebc0992ab177fba51db92c2a");
+        let public = key("8520f0098930a754748b7ddcb43ef75a0dbf3a0d26381af4eba4a98eaa9b4e6a");
+        assert_eq!(public_key(Some(&Secret::new(private))), public);
+    }
+}

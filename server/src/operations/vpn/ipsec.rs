@@ -1,0 +1,196 @@
+//! Tunnels of IPsec.
+
+use super::{Unknown, new_key};
+use crate::http::extract::{Answer, Body, Enveloped, NoQuery, PathArg, Read};
+use crate::http::routes::{Routes, routes};
+use crate::operations::config::Refusals;
+use crate::operations::dhcp::caught_up;
+use crate::operations::items::Items;
+use crate::operations::services::ask_all;
+use api::ApiError;
+use api::types::config::IpsecTunnelConfig;
+use api::types::vpn::{IpsecFile, IpsecState, IpsecTunnel, IpsecTunnelList};
+use api::types::{Deleted, Envelope};
+use axum::extract::State;
+use axum::http::StatusCode;
+use gateway::peer::Request;
+use gateway::settings::running;
+use management::caller::{Caller, Meta};
+use management::config::meta_of_running;
+use management::service::Api;
+use model::Secret;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+const TUNNELS: Items<IpsecTunnelConfig> =
+    Items { at: &["vpn", "ipsec", "tunnels"], of: |all| &all.vpn.ipsec.tunnels };
+
+async fn shown(api: &Api, state: &raft_store::State) -> Result<Vec<IpsecTunnel>, ApiError> {
+    let told = ask_all::<BTreeMap<String, IpsecState>>(api, &Request::Ipsec).await?;
+    let mut states: Vec<_> = told.into_iter().filter_map(|(_, states)| states).flatten().collect();
+    // A former owner keeps its tunnels for some seconds, behind its fence.
+    let owns = |node: &String| {
+        state.nodes().any(|n| n.name == *node && state.groups().any(|g| g.owner == Some(n.id)))
+    };
+    states.sort_by_key(|(_, state)| state.node.as_ref().is_some_and(owns));
+    let mut states = BTreeMap::from_iter(states);
+    let local_addr = running(state).config.vpn.address;
+    let one = |(id, config): (String, IpsecTunnelConfig)| IpsecTunnel {
+        state: states.remove(&id).unwrap_or_default(),
+        config: IpsecTunnelConfig { preshared_key: None, ..config },
+        id,
+        local_addr,
+    };
+    Ok(TUNNELS.all(state).into_iter().map(one).collect())
+}
+
+/// A tunnel as a change has left it.
+async fn changed(api: &Api, id: &str, meta: Meta) -> Answer<IpsecTunnel> {
+    let all = shown(api, &*caught_up(api, meta).await?).await?;
+    let one = all.into_iter().find(|one| one.id == id);
+    Ok(Enveloped(one.ok_or_else(|| ApiError::not_found(format!("tunnel {id}")))?, meta))
+}
+
+/// List the tunnels of IPsec
+#[utoipa::path(
+    get, path = "/api/v1/vpn/ipsec", tag = "vpn",
+    responses((status = 200, description = "All of them, and how they are", body = Envelope<IpsecTunnelList>)),
+    security(("jwt" = ["vpn:read"])),
+)]
+pub async fn list_ipsec_tunnels(
+    State(api): State<Arc<Api>>,
+    Read { level, .. }: Read<NoQuery>,
+) -> Answer<IpsecTunnelList> {
+    let state = api.read(level).await?;
+    let tunnels = shown(&api, &state).await?;
+    Ok(Enveloped(IpsecTunnelList { count: tunnels.len(), tunnels }, meta_of_running(&state)))
+}
+
+/// Make a tunnel of IPsec
+///
+/// It gets a key unless it brings one. Its end here is `vpn.address` of the configuration.
+#[utoipa::path(
+    post, path = "/api/v1/vpn/ipsec", tag = "vpn",
+    request_body = IpsecTunnelConfig,
+    responses((status = 201, description = "The tunnel", body = Envelope<IpsecTunnel>), Refusals),
+    security(("jwt" = ["vpn:write"])),
+)]
+pub async fn create_ipsec_tunnel(
+    caller: Caller,
+    State(api): State<Arc<Api>>,
+    Body(mut tunnel): Body<IpsecTunnelConfig>,
+) -> Result<(StatusCode, Enveloped<IpsecTunnel>), ApiError> {
+    if tunnel.preshared_key.is_none() {
+        tunnel.preshared_key = Some(new_key(&api, &caller, "ipsec-key")?);
+    }
+    let (id, meta) = TUNNELS.add(&api, &tunnel, &caller).await?;
+    Ok((StatusCode::CREATED, changed(&api, &id, meta).await?))
+}
+
+/// Change a tunnel of IPsec
+///
+/// The body takes the place of what is there. The key stays unless the body has one.
+#[utoipa::path(
+    put, path = "/api/v1/vpn/ipsec/{id}", tag = "vpn",
+    params(("id" = String, Path, description = "Its id")),
+    request_body = IpsecTunnelConfig,
+    responses((status = 200, description = "As it is now", body = Envelope<IpsecTunnel>), Unknown, Refusals),
+    security(("jwt" = ["vpn:write"])),
+)]
+pub async fn update_ipsec_tunnel(
+    caller: Caller,
+    State(api): State<Arc<Api>>,
+    PathArg(id): PathArg<String>,
+    Body(new): Body<IpsecTunnelConfig>,
+) -> Answer<IpsecTunnel> {
+    let edit = |tunnel: &mut IpsecTunnelConfig| {
+        let preshared_key = new.preshared_key.clone().or(tunnel.preshared_key.take());
+        *tunnel = IpsecTunnelConfig { preshared_key, ..new.clone() };
+        Ok(())
+    };
+    changed(&api, &id, TUNNELS.edit(&api, &id, &caller, edit).await?).await
+}
+
+/// Remove a tunnel of IPsec
+#[utoipa::path(
+    delete, path = "/api/v1/vpn/ipsec/{id}", tag = "vpn",
+    params(("id" = String, Path, description = "Its id")),
+    responses((status = 200, description = "It is gone", body = Envelope<Deleted>), Unknown, Refusals),
+    security(("jwt" = ["vpn:write"])),
+)]
+pub async fn delete_ipsec_tunnel(
+    caller: Caller,
+    State(api): State<Arc<Api>>,
+    PathArg(id): PathArg<String>,
+) -> Answer<Deleted> {
+    let meta = TUNNELS.remove(&api, &id, &caller).await?;
+    Ok(Enveloped(Deleted { id }, meta))
+}
+
+/// The file for the other end of a tunnel of IPsec
+///
+/// It has the key, so it needs the permission to write.
+#[utoipa::path(
+    get, path = "/api/v1/vpn/ipsec/{id}/config", tag = "vpn",
+    params(("id" = String, Path, description = "Its id")),
+    responses((status = 200, description = "The file", body = Envelope<IpsecFile>), Unknown),
+    security(("jwt" = ["vpn:write"])),
+)]
+pub async fn ipsec_file(
+    State(api): State<Arc<Api>>,
+    PathArg(id): PathArg<String>,
+    Read { level, .. }: Read<NoQuery>,
+) -> Answer<IpsecFile> {
+    let state = api.read(level).await?;
+    let tunnel = TUNNELS.one(&state, &id)?;
+    let own = running(&state).config.vpn.address;
+    let own = own.ok_or_else(|| ApiError::conflict("vpn.address is missing: the peer dials it"))?;
+    let listed = |all: Vec<_>| all.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ");
+    let [ours, theirs] = tunnel.networks(own).map(listed);
+    let key = hex::encode(tunnel.preshared_key.as_ref().map_or("", Secret::expose));
+    let peer = tunnel.remote_addr;
+    let text = format!(
+        "connections {{
+  tandem-{id} {{
+    version = 2
+    remote_addrs = {own}
+    dpd_delay = 10s
+    keyingtries = 0
+    mobike = no
+    local {{
+      auth = psk
+      id = {peer}
+    }}
+    remote {{
+      auth = psk
+      id = {own}
+    }}
+    children {{
+      tandem-{id} {{
+        local_ts = {theirs}
+        remote_ts = {ours}
+        start_action = start
+      }}
+    }}
+  }}
+}}
+secrets {{
+  ike-tandem-{id} {{
+    id = {own}
+    secret = 0x{key}
+  }}
+}}
+"
+    );
+    Ok(Enveloped(IpsecFile { swanctl: Secret::new(text) }, Meta::at(state.applied())))
+}
+
+pub(crate) fn routes() -> Routes {
+    routes![
+        list_ipsec_tunnels,
+        create_ipsec_tunnel,
+        update_ipsec_tunnel,
+        delete_ipsec_tunnel,
+        ipsec_file
+    ]
+}

@@ -1,0 +1,270 @@
+//! Who may connect to a tunnel, and the files that they need.
+
+use super::{TUNNELS, Unknown, new_key, public_key};
+use crate::http::extract::{Answer, Body, Enveloped, NoQuery, PathArg, Read};
+use crate::http::routes::{Routes, routes};
+use crate::operations::config::Refusals;
+use crate::operations::dhcp::caught_up;
+use crate::operations::items::new_id;
+use api::ApiError;
+use api::types::config::{PeerConfig, TunnelConfig, network};
+use api::types::vpn::{FreeAddress, Peer, PeerFiles, PeerList};
+use api::types::{Deleted, Envelope, ErrorBody};
+use axum::extract::State;
+use axum::http::StatusCode;
+use gateway::settings::running;
+use ipnet::IpNet;
+use management::caller::{Caller, Meta};
+use management::config::meta_of_running;
+use management::service::Api;
+use model::Secret;
+use std::net::{IpAddr, Ipv4Addr};
+use std::sync::Arc;
+
+/// Seconds between a peer's packets that keep its way through NAT open, where nobody has said.
+const KEEPALIVE_S: u16 = 25;
+
+fn shown((id, peer): (String, PeerConfig)) -> Peer {
+    let has_preshared_key = peer.preshared_key.is_some();
+    Peer {
+        id,
+        peer: PeerConfig { private_key: None, preshared_key: None, ..peer },
+        has_preshared_key,
+    }
+}
+
+fn unknown(peer: &str) -> ApiError {
+    ApiError::not_found(format!("peer {peer}"))
+}
+
+fn one(state: &raft_store::State, id: &str, peer: &str) -> Result<Peer, ApiError> {
+    TUNNELS.one(state, id)?.peers.remove_entry(peer).map(shown).ok_or_else(|| unknown(peer))
+}
+
+/// A peer as a change has left it.
+async fn changed(api: &Api, id: &str, peer: &str, meta: Meta) -> Answer<Peer> {
+    Ok(Enveloped(one(&*caught_up(api, meta).await?, id, peer)?, meta))
+}
+
+fn free(tunnel: &TunnelConfig) -> Result<IpAddr, ApiError> {
+    tunnel
+        .free_address()
+        .ok_or_else(|| ApiError::conflict(format!("{} has no free address", tunnel.address)))
+}
+
+/// The file of a peer that reaches these networks through the tunnel. See wg-quick(8).
+fn file(tunnel: &TunnelConfig, peer: &PeerConfig, dialled: Ipv4Addr, reached: &[IpNet]) -> Secret {
+    fn list<T: ToString>(all: impl IntoIterator<Item = T>) -> Option<String> {
+        let all: Vec<_> = all.into_iter().map(|one| one.to_string()).collect();
+        (!all.is_empty()).then(|| all.join(", "))
+    }
+    let secret = |key: &Option<Secret>| key.as_ref().map(|key| key.expose().trim().to_owned());
+    let section = |lines: &[(&str, Option<String>)]| -> String {
+        lines
+            .iter()
+            .filter_map(|(key, value)| Some(format!("{key} = {}\n", value.as_ref()?)))
+            .collect()
+    };
+    let own = secret(&peer.private_key).unwrap_or_else(|| "THE PEER'S OWN".to_owned());
+    let interface = section(&[
+        ("PrivateKey", Some(own)),
+        ("Address", list(peer.networks().take(1))),
+        ("DNS", list(&tunnel.dns)),
+        ("MTU", list(tunnel.mtu)),
+    ]);
+    let gateway = section(&[
+        ("PublicKey", Some(public_key(tunnel.private_key.as_ref()))),
+        ("PresharedKey", secret(&peer.preshared_key)),
+        ("Endpoint", Some(format!("{dialled}:{}", tunnel.listen_port))),
+        ("AllowedIPs", list(reached)),
+        ("PersistentKeepalive", Some(peer.keepalive.unwrap_or(KEEPALIVE_S).to_string())),
+    ]);
+    Secret::new(format!("[Interface]\n{interface}\n[Peer]\n{gateway}"))
+}
+
+/// List the peers of a tunnel
+#[utoipa::path(
+    get, path = "/api/v1/vpn/wg/{id}/peers", tag = "vpn",
+    params(("id" = String, Path, description = "Device of the tunnel")),
+    responses((status = 200, description = "All of them", body = Envelope<PeerList>), Unknown),
+    security(("jwt" = ["vpn:read"])),
+)]
+pub async fn list_peers(
+    State(api): State<Arc<Api>>,
+    PathArg(id): PathArg<String>,
+    Read { level, .. }: Read<NoQuery>,
+) -> Answer<PeerList> {
+    let state = api.read(level).await?;
+    let peers: Vec<_> = TUNNELS.one(&state, &id)?.peers.into_iter().map(shown).collect();
+    Ok(Enveloped(PeerList { count: peers.len(), peers }, meta_of_running(&state)))
+}
+
+/// Let a peer connect
+///
+/// Without `public_key` it gets a pair of keys, without `allowed_ips` the next free address.
+#[utoipa::path(
+    post, path = "/api/v1/vpn/wg/{id}/peers", tag = "vpn",
+    params(("id" = String, Path, description = "Device of the tunnel")),
+    request_body = PeerConfig,
+    responses((status = 201, description = "The peer", body = Envelope<Peer>), Unknown, Refusals),
+    security(("jwt" = ["vpn:write"])),
+)]
+pub async fn create_peer(
+    caller: Caller,
+    State(api): State<Arc<Api>>,
+    PathArg(id): PathArg<String>,
+    Body(mut new): Body<PeerConfig>,
+) -> Result<(StatusCode, Enveloped<Peer>), ApiError> {
+    if new.public_key.is_empty() {
+        let private =
+            new.private_key.take().map_or_else(|| new_key(&api, &caller, "peer-key"), Ok)?;
+        (new.public_key, new.private_key) = (public_key(Some(&private)), Some(private));
+    }
+    let peer = new_id(&api, &caller, "peers")?;
+    let edit = |tunnel: &mut TunnelConfig| {
+        let mut new = new.clone();
+        if new.allowed_ips.is_empty() {
+            new.allowed_ips.push(IpNet::from(free(tunnel)?).to_string());
+        }
+        tunnel.peers.insert(peer.clone(), new);
+        Ok(())
+    };
+    let meta = TUNNELS.edit(&api, &id, &caller, edit).await?;
+    Ok((StatusCode::CREATED, changed(&api, &id, &peer, meta).await?))
+}
+
+/// Show the address that the next peer would get
+#[utoipa::path(
+    get, path = "/api/v1/vpn/wg/{id}/peers/next-ip", tag = "vpn",
+    params(("id" = String, Path, description = "Device of the tunnel")),
+    responses((status = 200, description = "The address", body = Envelope<FreeAddress>), Unknown, (status = 409, description = "None is free", body = ErrorBody)),
+    security(("jwt" = ["vpn:read"])),
+)]
+pub async fn free_peer_address(
+    State(api): State<Arc<Api>>,
+    PathArg(id): PathArg<String>,
+    Read { level, .. }: Read<NoQuery>,
+) -> Answer<FreeAddress> {
+    let state = api.read(level).await?;
+    Ok(Enveloped(
+        FreeAddress { address: free(&TUNNELS.one(&state, &id)?)? },
+        meta_of_running(&state),
+    ))
+}
+
+/// Show a peer
+#[utoipa::path(
+    get, path = "/api/v1/vpn/wg/{id}/peers/{peer}", tag = "vpn",
+    params(
+        ("id" = String, Path, description = "Device of the tunnel"),
+        ("peer" = String, Path, description = "Id of the peer"),
+    ),
+    responses((status = 200, description = "The peer", body = Envelope<Peer>), Unknown),
+    security(("jwt" = ["vpn:read"])),
+)]
+pub async fn show_peer(
+    State(api): State<Arc<Api>>,
+    PathArg((id, peer)): PathArg<(String, String)>,
+    Read { level, .. }: Read<NoQuery>,
+) -> Answer<Peer> {
+    let state = api.read(level).await?;
+    Ok(Enveloped(one(&state, &id, &peer)?, meta_of_running(&state)))
+}
+
+/// Change a peer
+///
+/// The body takes the place of what is there. Keys that it leaves off stay; an empty `preshared_key` removes that one.
+#[utoipa::path(
+    put, path = "/api/v1/vpn/wg/{id}/peers/{peer}", tag = "vpn",
+    params(
+        ("id" = String, Path, description = "Device of the tunnel"),
+        ("peer" = String, Path, description = "Id of the peer"),
+    ),
+    request_body = PeerConfig,
+    responses((status = 200, description = "As it is now", body = Envelope<Peer>), Unknown, Refusals),
+    security(("jwt" = ["vpn:write"])),
+)]
+pub async fn update_peer(
+    caller: Caller,
+    State(api): State<Arc<Api>>,
+    PathArg((id, peer)): PathArg<(String, String)>,
+    Body(new): Body<PeerConfig>,
+) -> Answer<Peer> {
+    let edit = |tunnel: &mut TunnelConfig| {
+        let old = tunnel.peers.remove(&peer).ok_or_else(|| unknown(&peer))?;
+        let mut new = new.clone();
+        if new.public_key.is_empty() || new.public_key == old.public_key {
+            (new.public_key, new.private_key) = (old.public_key, old.private_key);
+        }
+        new.preshared_key =
+            new.preshared_key.or(old.preshared_key).filter(|key| !key.expose().is_empty());
+        tunnel.peers.insert(peer.clone(), new);
+        Ok(())
+    };
+    let meta = TUNNELS.edit(&api, &id, &caller, edit).await?;
+    changed(&api, &id, &peer, meta).await
+}
+
+/// Take a peer's right away
+#[utoipa::path(
+    delete, path = "/api/v1/vpn/wg/{id}/peers/{peer}", tag = "vpn",
+    params(
+        ("id" = String, Path, description = "Device of the tunnel"),
+        ("peer" = String, Path, description = "Id of the peer"),
+    ),
+    responses((status = 200, description = "It is gone", body = Envelope<Deleted>), Unknown, Refusals),
+    security(("jwt" = ["vpn:write"])),
+)]
+pub async fn delete_peer(
+    caller: Caller,
+    State(api): State<Arc<Api>>,
+    PathArg((id, peer)): PathArg<(String, String)>,
+) -> Answer<Deleted> {
+    let edit = |tunnel: &mut TunnelConfig| {
+        tunnel.peers.remove(&peer).map(drop).ok_or_else(|| unknown(&peer))
+    };
+    let meta = TUNNELS.edit(&api, &id, &caller, edit).await?;
+    Ok(Enveloped(Deleted { id: peer }, meta))
+}
+
+/// Get the files that a peer needs
+///
+/// They have its keys, so this needs the right to write.
+#[utoipa::path(
+    get, path = "/api/v1/vpn/wg/{id}/peers/{peer}/config", tag = "vpn",
+    params(
+        ("id" = String, Path, description = "Device of the tunnel"),
+        ("peer" = String, Path, description = "Id of the peer"),
+    ),
+    responses((status = 200, description = "The files", body = Envelope<PeerFiles>), Unknown, (status = 409, description = "`vpn.address` is not set", body = ErrorBody)),
+    security(("jwt" = ["vpn:write"])),
+)]
+pub async fn peer_files(
+    State(api): State<Arc<Api>>,
+    PathArg((id, peer)): PathArg<(String, String)>,
+    Read { level, .. }: Read<NoQuery>,
+) -> Answer<PeerFiles> {
+    let state = api.read(level).await?;
+    let tunnel = TUNNELS.one(&state, &id)?;
+    let peer = tunnel.peers.get(&peer).ok_or_else(|| unknown(&peer))?;
+    let unset = || ApiError::conflict("vpn.address is not set: it is what peers dial");
+    let dialled = running(&state).config.vpn.address.ok_or_else(unset)?;
+    let routes = tunnel.split_routes.iter().filter_map(|text| network(text.trim()));
+    let split: Vec<_> = tunnel.own().into_iter().chain(routes).map(|net| net.trunc()).collect();
+    let all = [IpNet::V4(ipnet::Ipv4Net::default()), IpNet::V6(ipnet::Ipv6Net::default())];
+    let [full_tunnel, split_tunnel] =
+        [&all[..], &split].map(|reached| file(&tunnel, peer, dialled, reached));
+    Ok(Enveloped(PeerFiles { full_tunnel, split_tunnel }, meta_of_running(&state)))
+}
+
+pub(super) fn routes() -> Routes {
+    routes![
+        list_peers,
+        create_peer,
+        free_peer_address,
+        show_peer,
+        update_peer,
+        delete_peer,
+        peer_files
+    ]
+}
