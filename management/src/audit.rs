@@ -472,7 +472,7 @@ fn first_time(reply: &Reply) -> Option<Revision> {
 }
 
 /// A record of something that is under way.
-pub(crate) struct Note {
+pub struct Note {
     who: Who,
     act: Act,
     key: Option<String>,

@@ -2,7 +2,7 @@
 
 mod readings;
 
-pub(crate) use readings::{
+pub use readings::{
     DiskCounts, carried_by_interface, disk_counts, file_systems, memory_use, name_servers,
 };
 

@@ -117,11 +117,7 @@ impl Hasher {
     }
 
     /// Whether the password is that of the hash; with none, no, after the same time.
-    pub async fn verify(
-        &self,
-        hash: Option<Secret>,
-        password: Secret,
-    ) -> Result<bool, ApiError> {
+    pub async fn verify(&self, hash: Option<Secret>, password: Secret) -> Result<bool, ApiError> {
         self.run(move || {
             let known = hash.is_some() && password.expose().len() <= PASSWORD_OCTETS_MAX;
             let hash = hash.filter(|_| known).unwrap_or_else(|| NOBODY.clone());

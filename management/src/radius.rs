@@ -10,7 +10,7 @@ mod recorder;
 
 pub use accounting::page;
 pub use batch::Maker;
-pub(crate) use recorder::{Entry, Recorder};
+pub use recorder::{Entry, Recorder};
 
 use api::types::radius::{
     AccessRequest, PostAuth, PostAuthEntry, PostAuthList, PostAuthQuery, Proof, RadiusBatchInfo,

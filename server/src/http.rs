@@ -7,6 +7,7 @@ mod openapi;
 pub(crate) mod router;
 pub(crate) mod routes;
 pub(crate) mod stream;
+mod swagger_ui;
 mod tokens;
 
 pub use openapi::openapi;

@@ -1,5 +1,7 @@
 //! Access tokens and login challenges: JWT (RFC 7519) signed with HS256, nothing else accepted.
 
+mod hs256;
+
 use crate::caller::Session;
 use api::ApiError;
 use jsonwebtoken::{Algorithm, DecodingKey, EncodingKey, Header, Validation};
@@ -60,6 +62,7 @@ fn challenge_issuer(iss: &ClusterId) -> String {
 }
 
 fn encode<C: Serialize>(claims: &C, key: &Secret) -> Result<Secret, ApiError> {
+    hs256::install();
     let key = EncodingKey::from_secret(key.expose().as_bytes());
     let token = jsonwebtoken::encode(&Header::new(Algorithm::HS256), claims, &key)
         .map_err(|e| ApiError::internal(e.to_string()))?;
@@ -75,6 +78,7 @@ fn decode<C: DeserializeOwned>(token: &str, iss: &str, key: &Secret) -> Result<C
     validation.set_issuer(&[iss]);
     // The library would read the machine's clock; the caller compares with the time it is given.
     validation.validate_exp = false;
+    hs256::install();
     let key = DecodingKey::from_secret(key.expose().as_bytes());
     let data = jsonwebtoken::decode::<C>(token, &key, &validation);
     data.map(|data| data.claims).map_err(|_| ApiError::Unauthorized)
@@ -103,12 +107,7 @@ pub fn sign(
 }
 
 /// Reads an access token of this cluster that has not expired.
-pub fn verify(
-    token: &str,
-    iss: &ClusterId,
-    now: UnixMs,
-    key: &Secret,
-) -> Result<Claims, ApiError> {
+pub fn verify(token: &str, iss: &ClusterId, now: UnixMs, key: &Secret) -> Result<Claims, ApiError> {
     in_time(decode(token, &iss.0, key)?, now)
 }
 
@@ -153,20 +152,20 @@ pub fn verify_challenge(
 }
 
 #[cfg(test)]
-pub mod tests {
+mod tests {
     use super::*;
     use api::{Permission, PermissionSet};
     use base64::Engine as _;
     use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 
-    pub const NOW: UnixMs = UnixMs(1_700_000_000_000);
+    const NOW: UnixMs = UnixMs(1_700_000_000_000);
     const LIFETIME_S: u64 = 3600;
 
     fn ids() -> (ClusterId, Secret) {
         (ClusterId("c1".into()), Secret::new("k".repeat(64)))
     }
 
-    pub fn session() -> Session {
+    fn session() -> Session {
         Session {
             username: "ann".into(),
             role: ApiRole::operator(),

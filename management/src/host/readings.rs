@@ -8,7 +8,7 @@ const SECTOR: u64 = 512;
 
 /// What all disks have read and written since the machine started.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct DiskCounts {
+pub struct DiskCounts {
     pub reads: u64,
     pub writes: u64,
     pub bytes_read: u64,
@@ -16,7 +16,7 @@ pub(crate) struct DiskCounts {
 }
 
 /// What each interface but loopback has carried since it was made.
-pub(crate) fn carried_by_interface() -> Vec<(String, Carried)> {
+pub fn carried_by_interface() -> Vec<(String, Carried)> {
     interfaces(&std::fs::read_to_string("/proc/net/dev").unwrap_or_default()).collect()
 }
 
@@ -37,7 +37,7 @@ pub(super) fn interfaces(net_dev: &str) -> impl Iterator<Item = (String, Carried
 }
 
 /// What the disks have done. Partitions and devices on top of others would count it twice.
-pub(crate) fn disk_counts() -> DiskCounts {
+pub fn disk_counts() -> DiskCounts {
     let is_disk = |name: &str| Path::new("/sys/block").join(name).join("device").exists();
     disks(&std::fs::read_to_string("/proc/diskstats").unwrap_or_default(), is_disk)
 }
@@ -88,7 +88,7 @@ pub fn name_servers() -> Vec<String> {
 
 /// How the machine uses its memory, in octets.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct MemoryUse {
+pub struct MemoryUse {
     pub active: u64,
     pub inactive: u64,
     /// Of the kernel, which cannot be given back.

@@ -235,11 +235,7 @@ impl Maker {
     ///
     /// # Errors
     /// [`ApiError::NotFound`], or why the log did not take it.
-    pub async fn remove(
-        &self,
-        name: &str,
-        who: &Who,
-    ) -> Result<(RadiusRemoved, Meta), ApiError> {
+    pub async fn remove(&self, name: &str, who: &Who) -> Result<(RadiusRemoved, Meta), ApiError> {
         let unknown = || ApiError::not_found(format!("batch {name}"));
         let state = self.fresh().await?;
         let stored = state.document(Collection::RadiusBatch, name);

@@ -44,7 +44,7 @@ struct Item {
 }
 
 /// Takes what RADIUS servers tell this node.
-pub(crate) struct Recorder {
+pub struct Recorder {
     queue: mpsc::Sender<Item>,
 }
 

@@ -10,6 +10,7 @@ use crate::http::lockout::brief;
 use crate::http::openapi::{is_versioned, security_of};
 use crate::http::router::{App, Shared};
 use crate::http::stream::StreamRight;
+use crate::operations::auth::credentials;
 use api::ApiError;
 use api::Permission;
 use api::types::CredentialKind;
@@ -242,13 +243,17 @@ async fn authenticate(
             "bearer" => {
                 let claims = shared.tokens.verify(text, &iss, api.now(), &key)?;
                 let presented = Presented::Token(&claims);
-                let (identity, hold) = (api.identify(presented)?, presented.hold());
+                let (identity, hold) = (credentials::identify(api, presented)?, presented.hold());
                 parts.extensions.insert(claims);
                 Ok((identity, CredentialKind::Token, hold))
             }
             "apikey" => {
                 let presented = Presented::ApiKey(text);
-                Ok((api.identify(presented)?, CredentialKind::ApiKey, presented.hold()))
+                Ok((
+                    credentials::identify(api, presented)?,
+                    CredentialKind::ApiKey,
+                    presented.hold(),
+                ))
             }
             _ => Err(ApiError::Unauthorized),
         };
@@ -256,7 +261,7 @@ async fn authenticate(
     let Some((text, uri)) = take_ticket(&parts.uri).filter(|_| ticket) else {
         return Err(ApiError::Unauthorized);
     };
-    let (identity, hold) = api.spend_ticket(&text).await?;
+    let (identity, hold) = credentials::spend_ticket(api, &text).await?;
     // The handler refuses queries that it does not know, and logs must not hold the ticket.
     parts.uri = uri;
     Ok((identity, CredentialKind::Ticket, hold))

@@ -86,10 +86,10 @@ pub(crate) fn request_id(parts: &Parts) -> String {
 
 /// The caller that [`crate::http::access`] let in. An operation whose document asks for no credential
 /// has none.
-impl<S: Send + Sync> FromRequestParts<S> for Caller {
+impl FromRequestParts<App> for Caller {
     type Rejection = ApiError;
 
-    async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<Self, ApiError> {
+    async fn from_request_parts(parts: &mut Parts, _: &App) -> Result<Self, ApiError> {
         parts.extensions.get::<Self>().cloned().ok_or(ApiError::Unauthorized)
     }
 }
@@ -111,10 +111,10 @@ pub(crate) fn dialect_caller(parts: &Parts, username: String) -> Caller {
 /// A caller that logged in itself: what is about the user is no matter for its programs.
 pub struct Personal(pub Caller);
 
-impl<S: Send + Sync> FromRequestParts<S> for Personal {
+impl FromRequestParts<App> for Personal {
     type Rejection = ApiError;
 
-    async fn from_request_parts(parts: &mut Parts, state: &S) -> Result<Self, ApiError> {
+    async fn from_request_parts(parts: &mut Parts, state: &App) -> Result<Self, ApiError> {
         let caller = Caller::from_request_parts(parts, state).await?;
         match caller.credential {
             CredentialKind::Token => Ok(Self(caller)),
@@ -136,10 +136,10 @@ impl<S: Send + Sync> FromRequestParts<S> for TokenOf {
     }
 }
 
-impl<S: Send + Sync> FromRequestParts<S> for Origin {
+impl FromRequestParts<App> for Origin {
     type Rejection = ApiError;
 
-    async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<Self, ApiError> {
+    async fn from_request_parts(parts: &mut Parts, _: &App) -> Result<Self, ApiError> {
         Ok(Self { address: peer(parts), request_id: request_id(parts) })
     }
 }

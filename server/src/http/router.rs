@@ -3,6 +3,7 @@ use crate::http::access::{self, Rules};
 use crate::http::lockout::Lockout;
 use crate::http::openapi;
 use crate::http::routes::Routes;
+use crate::http::swagger_ui;
 use crate::http::tokens::Tokens;
 use crate::operations;
 use api::ApiError;
@@ -22,7 +23,6 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use tokio::sync::Semaphore;
 use utoipa::openapi::OpenApi;
-use utoipa_swagger_ui::SwaggerUi;
 
 /// The largest body of an ordinary request, in octets.
 const BODY_OCTETS_MAX: usize = 64 * 1024;
@@ -36,9 +36,6 @@ const REQUESTS_MAX: usize = 512;
 const LOGINS_WAITING_MAX: usize = 128;
 /// Streams of events that are open at once.
 const STREAMS_MAX: usize = 256;
-/// Where people read the document. Nothing on the page comes from another host, which a management network would not reach: the
-/// other common reader, ReDoc, would load itself from one.
-const DOCS: &str = "/api/docs";
 /// The longest request id that a caller may give, in octets.
 const REQUEST_ID_OCTETS_MAX: usize = 64;
 
@@ -148,9 +145,7 @@ fn own_paths(app: App, paths: Paths, document: OpenApi) -> Router {
         .layer(from_fn_with_state(app.clone(), access::check_conditions))
         .layer(from_fn_with_state(app.requests.clone(), limit_number));
     let routes = paths.open.router.merge(limited);
-    let router = answer_all(app, routes)
-        .merge(SwaggerUi::new(DOCS).url("/api/openapi.json", document))
-        .route("/api/redoc", get(async || Redirect::permanent(DOCS)));
+    let router = answer_all(app, routes).merge(swagger_ui::router(document));
     with_limits(router)
 }
 

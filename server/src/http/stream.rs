@@ -2,6 +2,7 @@
 //! lost the permission.
 
 use crate::http::router::Shared;
+use crate::operations::auth::credentials;
 use api::ApiError;
 use api::Permission;
 use axum::body::Body;
@@ -30,7 +31,7 @@ impl StreamRight {
     pub(crate) async fn lapsed(self, api: Arc<Api>) {
         loop {
             tokio::time::sleep(LOOK).await;
-            let may = api.held(&self.hold);
+            let may = credentials::stream_permissions(&api, &self.hold);
             if !may.is_ok_and(|may| self.needs.is_none_or(|needs| may.contains(needs))) {
                 tracing::info!(
                     event = "TANDEM-STREAM-ENDED",

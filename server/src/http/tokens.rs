@@ -51,7 +51,23 @@ impl Tokens {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use management::caller::jwt::tests::{NOW, session};
+    use management::caller::Session;
+    use model::ApiRole;
+
+    const NOW: UnixMs = UnixMs(1_700_000_000_000);
+
+    fn session() -> Session {
+        Session {
+            username: "ann".into(),
+            role: ApiRole::operator(),
+            permissions: api::PermissionSet::all(),
+            generation: 7,
+            jti: "j1".into(),
+            access_expires_at: NOW.as_secs() + 3600,
+            refresh: None,
+            totp_setup_required: false,
+        }
+    }
 
     #[test]
     fn a_remembered_token_still_expires_and_ends_with_its_key() {

@@ -3,7 +3,7 @@
 pub mod account;
 mod attempt;
 pub mod audit;
-mod credentials;
+pub mod credentials;
 pub mod keys;
 pub mod login;
 mod records;

@@ -2,7 +2,6 @@
 
 use crate::http::extract::{Answer, Body, Enveloped, NoQuery, Read, check_limit};
 use crate::http::routes::{Routes, routes};
-use crate::operations::interfaces::shown;
 use crate::operations::pools::cgnat_pool;
 use crate::operations::system;
 use api::types::network::{
@@ -23,6 +22,7 @@ use gateway::settings::running;
 use management::audit::{Act, WriteError};
 use management::caller::{Caller, Meta};
 use management::errors::internal;
+use management::interfaces::shown;
 use management::service::Api;
 use management::view::{group_name, interface};
 use model::{DownReason, GroupId, GroupService, Session, SessionId};

@@ -3,6 +3,7 @@ use api::{ApiError, JoinTicket};
 use gateway::config::{Config, Profile};
 use management::process::Membership as _;
 use model::NodeRole;
+use server::operations::auth::credentials;
 use std::time::Duration;
 
 /// How long a node may take to join and catch up on a busy machine.
@@ -67,9 +68,9 @@ async fn what_one_node_gives_is_good_on_all_and_what_it_takes_is_gone_on_all() {
     let made = second.ask("POST", "auth/ws-ticket", &auth, Value::Null).await.is(200);
     let ticket = made["ticket"].as_str().unwrap();
     let spent = tokio::join!(
-        first.api.spend_ticket(ticket),
-        second.api.spend_ticket(ticket),
-        third.api.spend_ticket(ticket)
+        credentials::spend_ticket(&first.api, ticket),
+        credentials::spend_ticket(&second.api, ticket),
+        credentials::spend_ticket(&third.api, ticket)
     );
     let spent = [spent.0, spent.1, spent.2];
     assert_eq!(spent.iter().filter(|r| r.is_ok()).count(), 1, "{spent:?}");

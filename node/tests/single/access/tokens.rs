@@ -3,6 +3,7 @@ use crate::totp::code_at;
 use api::ApiError;
 use gateway::clock;
 use model::Collection;
+use server::operations::auth::credentials;
 
 async fn refresh(node: &Node, token: &Value) -> Answer {
     node.ask("POST", "auth/refresh", "", json!({ "refresh_token": token })).await
@@ -179,11 +180,14 @@ async fn a_ticket_is_good_once() {
     let made = node.ask("POST", "auth/ws-ticket", &node.admin().await, Value::Null).await.is(200);
     let ticket = made["ticket"].as_str().unwrap();
     assert_eq!((ticket.len(), &made["expires_in_seconds"]), (64, &json!(30)));
-    let (a, b) = tokio::join!(node.api.spend_ticket(ticket), node.api.spend_ticket(ticket));
+    let (a, b) = tokio::join!(
+        credentials::spend_ticket(&node.api, ticket),
+        credentials::spend_ticket(&node.api, ticket)
+    );
     let won = [&a, &b].into_iter().filter(|r| r.is_ok()).count();
     assert_eq!(won, 1, "{a:?} {b:?}");
-    assert_eq!(node.api.spend_ticket(ticket).await, Err(ApiError::Unauthorized));
-    assert_eq!(node.api.spend_ticket("").await, Err(ApiError::Unauthorized));
+    assert_eq!(credentials::spend_ticket(&node.api, ticket).await, Err(ApiError::Unauthorized));
+    assert_eq!(credentials::spend_ticket(&node.api, "").await, Err(ApiError::Unauthorized));
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -192,25 +196,28 @@ async fn what_a_login_opened_lasts_as_long_as_the_login_and_no_longer() {
     let login = node.login_as("admin", PASSWORD).await.is(200);
     let opened = async |auth: &str| {
         let made = node.ask("POST", "auth/ws-ticket", auth, Value::Null).await.is(200);
-        node.api.spend_ticket(made["ticket"].as_str().unwrap()).await.unwrap().1
+        credentials::spend_ticket(&node.api, made["ticket"].as_str().unwrap()).await.unwrap().1
     };
     let hold = opened(&bearer(&login)).await;
-    assert_eq!(node.api.held(&hold), Ok(api::PermissionSet::all()));
+    assert_eq!(credentials::stream_permissions(&node.api, &hold), Ok(api::PermissionSet::all()));
     // The access token is another one by now, and the stream is still that of this login.
     let body = json!({ "refresh_token": login["refresh_token"] });
     let next = node.ask("POST", "auth/refresh", "", body).await.is(200);
-    assert!(node.api.held(&hold).is_ok());
+    assert!(credentials::stream_permissions(&node.api, &hold).is_ok());
     node.ask("POST", "auth/logout", &bearer(&next), Value::Null).await.is(200);
-    assert_eq!(node.api.held(&hold), Err(ApiError::Unauthorized));
+    assert_eq!(credentials::stream_permissions(&node.api, &hold), Err(ApiError::Unauthorized));
 
     let admin = node.admin().await;
     let body = json!({ "name": "noc", "permissions": ["dashboard:view"] });
     let made = node.ask("POST", "auth/api-keys", &admin, body).await.is(201);
     let hold = opened(&format!("ApiKey {}", made["data"]["key"].as_str().unwrap())).await;
-    assert_eq!(node.api.held(&hold).unwrap().names(), ["dashboard:view"]);
+    assert_eq!(
+        credentials::stream_permissions(&node.api, &hold).unwrap().names(),
+        ["dashboard:view"]
+    );
     let id = made["data"]["id"].as_str().unwrap();
     node.ask("DELETE", &format!("auth/api-keys/{id}"), &admin, Value::Null).await.is(200);
-    assert_eq!(node.api.held(&hold), Err(ApiError::Unauthorized));
+    assert_eq!(credentials::stream_permissions(&node.api, &hold), Err(ApiError::Unauthorized));
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -7,6 +7,7 @@ use super::status::{Status, Tracked, own_rules};
 use super::vpn::live as tunnels;
 use crate::http::router::App;
 use crate::http::stream::StreamRight;
+use crate::operations::auth::credentials;
 use crate::operations::live::open;
 use crate::operations::live::status;
 use crate::operations::status::tracked;
@@ -290,7 +291,7 @@ async fn socket(
     upgrade: Result<WebSocketUpgrade, WebSocketUpgradeRejection>,
 ) -> Answer<Response> {
     let frames = follow(&app.api.process.live, &app.api.process.phase);
-    let held = app.api.held(&right.hold).unwrap_or_default();
+    let held = credentials::stream_permissions(&app.api, &right.hold).unwrap_or_default();
     let may = |needs| held.contains(needs).then(Vec::new);
     let (blocked, vpn) = (may(Permission::ConnectionsView), may(Permission::VpnRead));
     let mut teller = Teller { api: app.api.clone(), rare: Rare::default(), blocked, vpn, told: 0 };
