@@ -62,6 +62,8 @@ struct Site {
 /// # Errors
 /// What did not come out as the operator guide promises.
 pub async fn run(args: InstallArgs) -> Result<()> {
+    // Control groups that a killed run left behind.
+    machine::clean();
     let machines = (0..=DATA_NODES).map(Machine::start).collect::<Result<_>>()?;
     let mut site = Site { machines, quiet: args.json };
     let outcome = site.all(&args).await;

@@ -25,7 +25,7 @@ pub(crate) const LAB: Set = Set {
 };
 
 /// `bpftool` spoils maps behind the data plane's back, to see them repaired; `curl` and `jq` run the commands of
-/// `docs/api-guide.md`.
+/// `docs/api/guide.md`.
 pub(crate) const TESTS: Set =
     Set { reason: "for the tests", packages: &["bpftool", "bash", "curl", "jq"] };
 

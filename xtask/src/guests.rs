@@ -7,6 +7,7 @@ use anyhow::{Context as _, Result, ensure};
 use serde_json::{Value, json};
 use std::path::PathBuf;
 use std::process::{Command, ExitCode};
+use std::sync::OnceLock;
 
 /// What the guests are started with.
 const PACKAGES: &[Set] = &[debian::BUILD, debian::LAB, debian::TESTS, debian::GUESTS];
@@ -120,12 +121,17 @@ pub(crate) fn binary() -> Result<PathBuf> {
 /// # Errors
 /// When the build fails.
 pub(crate) fn kernel_tests() -> Result<PathBuf> {
+    static PROGRAM: OnceLock<PathBuf> = OnceLock::new();
+    if let Some(program) = PROGRAM.get() {
+        return Ok(program.clone());
+    }
     let mut cargo = host::cargo();
     cargo.args(["build", "--workspace", "--all-targets", "--locked", "--message-format", "json"]);
     let built = host::output(&mut cargo)?.stdout;
     let built = String::from_utf8_lossy(&built);
     let program = built.lines().filter_map(program_in).next_back();
-    program.with_context(|| format!("cargo built no test {KERNEL_TESTS:?}"))
+    let program = program.with_context(|| format!("cargo built no test {KERNEL_TESTS:?}"))?;
+    Ok(PROGRAM.get_or_init(|| program).clone())
 }
 
 /// The program that a line of cargo's messages is about, if it is that of the kernel tests.

@@ -2,7 +2,7 @@
 
 use anyhow::{Context as _, Result, bail};
 use serde_json::Value;
-use std::ffi::OsStr;
+use std::ffi::{OsStr, OsString};
 use std::io::{BufRead as _, BufReader, Read};
 use std::os::fd::AsFd as _;
 use std::os::unix::fs::MetadataExt as _;
@@ -53,7 +53,19 @@ pub(crate) fn root() -> PathBuf {
 /// The cargo that runs us. What it tells us of our own package is not for others: build scripts that look at it
 /// would run anew, and half of the tree be built twice.
 pub(crate) fn cargo() -> Command {
-    let mut cargo = command(std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
+    without_package_variables(command(cargo_path()))
+}
+
+/// Like [`cargo`], at idle priority.
+pub(crate) fn idle_cargo() -> Command {
+    without_package_variables(idle_command(cargo_path()))
+}
+
+fn cargo_path() -> OsString {
+    std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into())
+}
+
+fn without_package_variables(mut cargo: Command) -> Command {
     let is_ours =
         |name: &str| name.starts_with("CARGO_PKG_") || name.starts_with("CARGO_MANIFEST_");
     for (name, _) in std::env::vars_os() {
@@ -69,6 +81,13 @@ pub(crate) fn command(program: impl AsRef<OsStr>) -> Command {
     let mut command = Command::new(program);
     command.current_dir(root());
     command
+}
+
+/// Like [`command`], under `SCHED_IDLE`: the program gets only the CPU time that no other process wants.
+pub(crate) fn idle_command(program: impl AsRef<OsStr>) -> Command {
+    let mut chrt = command("chrt");
+    chrt.args(["--idle", "0"]).arg(program);
+    chrt
 }
 
 /// Runs a program to its end.

@@ -63,6 +63,7 @@ pub(crate) enum LabTask {
         json: bool,
     },
     /// The services beside `bngd`, as subscribers find them at their gateway, before and after a takeover.
+    #[command(visible_alias = "services")]
     Companions {
         /// One line of JSON on standard output, everything else on standard error.
         #[arg(long)]
@@ -237,7 +238,7 @@ pub(crate) struct Chaos {
     /// Replays the choices of an earlier run, which printed it.
     #[arg(long, value_name = "S")]
     seed: Option<u64>,
-    /// Only these faults, separated by commas; docs/lab.md lists them.
+    /// Only these faults, separated by commas; docs/internals/lab.md lists them.
     #[arg(long, value_name = "F")]
     faults: Option<String>,
     /// One line of JSON on standard output, everything else on standard error.
@@ -320,10 +321,14 @@ pub(crate) fn build(sets: &[Set], profile: Profile, chatter: Chatter) -> Result<
 pub(crate) fn compile(profile: Profile, chatter: Chatter, about: &[(&str, &str)]) -> Result<()> {
     let mut cargo = host::cargo();
     cargo.envs(about.iter().copied());
-    cargo.args(["build", "--locked", "-p", "node", "-p", "cli", "-p", "chaos-tests", "--bins"]);
-    if profile == Profile::Release {
-        cargo.arg("--release");
-    }
+    cargo.args(["build", "--locked", "--bins"]);
+    match profile {
+        // Selecting an example enables the features of dev-dependencies, so this shares its artifacts with the tests.
+        Profile::Debug => cargo.args(["--workspace", "--example", "openapi"]),
+        Profile::Release => {
+            cargo.args(["--release", "-p", "node", "-p", "cli", "-p", "chaos-tests"])
+        }
+    };
     host::check(&mut cargo, chatter)
 }
 

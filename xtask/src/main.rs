@@ -5,6 +5,8 @@
 
 mod console;
 mod debian;
+mod dev;
+mod docs;
 mod guests;
 mod host;
 mod lab;
@@ -30,6 +32,8 @@ struct Args {
 enum Task {
     /// Raise a lab, let subscribers dial in, kill the owner, show that nobody redials. Needs root.
     Demo(lab::Demo),
+    /// Run one node with simulated subscribers, for the web console and the API. Needs no root.
+    Dev(dev::Options),
     /// Everything CI runs.
     Test(test::Options),
     /// The lab itself.
@@ -52,6 +56,8 @@ enum Task {
         #[arg(long)]
         check: bool,
     },
+    /// Regenerate the configuration and bngctl references in docs/reference.
+    Docs,
     /// Build the Debian package.
     Package(package::Options),
     /// Check what the compiler cannot: crate arrows, event ids, metrics, file sizes, leftovers, fuzz targets.
@@ -71,6 +77,8 @@ fn main() -> ExitCode {
 fn run(task: Task) -> Result<ExitCode> {
     match task {
         Task::Demo(demo) => demo.run(),
+        Task::Dev(options) => dev::run(&options),
+        Task::Docs => docs::write().map(|()| ExitCode::SUCCESS),
         Task::Test(options) => test::run(&options),
         Task::Lab(task) => task.run(),
         Task::Bench(bench) => bench.run(),

@@ -1,6 +1,8 @@
 //! The committed OpenAPI document.
 
-use crate::host;
+use crate::debian;
+use crate::host::{self, Chatter};
+use crate::lab::{self, Profile};
 use anyhow::{Context as _, Result, bail};
 
 const DOCUMENT: &str = "docs/openapi/tandem.json";
@@ -34,8 +36,8 @@ pub(crate) fn check() -> Result<()> {
 }
 
 fn generate() -> Result<String> {
-    let args = ["run", "--quiet", "--locked", "-p", "management", "--example", "openapi"];
-    let out = host::output(host::cargo().args(args))?;
+    let lab = lab::build(&[debian::BUILD], Profile::Debug, Chatter::Stderr)?;
+    let out = host::output(&mut host::command(lab.with_file_name("examples/openapi")))?;
     let text = String::from_utf8(out.stdout).context("the document is not UTF-8")?;
     serde_json::from_str::<serde_json::Value>(&text).context("the document is not JSON")?;
     Ok(text)

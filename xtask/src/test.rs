@@ -1,52 +1,113 @@
-//! `cargo xtask test`: what CI runs, in its order.
+//! `cargo xtask test`: everything that CI runs, and the schedule that keeps it short.
 
 mod report;
 mod steps;
+mod verdicts;
 
-use anyhow::Result;
-use report::Report;
+use anyhow::{Result, ensure};
+use report::{Report, Step};
 use std::process::ExitCode;
+
+/// Static checks that take seconds.
+const CHECKS: &[Step] = &[
+    Step::new("format", steps::format),
+    Step::new("tidy", steps::tidy),
+    Step::new("cargo-deny", steps::deny),
+];
+
+/// Steps that keep the CPUs busy or measure rates. They run one at a time.
+const EXCLUSIVE: &[Step] = &[
+    Step::new("unit tests", steps::unit),
+    Step::new("lab: demo", steps::demo),
+    Step::new("lab: interrupted", steps::interrupted),
+    Step::new("lab: storm", steps::storm),
+    Step::new("lab: setup", steps::setup),
+];
+
+/// Steps that start guests or a browser. They run one after the other, in parallel with [`WAITING`].
+const HEAVY: &[Step] = &[
+    Step::new("kernel", steps::kernel),
+    Step::new("powercut", steps::powercut),
+    Step::new("lab: console", steps::console),
+    Step::new("lab: vm", steps::vm),
+    Step::new("package", steps::package),
+];
+
+/// Labs that spend most of their time waiting for protocol timers.
+const WAITING: &[Step] = &[
+    Step::new("lab: access", steps::access),
+    Step::new("lab: policy", steps::policy),
+    Step::new("lab: companions", steps::companions),
+    Step::new("lab: core", steps::core),
+    Step::new("lab: radius", steps::radius),
+    Step::new("lab: aaa", steps::aaa),
+    Step::new("lab: chaos", steps::chaos),
+];
+
+/// Steps without timing assertions. They run at idle priority, on the CPU time that the labs leave.
+const BACKGROUND: &[Step] = &[
+    Step::new("clippy", steps::clippy),
+    Step::new("doc tests", steps::doc),
+    Step::new("fuzz corpus", steps::fuzz),
+];
+
+/// The steps that `--fast` leaves out.
+const SLOW: [&str; 2] = ["lab: vm", "lab: chaos"];
 
 /// Flags of `test`.
 #[derive(clap::Args)]
 pub(crate) struct Options {
+    /// Run only the steps whose name contains one of these words, after the build.
+    #[arg(value_name = "STEP")]
+    only: Vec<String>,
     /// Leave out the virtual machine and the three minutes of chaos.
     #[arg(long)]
     fast: bool,
+    /// Run one step at a time, for example to rule out load as the cause of a failure.
+    #[arg(long)]
+    serial: bool,
 }
 
-/// Runs every step; a failed one does not stop those that do not need it.
+impl Options {
+    fn select(&self, steps: &[Step]) -> Vec<Step> {
+        let is_selected = |step: &&Step| {
+            (self.only.is_empty() || self.only.iter().any(|word| step.name.contains(word)))
+                && !(self.fast && SLOW.contains(&step.name))
+        };
+        steps.iter().filter(is_selected).copied().collect()
+    }
+}
+
+/// Runs the steps and prints the summary. A failed build skips the steps after it; no other failure stops the run.
 ///
 /// # Errors
-/// When the summary cannot be made; a failed step only shows in the exit code.
+/// When a word on the command line matches no step. A failed step shows only in the exit code.
 pub(crate) fn run(options: &Options) -> Result<ExitCode> {
-    let mut report = Report::default();
-    report.step("packages", steps::packages);
-    report.step("format", steps::format);
-    report.step("clippy", steps::clippy);
-    report.step("tidy", steps::tidy);
-    report.step("cargo-deny", steps::deny);
-    let built = report.step("build", steps::build);
-    report.step("unit tests", steps::unit);
-    report.step("doc tests", steps::doc);
-    report.step("fuzz corpus", steps::fuzz);
-    report.step("kernel", |notes| steps::kernel(built, notes));
-    report.step("powercut", |notes| steps::powercut(built, notes));
-    report.step("lab: demo", |notes| steps::demo(built, notes));
-    report.step("lab: interrupted", |notes| steps::interrupted(built, notes));
-    report.step("lab: access", |notes| steps::access(built, notes));
-    report.step("lab: policy", |notes| steps::policy(built, notes));
-    report.step("lab: companions", |notes| steps::companions(built, notes));
-    report.step("lab: core", |notes| steps::core(built, notes));
-    report.step("lab: console", |notes| steps::console(built, notes));
-    report.step("lab: radius", |notes| steps::radius(built, notes));
-    report.step("lab: storm", |notes| steps::storm(built, notes));
-    report.step("lab: setup", |notes| steps::setup(built, notes));
-    report.step("lab: aaa", |notes| steps::aaa(built, notes));
-    report.step("package", |notes| steps::package(built, notes));
-    if !options.fast {
-        report.step("lab: vm", |notes| steps::vm(built, notes));
-        report.step("lab: chaos", |notes| steps::chaos(built, notes));
+    let all = [CHECKS, EXCLUSIVE, HEAVY, WAITING, BACKGROUND].concat();
+    let names: Vec<&str> = all.iter().map(|step| step.name).collect();
+    for word in &options.only {
+        let is_known = names.iter().any(|name| name.contains(word));
+        ensure!(is_known, "no step matches {word:?}; the steps are: {}", names.join(", "));
+    }
+
+    let report = Report::start();
+    report.run(Step::new("packages", steps::packages));
+    report.run_all(&options.select(CHECKS));
+    let exclusive = options.select(EXCLUSIVE);
+    let lanes = [HEAVY, WAITING, BACKGROUND].map(|steps| options.select(steps));
+    if !report.run(Step::new("build", steps::build)) {
+        for step in exclusive.iter().chain(lanes.iter().flatten()) {
+            report.skip(step.name, "the build failed");
+        }
+    } else if options.serial {
+        report.run_all(&[exclusive, lanes.concat()].concat());
+    } else {
+        report.run_all(&exclusive);
+        std::thread::scope(|scope| {
+            for lane in &lanes {
+                scope.spawn(|| report.run_all(lane));
+            }
+        });
     }
     println!("{report}");
     Ok(if report.failed() == 0 { ExitCode::SUCCESS } else { ExitCode::FAILURE })

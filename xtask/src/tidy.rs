@@ -1,10 +1,11 @@
 //! What the compiler cannot check. Each finding is one line: `file:line: what is wrong`.
 
-mod arrows;
+mod crates;
+mod docs;
 mod events;
 mod fuzz;
 mod metrics;
-mod rings;
+mod modules;
 mod sources;
 
 use crate::host;
@@ -37,10 +38,11 @@ impl Source {
 /// When something was found, or the files could not be read.
 pub(crate) fn run() -> Result<()> {
     let files = files()?;
-    let crates = arrows::crates(&host::metadata()?)?;
+    let crates = crates::crates(&host::metadata()?)?;
     let findings: Vec<String> = [
-        arrows::check(&crates),
-        rings::check(&files, &crates),
+        crates::check(&crates),
+        modules::check(&files, &crates),
+        docs::check(&files),
         events::check(&files),
         metrics::check(&files),
         sources::check(&files),

@@ -21,6 +21,9 @@ const LINE_MAX: usize = 400;
 /// Labs in network namespaces: demo, access networks, benchmark, chaos. Needs root.
 #[derive(Parser)]
 struct Args {
+    /// Use a private /run and BPF file system, so that other labs can run at the same time.
+    #[arg(long)]
+    isolated: bool,
     #[command(subcommand)]
     task: Task,
 }
@@ -82,7 +85,9 @@ enum Task {
 }
 
 fn main() -> ExitCode {
-    match run(Args::parse().task) {
+    let args = Args::parse();
+    let isolated = if args.isolated { topology::isolate() } else { Ok(()) };
+    match isolated.and_then(|()| run(args.task)) {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
             eprintln!("lab: {error:#}");
@@ -95,6 +100,7 @@ fn run(task: Task) -> Result<()> {
     match task {
         Task::Clean => {
             let removed = topology::clean()?;
+            machine::clean();
             // Absent is what is wanted.
             let _ = std::fs::remove_dir_all(logs_dir());
             println!("removed {removed} namespaces");

@@ -10,7 +10,7 @@ use std::process::{Command, Stdio};
 /// Prefix of every namespace of a lab.
 pub const PREFIX: &str = "tdm-";
 /// Where the names of namespaces are.
-const NAMES: &str = "/run/netns";
+pub(crate) const NAMES: &str = "/run/netns";
 
 /// Runs a command and returns its output; its error output becomes the error.
 ///
@@ -69,17 +69,17 @@ pub fn enter(namespace: &str) -> Result<()> {
     Ok(())
 }
 
-/// Gives this process a place of its own for the names of namespaces; call before any other thread runs.
+/// Moves this process into a new mount namespace with an empty tmpfs on `dir`; call before any other thread runs.
 ///
 /// # Errors
 /// When the kernel refuses it.
-pub fn hide() -> Result<()> {
+pub fn hide(dir: &str) -> Result<()> {
     let nothing: Option<&str> = None;
-    unshare(CloneFlags::CLONE_NEWNS)?;
+    unshare(CloneFlags::CLONE_NEWNS).context("cannot create a mount namespace; are you root?")?;
     mount(nothing, "/", nothing, MsFlags::MS_REC | MsFlags::MS_PRIVATE, nothing)?;
-    std::fs::create_dir_all(NAMES)?;
-    mount(Some("tmpfs"), NAMES, Some("tmpfs"), MsFlags::empty(), nothing)
-        .with_context(|| format!("cannot mount a tmpfs on {NAMES}"))
+    std::fs::create_dir_all(dir)?;
+    mount(Some("tmpfs"), dir, Some("tmpfs"), MsFlags::empty(), Some("mode=755"))
+        .with_context(|| format!("cannot mount a tmpfs on {dir}"))
 }
 
 /// Runs `work` on a thread of its own inside a namespace, under a runtime of its own.

@@ -95,7 +95,7 @@ impl Topology {
         if !nix::unistd::geteuid().is_root() {
             bail!("guests need network namespaces and cards: run this as root");
         }
-        netns::hide()?;
+        netns::hide(netns::NAMES)?;
         let lab = Self { nodes: 0 };
         let namespaces = lab.namespaces().into_iter().map(|ns| format!("netns add {ns}\n"));
         ip_batch(None, &namespaces.collect::<String>())?;
@@ -332,6 +332,16 @@ pub fn mgmt_octets() -> Result<u64> {
     Ok(links.iter().filter(of_node).filter_map(|l| l["stats64"]["rx"]["bytes"].as_u64()).sum())
 }
 
+/// Gives this process and its children their own `/run` and BPF file system, so that several labs can run at once. Call
+/// before any other thread runs.
+///
+/// # Errors
+/// When the process is not root.
+pub fn isolate() -> Result<()> {
+    netns::hide("/run")?;
+    run("mount", &["-t", "bpf", "bpf", "/sys/fs/bpf"]).map(drop)
+}
+
 fn mount_bpf() -> Result<()> {
     let mounts = std::fs::read_to_string("/proc/mounts")?;
     if !mounts.lines().any(|l| l.split(' ').nth(1) == Some("/sys/fs/bpf")) {
@@ -362,7 +372,6 @@ pub fn clean() -> Result<usize> {
     for ns in &namespaces {
         run("ip", &["netns", "del", ns])?;
     }
-    super::machine::clean();
     disk::unmount(Path::new(WORK_DIR))?;
     wall::clean_up()?;
     for dir in [WORK_DIR, PIN_ROOT, SCRATCH_DIR].map(PathBuf::from) {

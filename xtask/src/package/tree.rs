@@ -54,10 +54,6 @@ const FILES: &[(&str, &str)] = &[
 
 const PROGRAMS: &[(&str, &str)] = &[("bngd", "usr/sbin/bngd"), ("bngctl", "usr/bin/bngctl")];
 
-/// Folders of documents, which refer to one another.
-const DOCUMENTS: &[(&str, &str)] =
-    &[("docs", "usr/share/doc/tandem"), ("docs/adr", "usr/share/doc/tandem/adr")];
-
 /// Shells, and where Debian looks for completions.
 const COMPLETIONS: &[(&str, &str)] = &[
     ("bash", "usr/share/bash-completion/completions/bngctl"),
@@ -68,21 +64,27 @@ const COMPLETIONS: &[(&str, &str)] = &[
 /// Section of the manual, and the program that writes its pages.
 const MANUALS: &[(&str, &str)] = &[("8", "bngd"), ("1", "bngctl")];
 
+/// Copies the Markdown pages below `from` and keeps their directories, so that the links between them work.
+fn copy_manual(from: &Path, root: &Path, to: &str) -> Result<()> {
+    for entry in fs::read_dir(from)? {
+        let entry = entry?;
+        let to = format!("{to}/{}", entry.file_name().to_string_lossy());
+        if entry.file_type()?.is_dir() {
+            copy_manual(&entry.path(), root, &to)?;
+        } else if to.ends_with(".md") {
+            fs::copy(entry.path(), place(root, &to)?)?;
+        }
+    }
+    Ok(())
+}
+
 /// Fills `root`, which does not exist yet.
 pub(super) fn stage(root: &Path, programs: &Path, release: &Release) -> Result<()> {
     for (from, to) in FILES {
         let to = place(root, to)?;
         fs::copy(host::root().join(from), to).with_context(|| format!("cannot copy {from}"))?;
     }
-    for (from, to) in DOCUMENTS {
-        for document in fs::read_dir(host::root().join(from))? {
-            let document = document?;
-            let name = document.file_name().into_string().unwrap_or_default();
-            if name.ends_with(".md") {
-                fs::copy(document.path(), place(root, &format!("{to}/{name}"))?)?;
-            }
-        }
-    }
+    copy_manual(&host::root().join("docs"), root, "usr/share/doc/tandem")?;
     for (name, to) in PROGRAMS {
         let to = place(root, to)?;
         let mut strip = Command::new("strip");

@@ -4,7 +4,8 @@ use crate::host;
 use anyhow::Result;
 use std::collections::VecDeque;
 use std::fmt;
-use std::time::Duration;
+use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::{Duration, Instant};
 
 /// How a step that did not fail ended.
 pub(crate) enum Done {
@@ -14,17 +15,32 @@ pub(crate) enum Done {
     Skipped(String),
 }
 
+/// A named part of the test run.
+#[derive(Clone, Copy)]
+pub(crate) struct Step {
+    pub(crate) name: &'static str,
+    work: fn(&mut Notes) -> Result<Done>,
+}
+
+impl Step {
+    pub(crate) const fn new(name: &'static str, work: fn(&mut Notes) -> Result<Done>) -> Self {
+        Self { name, work }
+    }
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
 enum Outcome {
     Passed,
     Failed,
     Skipped,
 }
 
-struct Step {
+struct Record {
     name: &'static str,
     outcome: Outcome,
     took: Duration,
     text: String,
+    notes: Notes,
 }
 
 /// How many of its last lines a failed step is quoted with.
@@ -35,12 +51,19 @@ const QUOTED_MAX: usize = 300;
 /// What the programs of a step printed, as far as the summary needs it.
 #[derive(Default)]
 pub(crate) struct Notes {
+    step: &'static str,
     /// Reasons why single tests inside the step were not run: the lines that start with `SKIPPED:`.
     skipped: Vec<String>,
     last: VecDeque<String>,
 }
 
 impl Notes {
+    /// Records a line and prints it after the step's name, because steps run in parallel.
+    pub(crate) fn print(&mut self, line: &str) {
+        println!("[{}] {line}", self.step);
+        self.line(line);
+    }
+
     /// Looks at a line of a program's output.
     pub(crate) fn line(&mut self, line: &str) {
         if let Some(reason) = skipped(line) {
@@ -64,59 +87,68 @@ fn skipped(line: &str) -> Option<&str> {
     rest.strip_prefix(MARK).map(str::trim)
 }
 
-/// All steps so far.
-#[derive(Default)]
+/// The results of the steps that have finished, shared by the threads that run them.
 pub(crate) struct Report {
-    steps: Vec<Step>,
-    skipped: Vec<String>,
-    /// For each failed step, its name and the last that it said.
-    failures: Vec<String>,
+    started: Instant,
+    records: Mutex<Vec<Record>>,
 }
 
 impl Report {
-    /// Runs a step under a heading; returns whether it passed.
-    pub(crate) fn step(
-        &mut self,
-        name: &'static str,
-        work: impl FnOnce(&mut Notes) -> Result<Done>,
-    ) -> bool {
+    /// Starts the clock of the whole run.
+    pub(crate) fn start() -> Self {
+        Self { started: host::now(), records: Mutex::default() }
+    }
+
+    /// Runs a step and returns whether it passed.
+    pub(crate) fn run(&self, Step { name, work }: Step) -> bool {
         println!("\n==== {name}");
         let started = host::now();
-        let mut notes = Notes::default();
-        let result = work(&mut notes);
-        let took = started.elapsed();
-        let (outcome, text) = match result {
+        let mut notes = Notes { step: name, ..Notes::default() };
+        let (outcome, text) = match work(&mut notes) {
             Ok(Done::Passed(text)) => (Outcome::Passed, text),
             Ok(Done::Skipped(reason)) => (Outcome::Skipped, reason),
-            Err(error) => {
-                println!("{error:#}");
-                let said = notes.last.iter().map(|line| format!("\n    {line}"));
-                self.failures.push(format!("{name}: {error:#}{}", said.collect::<String>()));
-                (
-                    Outcome::Failed,
-                    format!("{error:#}").lines().next().unwrap_or_default().to_owned(),
-                )
-            }
+            Err(error) => (Outcome::Failed, format!("{error:#}")),
         };
-        self.skipped.extend(notes.skipped.into_iter().map(|reason| format!("{name}: {reason}")));
-        let step = Step { name, outcome, took, text };
-        println!("---- {step}");
-        let passed = matches!(step.outcome, Outcome::Passed);
-        self.steps.push(step);
-        passed
+        let record = Record { name, outcome, took: started.elapsed(), text, notes };
+        println!("---- {record}");
+        self.records().push(record);
+        outcome == Outcome::Passed
     }
 
-    /// How many steps failed.
+    /// Runs steps one after the other.
+    pub(crate) fn run_all(&self, steps: &[Step]) {
+        for step in steps {
+            self.run(*step);
+        }
+    }
+
+    /// Records a step that cannot run.
+    pub(crate) fn skip(&self, name: &'static str, reason: &str) {
+        let (text, notes) = (reason.to_owned(), Notes::default());
+        self.records().push(Record {
+            name,
+            outcome: Outcome::Skipped,
+            took: Duration::ZERO,
+            text,
+            notes,
+        });
+    }
+
+    /// The number of failed steps.
     pub(crate) fn failed(&self) -> usize {
-        self.count(|outcome| matches!(outcome, Outcome::Failed))
+        count(&self.records(), Outcome::Failed)
     }
 
-    fn count(&self, which: impl Fn(&Outcome) -> bool) -> usize {
-        self.steps.iter().filter(|step| which(&step.outcome)).count()
+    fn records(&self) -> MutexGuard<'_, Vec<Record>> {
+        self.records.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-impl fmt::Display for Step {
+fn count(records: &[Record], outcome: Outcome) -> usize {
+    records.iter().filter(|record| record.outcome == outcome).count()
+}
+
+impl fmt::Display for Record {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let outcome = match self.outcome {
             Outcome::Passed => "passed",
@@ -124,7 +156,7 @@ impl fmt::Display for Step {
             Outcome::Skipped => "SKIPPED",
         };
         write!(f, "{outcome:<8} {:>7.1} s  {}", self.took.as_secs_f64(), self.name)?;
-        if self.text.is_empty() { Ok(()) } else { write!(f, ": {}", self.text) }
+        self.text.lines().next().map_or(Ok(()), |line| write!(f, ": {line}"))
     }
 }
 
@@ -134,21 +166,30 @@ impl fmt::Display for Report {
     /// skipped, so that none goes unseen.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         writeln!(f, "\n==== summary")?;
-        for step in &self.steps {
-            writeln!(f, "{step}")?;
+        let records = self.records();
+        for record in records.iter() {
+            writeln!(f, "{record}")?;
         }
-        let whole: Duration = self.steps.iter().map(|step| step.took).sum();
-        writeln!(f, "all      {:>7.1} s", whole.as_secs_f64())?;
-        for reason in &self.skipped {
-            writeln!(f, "SKIPPED: {reason}")?;
+        writeln!(
+            f,
+            "all      {:>7.1} s  of wall-clock time",
+            self.started.elapsed().as_secs_f64()
+        )?;
+        let mut skipped = count(&records, Outcome::Skipped);
+        for Record { name, notes, .. } in records.iter() {
+            for reason in &notes.skipped {
+                writeln!(f, "SKIPPED: {name}: {reason}")?;
+                skipped += 1;
+            }
         }
-        for failure in &self.failures {
-            writeln!(f, "FAILED: {failure}")?;
+        for record in records.iter().filter(|record| record.outcome == Outcome::Failed) {
+            writeln!(f, "FAILED: {}: {}", record.name, record.text)?;
+            for line in &record.notes.last {
+                writeln!(f, "    {line}")?;
+            }
         }
-        let passed = self.count(|outcome| matches!(outcome, Outcome::Passed));
-        let skipped =
-            self.count(|outcome| matches!(outcome, Outcome::Skipped)) + self.skipped.len();
-        write!(f, "{passed} passed, {} failed, {skipped} skipped", self.failed())
+        let (passed, failed) = (count(&records, Outcome::Passed), count(&records, Outcome::Failed));
+        write!(f, "{passed} passed, {failed} failed, {skipped} skipped")
     }
 }
 
@@ -173,17 +214,17 @@ mod tests {
 
     #[test]
     fn the_last_line_counts_steps_and_every_test_left_out() {
-        let mut report = Report::default();
-        assert!(report.step("a", |_| Ok(Done::Passed(String::new()))));
-        assert!(report.step("b", |notes| {
+        let report = Report::start();
+        assert!(report.run(Step::new("a", |_| Ok(Done::Passed(String::new())))));
+        assert!(report.run(Step::new("b", |notes| {
             notes.line("SKIPPED: no root");
             Ok(Done::Passed("kept 2/2".into()))
-        }));
-        assert!(!report.step("c", |_| Ok(Done::Skipped("not installed".into()))));
-        assert!(!report.step("d", |notes| {
+        })));
+        assert!(!report.run(Step::new("c", |_| Ok(Done::Skipped("not installed".into())))));
+        assert!(!report.run(Step::new("d", |notes| {
             (0..=LAST_LINES).for_each(|i| notes.line(&format!("line {i}")));
             bail!("broken")
-        }));
+        })));
         let text = report.to_string();
         assert!(text.contains("FAILED: d: broken\n    line 1\n"), "{text}");
         assert!(text.contains("SKIPPED: b: no root"), "{text}");

@@ -1,9 +1,9 @@
-//! Every event that an operator can see has a paragraph in `docs/events.md`, and no other has.
+//! Every event that an operator can see has a paragraph in `docs/reference/events.md`, and no other has.
 
 use super::Source;
 use std::collections::BTreeMap;
 
-const DOCUMENT: &str = "docs/events.md";
+const DOCUMENT: &str = "docs/reference/events.md";
 const PREFIX: &str = "TANDEM-";
 
 /// Compares the events in Rust sources with the headings of the document.
@@ -90,10 +90,13 @@ mod tests {
         let findings = check(&[code, bad]);
         assert_eq!(findings.len(), 2, "{findings:?}");
         assert!(findings[0].starts_with("node/src/a.rs:2: TANDEM-A "), "{findings:?}");
-        assert!(findings[1].starts_with("docs/events.md:1: "), "{findings:?}");
+        assert!(findings[1].starts_with("docs/reference/events.md:1: "), "{findings:?}");
 
         let code = source("node/src/a.rs", "info!(event = \"TANDEM-A\");");
         let empty = source(DOCUMENT, "## TANDEM-A\n\n## Other\nText.\n");
-        assert_eq!(check(&[code, empty]), ["docs/events.md:1: TANDEM-A has a heading but no text"]);
+        assert_eq!(
+            check(&[code, empty]),
+            ["docs/reference/events.md:1: TANDEM-A has a heading but no text"]
+        );
     }
 }

@@ -1,13 +1,13 @@
 //! Every crate that reads octets of others has a fuzz target, and every target is complete.
 
 use super::Source;
-use super::arrows::Crate;
+use super::crates::Crate;
 
 const LIBRARY: &str = "fuzz/src/lib.rs";
 const MANIFEST: &str = "fuzz/Cargo.toml";
 
 /// These read only what the lab itself has sent.
-const TOOLS: &[&str] = &["chaos-tests", "xtask", "cli"];
+const TOOLS: &[&str] = &["chaos-tests", "xtask", "cli", "fuzz"];
 
 /// Looks for decoders without target, and for targets without binary or corpus.
 pub(crate) fn check(files: &[Source], crates: &[Crate]) -> Vec<String> {
@@ -74,7 +74,7 @@ fn targets(library: &Source) -> Vec<(usize, &str)> {
 
 #[cfg(test)]
 mod tests {
-    use super::super::arrows::crates;
+    use super::super::crates::crates;
     use super::super::source;
     use super::*;
     use serde_json::json;

@@ -1,10 +1,10 @@
-//! Every metric that a node emits is described in `docs/metrics.md`, and no other is; dashboard and alerts name no metric
+//! Every metric that a node emits is described in `docs/reference/metrics.md`, and no other is; dashboard and alerts name no metric
 //! that nobody emits.
 
 use super::Source;
 use std::collections::BTreeMap;
 
-const DOCUMENT: &str = "docs/metrics.md";
+const DOCUMENT: &str = "docs/reference/metrics.md";
 const PREFIX: &str = "tandem_";
 /// Where metrics are emitted.
 const EMITTERS: &[&str] = &["management/src/metrics.rs", "management/src/metrics/"];
@@ -85,8 +85,8 @@ mod tests {
         assert_eq!(
             check(&[code, page, board]),
             [
-                "management/src/metrics.rs:2: tandem_new has no row in docs/metrics.md",
-                "docs/metrics.md:3: no node emits tandem_gone",
+                "management/src/metrics.rs:2: tandem_new has no row in docs/reference/metrics.md",
+                "docs/reference/metrics.md:3: no node emits tandem_gone",
                 "deploy/prometheus/a.yml:1: no node emits tandem_wrong_total",
             ]
         );

@@ -1,4 +1,4 @@
-//! Which crate may depend on which: `docs/ARCHITECTURE.md`, "Folders".
+//! Which crate may depend on which: `docs/internals/architecture.md`, "Folders".
 
 use anyhow::{Context as _, Result};
 use serde_json::Value;
@@ -36,7 +36,12 @@ const ALLOWED: &[(&str, &[&str])] = &[
 const STOREYS: &[(&str, &[&str])] = &[
     ("gateway", &["model", "dataplane", "raft-store", "api"]),
     ("management", &["model", "dataplane", "raft-store", "api", "gateway"]),
-    ("node", &["model", "dataplane", "raft-store", "api", "gateway", "management", "console"]),
+    ("server", &["model", "dataplane", "raft-store", "api", "gateway", "management"]),
+    (
+        "node",
+        &["model", "dataplane", "raft-store", "api", "gateway", "management", "server", "console"],
+    ),
+    ("fuzz", &["model", "raft-store"]),
     ("chaos-tests", &["model", "dataplane", "raft-store", "api"]),
 ];
 
@@ -90,7 +95,7 @@ pub(crate) fn check(crates: &[Crate]) -> Vec<String> {
             if !allowed {
                 findings.push(format!(
                     "{manifest}: {name} must not depend on {used}; the allowed arrows are in \
-                     docs/ARCHITECTURE.md and xtask/src/tidy/arrows.rs"
+                     docs/internals/architecture.md and xtask/src/tidy/crates.rs"
                 ));
             }
         }
@@ -139,6 +144,8 @@ mod tests {
             ("console", "management", false, false),
             ("management", "gateway", false, true),
             ("gateway", "management", false, false),
+            ("server", "management", false, true),
+            ("management", "server", false, false),
             ("gateway", "dhcp", false, true),
             ("cli", "management", true, false),
             ("cli", "management", false, false),

@@ -1,0 +1,29 @@
+//! `cargo xtask dev`: one node with a simulated data plane, without root.
+
+use crate::debian;
+use crate::host::Chatter;
+use crate::lab::{self, Profile};
+use anyhow::Result;
+use std::process::ExitCode;
+
+/// Flags of `dev`.
+#[derive(clap::Args)]
+pub(crate) struct Options {
+    /// Number of simulated subscriber sessions.
+    #[arg(long, value_name = "N", default_value_t = 200)]
+    sessions: u32,
+    /// More flags for `bngd dev`: --listen, --data-dir, --password.
+    #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
+    flags: Vec<String>,
+}
+
+/// Builds the daemon and runs it in place of this process.
+///
+/// # Errors
+/// When the build fails, or packages are missing; the message has the command that installs them.
+pub(crate) fn run(options: &Options) -> Result<ExitCode> {
+    let lab = lab::build(&[debian::BUILD], Profile::Debug, Chatter::Stdout)?;
+    let mut bngd = std::process::Command::new(lab.with_file_name("bngd"));
+    bngd.args(["dev", "--sessions", &options.sessions.to_string()]).args(&options.flags);
+    lab::start(bngd, false)
+}

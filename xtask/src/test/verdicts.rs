@@ -1,0 +1,194 @@
+//! Pass criteria of the labs, applied to the line of JSON that each prints last.
+
+use super::report::Done;
+use anyhow::{Context as _, Result, ensure};
+use serde_json::Value;
+
+fn number(value: &Value, pointer: &str) -> Result<f64> {
+    let found = value.pointer(pointer).and_then(Value::as_f64);
+    found.with_context(|| format!("no number at {pointer} in {value}"))
+}
+
+pub(super) fn demo(value: &Value) -> Result<Done> {
+    let sessions = number(value, "/sessions/pppoe")? + number(value, "/sessions/dhcp")?;
+    let (kept, owners) = (number(value, "/kept")?, number(value, "/owners_on_wire_max")?);
+    ensure!(kept >= sessions, "kept {kept} of {sessions} sessions");
+    ensure!((1.0..2.0).contains(&owners), "{owners} owners on the wire at one time");
+    let kill = (number(value, "/gap_ms/kill/p50")?, number(value, "/gap_ms/kill/max")?);
+    let planned = (number(value, "/gap_ms/planned/p50")?, number(value, "/gap_ms/planned/max")?);
+    Ok(Done::Passed(format!(
+        "kept {kept}/{sessions}, gap p50/max: kill {}/{} ms, planned {}/{} ms",
+        kill.0, kill.1, planned.0, planned.1
+    )))
+}
+
+pub(super) fn access(value: &Value) -> Result<Done> {
+    let [ok, failed, skipped] =
+        [number(value, "/ok")?, number(value, "/failed")?, number(value, "/skipped")?];
+    ensure!(failed < 1.0, "{failed} checks failed");
+    ensure!(ok >= 1.0, "nothing was checked");
+    Ok(Done::Passed(format!("{ok} checks, {skipped} skipped, {} s", number(value, "/seconds")?)))
+}
+
+pub(super) fn policy(value: &Value) -> Result<Done> {
+    let checks = value.get("checks").and_then(Value::as_array).context("no checks")?;
+    let (failed, owners) = (number(value, "/failed")?, number(value, "/owners_on_wire_max")?);
+    ensure!(!checks.is_empty() && failed < 1.0, "{failed} of {} checks failed", checks.len());
+    ensure!((1.0..2.0).contains(&owners), "{owners} owners on the wire at one time");
+    Ok(Done::Passed(format!("{} checks before and after a takeover", checks.len())))
+}
+
+pub(super) fn radius(value: &Value) -> Result<Done> {
+    if let Some(reason) = value.get("skipped").and_then(Value::as_str) {
+        return Ok(Done::Skipped(reason.to_owned()));
+    }
+    let checks = value.get("checks").and_then(Value::as_array).context("no checks")?;
+    let failed = number(value, "/failed")?;
+    ensure!(!checks.is_empty() && failed < 1.0, "{failed} of {} checks failed", checks.len());
+    Ok(Done::Passed(format!("{} checks with FreeRADIUS", checks.len())))
+}
+
+pub(super) fn storm(value: &Value) -> Result<Done> {
+    let [clients, leaders, owners] = [
+        number(value, "/clients")?,
+        number(value, "/leader_changes")?,
+        number(value, "/owner_changes")?,
+    ];
+    let is_judged = value.get("changes_judged") != Some(&Value::Bool(false));
+    ensure!(!is_judged || leaders + owners < 1.0, "{leaders} changes of leader, {owners} of owner");
+    let (dial, redial) = (number(value, "/dial/per_s")?, number(value, "/redial/per_s")?);
+    Ok(Done::Passed(format!("{clients} at once: {dial} logins/s, {redial} when dialling anew")))
+}
+
+pub(super) fn setup(value: &Value) -> Result<Done> {
+    let (pppoe, dhcp) = (number(value, "/pppoe_per_s")?, number(value, "/dhcp_per_s")?);
+    ensure!(
+        pppoe >= 1.0 && dhcp >= 1.0,
+        "{pppoe} PPPoE logins and {dhcp} DHCP exchanges per second"
+    );
+    Ok(Done::Passed(format!("{pppoe} PPPoE logins/s, {dhcp} DHCP exchanges/s by perfdhcp")))
+}
+
+pub(super) fn chaos(value: &Value) -> Result<Done> {
+    let (faults, violations) = (number(value, "/faults")?, number(value, "/violations")?);
+    let seed = value.get("seed").context("no seed")?;
+    ensure!(violations < 1.0, "{violations} violations with seed {seed}");
+    ensure!(faults >= 1.0, "nothing was struck with seed {seed}");
+    let recovery = number(value, "/recovery_ms/max")?;
+    let skipped = value.get("skipped").and_then(Value::as_object).cloned().unwrap_or_default();
+    let without = match skipped.keys().map(String::as_str).collect::<Vec<_>>().join(", ") {
+        none if none.is_empty() => none,
+        kinds => format!(", without {kinds}"),
+    };
+    let text = format!("{faults} faults{without}, recovery at most {recovery} ms, seed {seed}");
+    Ok(Done::Passed(text))
+}
+
+pub(super) fn install(value: &Value) -> Result<Done> {
+    if let Some(reason) = value.get("skipped").and_then(Value::as_str) {
+        return Ok(Done::Skipped(format!("packed, but not installed: {reason}")));
+    }
+    let (machines, kept) = (number(value, "/machines")?, number(value, "/kept")?);
+    ensure!(kept >= 1.0, "no session was kept");
+    Ok(Done::Passed(format!("{machines} machines with systemd, {kept} sessions kept")))
+}
+
+pub(super) fn interrupted(value: &Value) -> Result<Done> {
+    let times = number(value, "/interrupted")?;
+    ensure!(times >= 1.0, "nothing was interrupted");
+    Ok(Done::Passed(format!("{times} interrupted labs left nothing behind")))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use serde_json::json;
+
+    #[test]
+    fn a_demo_that_lost_a_session_or_showed_two_owners_fails() {
+        let line = |kept: u32, owners: u32| {
+            let gap = json!({"p50": 12.5, "max": 40});
+            json!({"sessions": {"pppoe": 2, "dhcp": 3}, "kept": kept,
+                   "gap_ms": {"kill": gap, "planned": gap}, "owners_on_wire_max": owners})
+        };
+        let good = demo(&line(5, 1)).unwrap();
+        let Done::Passed(text) = good else { panic!("skipped") };
+        assert!(text.starts_with("kept 5/5, gap p50/max: kill 12.5/40 ms"), "{text}");
+        for (kept, owners) in [(4, 1), (5, 2), (5, 0)] {
+            assert!(demo(&line(kept, owners)).is_err(), "kept {kept}, {owners} owners");
+        }
+        assert!(demo(&json!({})).is_err());
+    }
+
+    #[test]
+    fn a_policy_run_with_a_failed_check_or_none_fails() {
+        let line = |failed: u32, owners: u32, checks: usize| {
+            let row = json!({"check": "x", "before": "ok", "after": "ok"});
+            json!({"checks": vec![row; checks], "failed": failed, "owners_on_wire_max": owners})
+        };
+        let good = policy(&line(0, 1, 9)).unwrap();
+        assert!(
+            matches!(good, Done::Passed(text) if text.starts_with("9 checks before and after"))
+        );
+        for (failed, owners, checks) in [(1, 1, 9), (0, 2, 9), (0, 1, 0)] {
+            assert!(policy(&line(failed, owners, checks)).is_err());
+        }
+    }
+
+    #[test]
+    fn a_storm_that_moved_the_leader_or_the_owner_fails() {
+        let line = |leaders: u32, owners: u32| {
+            let round = json!({"per_s": 900});
+            json!({"clients": 5000, "leader_changes": leaders, "owner_changes": owners,
+                   "dial": round, "redial": round})
+        };
+        assert!(storm(&line(0, 0)).is_ok());
+        assert!(storm(&line(1, 0)).is_err());
+        assert!(storm(&line(0, 1)).is_err());
+    }
+
+    #[test]
+    fn a_radius_run_without_freeradius_is_skipped_and_one_without_checks_fails() {
+        let skipped = radius(&json!({"skipped": "no freeradius"})).unwrap();
+        assert!(matches!(skipped, Done::Skipped(text) if text == "no freeradius"));
+        let check = json!({"check": "x", "error": null});
+        assert!(radius(&json!({"checks": [check], "failed": 0})).is_ok());
+        assert!(radius(&json!({"checks": [check], "failed": 1})).is_err());
+        assert!(radius(&json!({"checks": [], "failed": 0})).is_err());
+    }
+
+    #[test]
+    fn chaos_with_a_violation_or_without_a_fault_fails() {
+        let line = |faults: u32, violations: u32| json!({"seed": u64::MAX, "faults": faults, "violations": violations, "recovery_ms": {"p50": 1, "max": 2}});
+        let good = chaos(&line(9, 0)).unwrap();
+        assert!(matches!(good, Done::Passed(text) if text.ends_with("seed 18446744073709551615")));
+        let mut without = line(9, 0);
+        without["skipped"] = json!({"clock": "the package libfaketime is missing"});
+        let passed = chaos(&without).unwrap();
+        assert!(
+            matches!(passed, Done::Passed(text) if text.starts_with("9 faults, without clock, recovery"))
+        );
+        assert!(chaos(&line(9, 1)).is_err());
+        assert!(chaos(&line(0, 0)).is_err());
+    }
+
+    #[test]
+    fn a_run_of_the_access_lab_with_a_failed_check_or_without_any_fails() {
+        let line =
+            |ok: u32, failed: u32| json!({"ok": ok, "failed": failed, "skipped": 1, "seconds": 60});
+        let passed = access(&line(40, 0)).unwrap();
+        assert!(matches!(passed, Done::Passed(text) if text == "40 checks, 1 skipped, 60 s"));
+        assert!(access(&line(40, 1)).is_err());
+        assert!(access(&line(0, 0)).is_err());
+    }
+
+    #[test]
+    fn an_install_that_could_not_be_tried_counts_as_skipped() {
+        let skipped = install(&json!({"skipped": "no systemd"})).unwrap();
+        assert!(matches!(skipped, Done::Skipped(text) if text.ends_with("no systemd")));
+        let good = install(&json!({"machines": 3, "kept": 2})).unwrap();
+        assert!(matches!(good, Done::Passed(_)));
+        assert!(install(&json!({"machines": 3, "kept": 0})).is_err());
+        assert!(install(&json!({})).is_err());
+    }
+}
