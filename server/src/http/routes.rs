@@ -1,16 +1,36 @@
-//! Paths of the API: each comes, with its document, from the attribute of one function.
+//! Route registration. A handler's `#[utoipa::path]` attribute supplies both its route and its OpenAPI description.
 
 use crate::http::router::App;
 use axum::Router;
 use axum::extract::Request;
 use axum::handler::Handler;
-use axum::response::IntoResponse;
+use axum::response::{IntoResponse, Response};
 use axum::routing::{MethodFilter, Route, on};
+use futures::future::BoxFuture;
 use std::convert::Infallible;
+use std::sync::Arc;
 use tower::{Layer, Service};
 use utoipa::openapi::OpenApi;
 
-/// Functions with the paths under which they answer, and what the document says of them.
+/// A type-erased handler. axum instantiates its service stack for each handler type; with this one type for all
+/// handlers, the stack is compiled once instead of some 650 times.
+#[derive(Clone)]
+pub(crate) struct BoxedHandler(Arc<dyn Fn(Request, App) -> BoxFuture<'static, Response> + Send + Sync>);
+
+/// Erases the type of a handler.
+pub(crate) fn boxed<H: Handler<T, App>, T>(handler: H) -> BoxedHandler {
+    BoxedHandler(Arc::new(move |request, app| Box::pin(handler.clone().call(request, app))))
+}
+
+impl Handler<Self, App> for BoxedHandler {
+    type Future = BoxFuture<'static, Response>;
+
+    fn call(self, request: Request, app: App) -> Self::Future {
+        (self.0)(request, app)
+    }
+}
+
+/// A router and the OpenAPI document of its operations.
 #[derive(Default)]
 pub(crate) struct Routes {
     pub(crate) router: Router<App>,
@@ -18,32 +38,32 @@ pub(crate) struct Routes {
 }
 
 impl Routes {
-    /// One function, at the path and method of its document.
-    pub(crate) fn one<H, T>(document: OpenApi, function: H) -> Self
-    where
-        H: Handler<T, App>,
-        T: 'static,
-    {
-        let (path, item) =
-            document.paths.paths.first_key_value().expect("an attribute names a path");
-        let method = [
-            (&item.get, MethodFilter::GET),
-            (&item.post, MethodFilter::POST),
-            (&item.put, MethodFilter::PUT),
-            (&item.delete, MethodFilter::DELETE),
-        ];
-        let method = method.into_iter().find(|(operation, _)| operation.is_some());
-        let (_, method) = method.expect("an attribute names one of these methods");
-        Self { router: Router::new().route(path, on(method, function)), document }
+    /// Routes each operation of `document` to the handler whose name is its `operationId`.
+    pub(crate) fn new(document: OpenApi, handlers: &[(&str, BoxedHandler)]) -> Self {
+        let mut router = Router::new();
+        for (path, item) in &document.paths.paths {
+            let operations = [
+                (&item.get, MethodFilter::GET),
+                (&item.post, MethodFilter::POST),
+                (&item.put, MethodFilter::PUT),
+                (&item.delete, MethodFilter::DELETE),
+            ];
+            for (operation, method) in operations {
+                let Some(id) = operation.as_ref().and_then(|o| o.operation_id.as_deref()) else { continue };
+                let (_, handler) = handlers.iter().find(|(name, _)| *name == id).expect("an operationId is its function's name");
+                router = router.route(path, on(method, handler.clone()));
+            }
+        }
+        Self { router, document }
     }
 
-    /// Both, in this order.
+    /// Appends the routes of `other`.
     pub(crate) fn merge(mut self, other: Self) -> Self {
         self.document.merge(other.document);
         Self { router: self.router.merge(other.router), document: self.document }
     }
 
-    /// The same behind a layer.
+    /// Wraps all routes in a middleware layer.
     pub(crate) fn layer<L>(self, layer: L) -> Self
     where
         L: Layer<Route> + Clone + Send + Sync + 'static,
@@ -56,18 +76,16 @@ impl Routes {
     }
 }
 
-/// [`Routes`] of functions with the attribute `#[utoipa::path]`.
+/// Builds [`Routes`] from functions that have the attribute `#[utoipa::path]`.
 macro_rules! routes {
-    ($($function:ident),+ $(,)?) => {
-        $crate::http::routes::Routes::default()$(.merge({
-            #[derive(utoipa::OpenApi)]
-            #[openapi(paths($function))]
-            struct Documented;
-            $crate::http::routes::Routes::one(
-                <Documented as utoipa::OpenApi>::openapi(),
-                $function,
-            )
-        }))+
-    };
+    ($($function:ident),+ $(,)?) => {{
+        #[derive(utoipa::OpenApi)]
+        #[openapi(paths($($function),+))]
+        struct Document;
+        $crate::http::routes::Routes::new(
+            <Document as utoipa::OpenApi>::openapi(),
+            &[$((stringify!($function), $crate::http::routes::boxed($function))),+],
+        )
+    }};
 }
 pub(crate) use routes;
