@@ -132,7 +132,7 @@ pub fn run(args: &ForwardArgs) -> Result<()> {
 }
 
 fn measure(args: &ForwardArgs) -> Result<Report> {
-    hide(netns::NAMES)?;
+    hide(crate::lab::netns::NAMES)?;
     let none: Option<&str> = None;
     mount(Some("bpf"), BPF_FS, Some("bpf"), MsFlags::empty(), none)
         .with_context(|| format!("cannot mount {BPF_FS}"))?;
