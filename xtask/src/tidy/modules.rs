@@ -17,11 +17,24 @@ struct Folder {
 
 const FOLDERS: &[Folder] = &[
     Folder { krate: "gateway", name: "cluster", uses: &[] },
-    Folder { krate: "gateway", name: "subscribers", uses: &[] },
-    Folder { krate: "gateway", name: "kernel", uses: &[] },
-    Folder { krate: "gateway", name: "routing", uses: &[] },
-    Folder { krate: "gateway", name: "vpn", uses: &[] },
     Folder { krate: "gateway", name: "services", uses: &[] },
+    Folder { krate: "gateway", name: "subscribers", uses: &[] },
+    Folder { krate: "gateway", name: "vpn", uses: &["services"] },
+    Folder { krate: "gateway", name: "routing", uses: &["vpn"] },
+    Folder { krate: "gateway", name: "kernel", uses: &["routing", "subscribers", "vpn"] },
+    Folder { krate: "dataplane", name: "sys", uses: &[] },
+    Folder { krate: "dataplane", name: "interfaces", uses: &["sys"] },
+    Folder { krate: "dataplane", name: "routing", uses: &["sys", "interfaces"] },
+    Folder { krate: "dataplane", name: "fast_path", uses: &["sys", "interfaces", "routing"] },
+    Folder { krate: "dataplane", name: "ebpf", uses: &["interfaces", "fast_path"] },
+    Folder { krate: "dataplane", name: "qos", uses: &["sys", "interfaces", "ebpf"] },
+    Folder { krate: "dataplane", name: "netfilter", uses: &["sys", "interfaces", "ebpf"] },
+    Folder { krate: "dataplane", name: "nat", uses: &["sys", "ebpf", "netfilter"] },
+    Folder {
+        krate: "dataplane",
+        name: "kernel",
+        uses: &["sys", "interfaces", "routing", "fast_path", "ebpf", "qos", "netfilter", "nat"],
+    },
 ];
 
 /// Each module with the modules that it uses. A module is `name` at the crate root, or `folder::name`.
