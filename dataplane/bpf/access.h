@@ -3,7 +3,7 @@
 #ifndef TANDEM_ACCESS_H
 #define TANDEM_ACCESS_H
 
-#include "fast.h"
+#include "fast_path.h"
 
 #define ETHERTYPE_PPPOE_DISCOVERY 0x8863
 #define PPP_CONTROL_MIN 0x8000 /* RFC 1661 section 2 */

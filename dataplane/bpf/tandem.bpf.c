@@ -11,7 +11,7 @@
 #include "access.h"
 #include "common.h"
 #include "core.h"
-#include "fast.h"
+#include "fast_path.h"
 
 SEC("xdp")
 int access_xdp(struct xdp_md *ctx)

@@ -1,4 +1,6 @@
-use crate::overhead::Overhead;
+pub(crate) mod overhead;
+
+use crate::config::overhead::Overhead;
 use model::{
     Attachment, GroupId, Ipv4Net, Ipv4Range, Ipv6Net, MacAddr, NatBlock, NatPool, PortId, Rate,
     Session, SessionId, SessionKind, VlanSet,

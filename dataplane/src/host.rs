@@ -2,7 +2,7 @@
 //! changed.
 
 use crate::error::DataplaneError;
-use crate::tool::{HOSTNAMECTL, IP, TIMEDATECTL, VTYSH};
+use crate::sys::tool::{HOSTNAMECTL, IP, TIMEDATECTL, VTYSH};
 use serde::Deserialize;
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -420,5 +420,4 @@ pub fn disk(path: &std::path::Path) -> Option<(u64, u64)> {
 }
 
 #[cfg(test)]
-#[path = "host/tests.rs"]
 mod tests;

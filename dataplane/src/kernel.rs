@@ -1,34 +1,43 @@
-mod changing;
+mod access_ports;
+pub(crate) mod fast_path;
+mod firewall;
+mod host_routes;
+pub(crate) mod hotplug;
+mod maps_guard;
+pub(crate) mod policy;
+mod reconcile;
+pub(crate) mod repair;
+mod routes6;
 mod slots;
 
-use crate::abi::{self, GroupValue, VmacKey};
 use crate::config::{
     Config, Counters, Drift, GroupConfig, Services, SessionChange, SessionEntry, Shaper, Strangers,
 };
-use crate::conntrack::{self, Flow, Former};
-use crate::counts::Counts;
-use crate::devices::Devices;
-use crate::ebpf::free_others;
-use crate::ebpf::{self, Fences, Maps, Programs};
+use crate::diff::Difference;
+use crate::ebpf::abi::{self, GroupValue, VmacKey};
+use crate::ebpf::counters::Counts;
+use crate::ebpf::loader::free_others;
+use crate::ebpf::loader::{self, Fences, Maps, Programs};
+use crate::ebpf::map::{absent_is_fine, map_error};
+use crate::ebpf::nat_networks;
+use crate::ebpf::prefixes;
 use crate::error::DataplaneError;
-use crate::firewall::Loaded;
-use crate::flows;
-use crate::guard;
-use crate::interface::{Interfaces, Link};
-use crate::link::{self, Links};
-use crate::map::{absent_is_fine, map_error};
-use crate::mutex::lock;
+use crate::fast_path::ports::{Ways, takes_frames};
+use crate::fast_path::route_watcher::RouteNews;
+use crate::interfaces::devices::Devices;
+use crate::interfaces::settings::{Interfaces, Link};
+use crate::interfaces::setup::{self, Links};
 use crate::nat::{Nat, Sweeper};
-use crate::network6;
-use crate::nft::Nft;
-use crate::reconcile::{self, Difference};
-use crate::route::{Routes, Via};
-use crate::route_news::RouteNews;
-use crate::table::{Placed, Step, Table};
-use crate::tc::{self, Htb, Ports};
-use crate::ways::{Ways, takes_frames};
+use crate::netfilter::conntrack::{self, Flow, Former};
+use crate::netfilter::conntrack_limits;
+use crate::netfilter::nft::Nft;
+use crate::qos::{self, Htb, Ports};
+use crate::routing::pools::{Routes, Via};
+use crate::session_table::{Placed, Step, Table};
+use crate::sys::mutex::lock;
 use aya::programs::TcAttachType;
-use changing::Changing;
+use firewall::Loaded;
+use maps_guard::Changing;
 use model::{GroupId, Ipv6Net, PortId, SessionId, Tick};
 use slots::{restore_slots, slot_of};
 use std::collections::{BTreeMap, BTreeSet};
@@ -89,8 +98,8 @@ impl Kernel {
         let interfaces = Interfaces::open()?;
         let there = interfaces.there().await?;
         let devices = Devices::of(&cfg.access, cfg.core.as_deref(), &there)?;
-        let ebpf::Loaded { mut programs, mut maps, fences, counts, nat, route_changes } =
-            ebpf::load(&cfg.pin_dir)?;
+        let loader::Loaded { mut programs, mut maps, fences, counts, nat, route_changes } =
+            loader::load(&cfg.pin_dir)?;
         let slots = restore_slots(&maps)?;
         maps.forget_ports(&cfg.access, &devices)?;
         let all = devices.interfaces.keys().cloned().collect();
@@ -224,16 +233,18 @@ impl Kernel {
     /// Tells the programs which networks are translated, and to which; returns what was not so.
     pub(crate) fn guard(&self) -> Result<Drift, DataplaneError> {
         let groups = lock(&self.groups);
-        let wanted =
-            [guard::private(groups.values()), guard::public(groups.values(), &lock(&self.slots))];
+        let wanted = [
+            nat_networks::private(groups.values()),
+            nat_networks::public(groups.values(), &lock(&self.slots)),
+        ];
         drop(groups);
         let mut maps = self.change();
         let Maps { nat_networks, nat_public, .. } = &mut *maps;
         let mut drift = Drift::default();
         for (map, wanted) in [nat_networks, nat_public].into_iter().zip(&wanted) {
-            let held = guard::held(map)?;
+            let held = nat_networks::held(map)?;
             Difference::between(&held, wanted).count(&mut drift);
-            guard::change(map, &held, wanted)?;
+            nat_networks::change(map, &held, wanted)?;
         }
         Ok(drift)
     }
@@ -283,7 +294,7 @@ impl Kernel {
     pub(crate) async fn repair_attachments(&self) -> Result<u64, DataplaneError> {
         let mut repaired = 0;
         for (interface, program, direction) in attachments(&self.cfg) {
-            if !tc::is_attached(interface, program, direction).await? {
+            if !qos::is_attached(interface, program, direction).await? {
                 lock(&self.programs).attach_tc(interface, program, direction)?;
                 repaired += 1;
             }
@@ -370,7 +381,7 @@ impl Kernel {
 
     fn remove_entries(&self, steps: &[Step]) -> Result<(), DataplaneError> {
         let mut maps = self.change();
-        network6::close(&mut maps, steps)?;
+        prefixes::close(&mut maps, steps)?;
         for Step { before, after } in steps {
             let Some(before) = before else { continue };
             let after = after.as_ref().map(|p| p.entry);
@@ -395,7 +406,7 @@ impl Kernel {
             let mut maps = self.change();
             maps.down.insert(r.down_key, r.down, 0).map_err(map_error("sessions_down"))?;
             maps.up.insert(r.up_key, r.up, 0).map_err(map_error("sessions_up"))?;
-            network6::open(&mut maps, &after.entry)?;
+            prefixes::open(&mut maps, &after.entry)?;
         }
         Ok(())
     }
@@ -444,7 +455,7 @@ impl Kernel {
         if self.is_tracked() || flows.len() == limit {
             return Ok(flows);
         }
-        let tracked = flows::tracked_flows().map_or(0, |(now, _)| now);
+        let tracked = conntrack_limits::tracked_flows().map_or(0, |(now, _)| now);
         let passed = offset.saturating_sub(usize::try_from(tracked).unwrap_or(0));
         flows.extend(self.nat.flows(passed, limit - flows.len())?);
         Ok(flows)
@@ -494,7 +505,7 @@ impl Kernel {
         results.push(Htb::run(&script).await);
         // Removing the last pin of an XDP link detaches it.
         results.push(
-            ebpf::remove_pins(&self.cfg.pin_dir)
+            loader::remove_pins(&self.cfg.pin_dir)
                 .map_err(|source| DataplaneError::BpfFs { path: self.cfg.pin_dir.clone(), source }),
         );
         results.into_iter().collect()
@@ -526,7 +537,7 @@ pub(crate) fn hook(
             programs.attach_tc(interface, program, direction)?;
         }
     }
-    link::prepare_host()?;
+    setup::prepare_host()?;
     for interface in cfg.access_interfaces().filter(|name| names.contains(*name)) {
         links.prepare_access(interface)?;
     }
@@ -563,7 +574,7 @@ pub(crate) async fn open_shaper(cfg: &Config) -> Result<Option<Htb>, DataplaneEr
 fn restore_table(maps: &Maps, slots: &BTreeMap<GroupId, u8>) -> Result<Table, DataplaneError> {
     let groups: BTreeMap<u8, GroupId> = slots.iter().map(|(&g, &s)| (s, g)).collect();
     let mut networks6: BTreeMap<[u8; 4], Vec<Ipv6Net>> = BTreeMap::new();
-    for (net, address) in network6::held(maps)? {
+    for (net, address) in prefixes::held(maps)? {
         networks6.entry(address).or_default().push(net);
     }
     let mut found: Vec<Placed> = Vec::new();

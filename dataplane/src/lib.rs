@@ -5,93 +5,58 @@
 //! check, and the anti-spoofing of subscribers, happen per packet in `bpf/tandem.bpf.c`; the daemon
 //! only writes maps. Everything is pinned, so the daemon may stop and start without touching traffic.
 
-#[expect(unsafe_code, reason = "declares plain map layouts for the loader")]
-mod abi;
-mod clock;
 mod config;
-mod conntrack;
-#[expect(unsafe_code, reason = "memory that is shared with the programs")]
-mod counts;
-mod devices;
+mod diff;
 mod ebpf;
 mod error;
-mod fast;
-mod firewall;
-mod flows;
-mod follow;
-mod guard;
+mod fast_path;
 pub mod host;
-mod interface;
+mod interfaces;
 mod kernel;
-mod link;
-mod map;
-mod mend;
-mod monitor;
-mod mutex;
 mod nat;
-mod netlink;
-mod network6;
-mod nft;
-#[expect(unsafe_code, reason = "one system call that no dependency wraps")]
-mod ntp;
-mod observe;
-mod overhead;
-mod own_route;
-mod packet;
-mod policy;
-mod ports;
-#[expect(unsafe_code, reason = "one system call that no dependency wraps")]
-mod priority;
-mod reconcile;
-mod route;
-mod route6;
-mod route_news;
-mod rtnl;
+mod netfilter;
+mod qos;
+mod routing;
+mod session_table;
 mod simulated;
-mod static_route;
-mod steering;
-#[expect(unsafe_code, reason = "system calls that no dependency wraps")]
 mod sys;
-mod table;
-mod tc;
-mod tool;
-pub mod uplinks;
-mod ways;
-pub mod wireguard;
 
-pub use clock::boottime_now;
+pub use config::overhead::{Encoding, Overhead};
 pub use config::{
     AccessPort, Config, Counters, Door, Drift, GroupConfig, Ipv6Route, Networks6, PoolRoute,
     Services, SessionChange, SessionEntry, Shaper, Strangers, XdpMode,
 };
-pub use conntrack::Flow;
-pub use conntrack::log::{PacketLog, Seen};
-pub use devices::check_interfaces;
+pub use ebpf::fence_view::FenceView;
 pub use error::DataplaneError;
-pub use fast::Forwarding;
-pub use firewall::{FirewallText, Hits, RuleHits, firewall_text};
-pub use flows::tracked_flows;
-pub use follow::{LinkEvents, LinkNews};
-pub use interface::{Bond, Interfaces, InterfacesSet, Joins, Link};
-pub use mend::Mended;
-pub use monitor::{Monitor, Taken};
+pub use interfaces::devices::check_interfaces;
+pub use interfaces::rps::spread_first_queue;
+pub use interfaces::settings::{Bond, Interfaces, InterfacesSet, Joins, Link};
+pub use interfaces::wireguard;
+pub use kernel::fast_path::Forwarding;
+pub use kernel::hotplug::{LinkEvents, LinkNews};
+pub use kernel::policy::UnknownSource;
+pub use kernel::repair::Mended;
 pub use nat::{Mapping, MappingsAt};
-pub use ntp::clock_is_synchronised;
-pub use observe::FenceView;
-pub use overhead::{Encoding, Overhead};
-pub use packet::{Adverts, PacketSocket, Received};
-pub use policy::UnknownSource;
-pub use priority::raise_thread_priority;
-pub use static_route::{ELSEWHERE_TABLE, RoutesSet, STATIC_ROUTE_PROTOCOL, StaticRoutes};
-pub use steering::spread_first_queue;
-pub use tc::Shaped;
-pub use tool::{Tool, VTYSH};
+pub use netfilter::conntrack::Flow;
+pub use netfilter::conntrack::log::{PacketLog, Seen};
+pub use netfilter::conntrack_limits::tracked_flows;
+pub use netfilter::firewall::{FirewallText, Hits, RuleHits, firewall_text};
+pub use qos::Shaped;
+pub use routing::static_routes::{ELSEWHERE_TABLE, RoutesSet, StaticRoutes};
+pub use routing::uplinks;
+pub use sys::clock::boottime_now;
+pub use sys::monitor::{Monitor, Taken};
+pub use sys::ntp::clock_is_synchronised;
+pub use sys::packet::{Adverts, PacketSocket, Received};
+pub use sys::priority::raise_thread_priority;
+pub use sys::rtnl::STATIC_ROUTE_PROTOCOL;
+pub use sys::tool::{Tool, VTYSH};
 
 use kernel::Kernel;
 use model::firewall::{ClusterAccess, Firewall};
 use model::{Ban, GroupId, PortId, Session, SessionId, Tick, UnixMs};
-use mutex::lock;
 use simulated::Simulated;
+use sys::mutex::lock;
 
 /// The data plane of one node: a handle that may be shared between tasks.
 #[derive(Debug)]
@@ -369,6 +334,15 @@ impl Dataplane {
         match &self.inner {
             Inner::Kernel(k) => k.raise_counters(id, by),
             Inner::Simulated(s) => s.raise_counters(id, by),
+        }
+    }
+
+    /// Returns what holds a session to its rates; `None` for one that has none, or is not programmed.
+    #[must_use]
+    pub fn shaped(&self, id: SessionId) -> Option<Shaped> {
+        match &self.inner {
+            Inner::Kernel(k) => Shaped::of(lock(&k.table).get(id)?, k.cfg.shaper, k.htb),
+            Inner::Simulated(s) => Shaped::of(&s.placed(id)?, Shaper::Policer, None),
         }
     }
 

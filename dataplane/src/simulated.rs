@@ -1,8 +1,8 @@
 use crate::config::{Counters, Drift, GroupConfig, SessionChange, SessionEntry};
 use crate::error::DataplaneError;
-use crate::policy::{self, BanTable};
-use crate::table::Changes;
-use crate::table::{Placed, Table};
+use crate::kernel::policy::{self, BanTable};
+use crate::session_table::Changes;
+use crate::session_table::{Placed, Table};
 use model::{Ban, GroupId, SessionId, Tick};
 use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};

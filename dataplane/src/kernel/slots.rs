@@ -1,9 +1,9 @@
 //! Each group has a slot in the maps; its number is in the kernel and outlives the daemon.
 
-use crate::abi::GROUPS_MAX;
-use crate::ebpf::Maps;
+use crate::ebpf::abi::GROUPS_MAX;
+use crate::ebpf::loader::Maps;
+use crate::ebpf::map::map_error;
 use crate::error::DataplaneError;
-use crate::map::map_error;
 use model::GroupId;
 use std::collections::BTreeMap;
 

@@ -1,6 +1,6 @@
 //! Many entries of a hash map by one system call: `BPF_MAP_LOOKUP_BATCH`, Linux 5.6.
 
-use crate::abi::{EndKey, MappingValue};
+use crate::ebpf::abi::{EndKey, MappingValue};
 use aya::Pod;
 use aya::maps::MapData;
 use std::io;

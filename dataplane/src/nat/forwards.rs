@@ -1,10 +1,10 @@
 //! Outside ports that operators' rules translate: no subscriber gets them, and what comes to them goes to the stack.
 
-use crate::abi::EndKey;
-use crate::ebpf::Maps;
+use crate::ebpf::abi::EndKey;
+use crate::ebpf::loader::Maps;
+use crate::ebpf::map::absent_is_fine;
+use crate::ebpf::map::map_error;
 use crate::error::DataplaneError;
-use crate::map::absent_is_fine;
-use crate::map::map_error;
 use ipnet::Ipv4Net;
 use model::firewall::{
     Addresses, Firewall, IpNet, NamedSet, NatRule, Place, PortRange, Ports, Protocol, Translation,

@@ -1,7 +1,7 @@
 //! Clears away entries that are over: the programs take no notice of them, but they take room.
 
 use super::{Nat, OPEN, PRESSED, PRESSED_LONG, idle_max, tick};
-use crate::abi::{EndKey, MappingValue};
+use crate::ebpf::abi::{EndKey, MappingValue};
 use crate::error::DataplaneError;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;

@@ -3,17 +3,18 @@
 #![expect(clippy::unwrap_used, reason = "a test; the lint only exempts functions marked as tests")]
 
 mod bonds;
-mod felt;
+mod conntrack_cleanup;
+mod drift_repair;
 mod firewall;
-mod former;
+mod flow_cache;
 mod forwarding;
 mod frame;
-mod interface_anew;
+mod interface_recreated;
 mod interfaces;
 mod ipsec;
 mod ipv6;
-mod known;
 mod lab;
+mod loaded_latency;
 mod nat;
 mod networkd;
 mod policy;
@@ -26,7 +27,6 @@ mod shared_port;
 mod silence;
 mod size;
 mod steering;
-mod taken;
 mod translation;
 mod uplinks;
 mod vlan_devices;

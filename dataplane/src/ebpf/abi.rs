@@ -1,0 +1,344 @@
+//! The map layouts of `bpf/common.h`, octet by octet, and their conversion from and to our types.
+
+use crate::config::{Networks6, PoolRoute, SessionEntry, Shaper};
+use crate::fast_path::ports::Ways;
+use crate::session_table::Placed;
+use aya::Pod;
+use model::{Attachment, MacAddr, NatBlock, PortId, Rate, SessionId, Vlans};
+use std::mem::size_of;
+use std::net::Ipv4Addr;
+
+/// Groups per node; the size of the fence array and of the slot in a packet mark.
+pub(crate) const GROUPS_MAX: usize = 64;
+/// A policer lets this much time of traffic through at once, before the rate binds.
+const POLICER_BURST_NS: u64 = 100_000_000;
+/// At slow rates the burst is at least this many octets, else TCP could not send a window.
+const POLICER_BURST_OCTETS_MIN: u64 = 10 * 1514;
+/// Largest packet where there is no PPPoE, in octets.
+const MTU_IPOE: u16 = 1500;
+/// Largest minor number of an HTB class, below the reserved 0xffff and the probe.
+pub(crate) const CLASS_INDEX_MAX: u32 = 0xfffd;
+
+pub(crate) const F_POLICE: u8 = 0x01;
+pub(crate) const F_CLASS: u8 = 0x02;
+pub(crate) const F_S_TAG: u8 = 0x04;
+pub(crate) const F_BLOCK: u8 = 0x08;
+pub(crate) const F_FAST: u8 = 0x10;
+
+// Flags of the core.
+pub(crate) const BY_SOURCE: u32 = 0x01;
+pub(crate) const BEHIND_RULES: u32 = 0x02;
+
+// Marks of packets: two bits of sign over slot, class flag and index of a session.
+pub(crate) const MARK_SIGN_MASK: u32 = 0xc000_0000;
+pub(crate) const MARK_SIGN: u32 = 0x4000_0000;
+pub(crate) const MARK_SLOT_SHIFT: u32 = 24;
+/// Of packets from the core that were translated.
+pub(crate) const MARK_SIGN_FLOW: u32 = 0x8000_0000;
+/// Of those whose flow began at another node.
+pub(crate) const MARK_HEARD: u32 = 0x0080_0000;
+/// Of fragments from the core, until they are in order.
+pub(crate) const MARK_PIECES: u32 = MARK_SIGN_FLOW;
+
+/// An entry is not at its own place.
+pub(crate) const M_MOVED: u8 = 0x01;
+/// Its flows began at another node.
+pub(crate) const M_HEARD: u8 = 0x04;
+
+/// Names of `enum drop_reason`, in its order. Dashboards depend on them: add, never rename.
+pub(crate) const DROP_REASONS: [&str; 18] = [
+    "no_session",
+    "spoofed_source",
+    "fence_shut",
+    "policed",
+    "malformed",
+    "other_mac",
+    "not_ipv4",
+    "no_group",
+    "foreign_frame",
+    "segment_offload",
+    "no_room",
+    "stale_flow",
+    "untranslated",
+    "banned",
+    "disallowed",
+    "link_local",
+    "no_mapping",
+    "no_port",
+];
+
+macro_rules! layout {
+    ($(#[$doc:meta])* $name:ident, $size:literal, { $($field:ident: $ty:ty),* $(,)? }) => {
+        $(#[$doc])*
+        #[repr(C)]
+        #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+        pub(crate) struct $name { $(pub(crate) $field: $ty),* }
+        const _: () = assert!(size_of::<$name>() == $size);
+        // SAFETY: repr(C), only integers and arrays of them, and by the assertion against the sum of
+        // the field sizes below without padding: every octet is initialized.
+        unsafe impl Pod for $name {}
+        const _: () = assert!(0 $(+ size_of::<$ty>())* == $size);
+    };
+}
+
+layout!(
+    /// `struct port`.
+    PortValue, 4, { port: u16, slot: u8, shared: u8 }
+);
+layout!(
+    /// `struct port_vlan`.
+    PortVlanKey, 8, { ifindex: u32, vlan: u32 }
+);
+layout!(
+    /// `struct group`.
+    GroupValue, 12, { vmac: [u8; 6], known: u8, pad: u8, id: u32 }
+);
+layout!(
+    /// `struct core`.
+    CoreValue, 8, { device: u32, flags: u32 }
+);
+layout!(
+    /// `struct vmac_key`.
+    VmacKey, 8, { mac: [u8; 6], pad: [u8; 2] }
+);
+layout!(
+    /// `struct up_key`.
+    UpKey, 20, {
+        port: u16, outer: u16, inner: u16, sid: u16, mac: [u8; 6], pad: u16, address: [u8; 4],
+    }
+);
+layout!(
+    /// `struct up_value`.
+    UpValue, 48, {
+        session: u64, nat_public: [u8; 4], nat_first: u16, nat_size: u16,
+        rate_bps: u64, burst_ns: u64, index: u32, address: [u8; 4],
+        port: u16, slot: u8, flags: u8, pad: [u8; 4],
+    }
+);
+layout!(
+    /// `struct down_value`.
+    DownValue, 64, {
+        session: u64, nat_public: [u8; 4], nat_first: u16, nat_size: u16,
+        rate_bps: u64, burst_ns: u64, index: u32, port: u16, outer: u16, inner: u16,
+        sid: u16, mac: [u8; 6], slot: u8, flags: u8, mtu: u16, pad: u16, device: u32, pad2: u32,
+    }
+);
+layout!(
+    /// `struct outside` and `struct inside`: an address and a port in network order.
+    EndKey, 8, { address: [u8; 4], port: [u8; 2], protocol: u8, pad: u8 }
+);
+layout!(
+    /// `struct mapping`.
+    MappingValue, 24, {
+        address: [u8; 4], port: [u8; 2], state: u8, flags: u8, session: u32, seen: u32,
+        far: [u8; 4], far_port: [u8; 2], told: u16,
+    }
+);
+layout!(
+    /// `struct told`.
+    ToldValue, 32, { outside: EndKey, mapping: MappingValue }
+);
+
+/// The entries of one session in both directions.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct SessionRecords {
+    pub(crate) up_key: UpKey,
+    pub(crate) up: UpValue,
+    pub(crate) down_key: [u8; 4],
+    pub(crate) down: DownValue,
+}
+
+/// Returns whether a session of this index and rate gets an HTB class.
+pub(crate) fn has_class(shaper: Shaper, index: u32, rate_bps: u64) -> bool {
+    shaper != Shaper::Policer && rate_bps != 0 && index <= CLASS_INDEX_MAX
+}
+
+fn rate_flags(shaper: Shaper, index: u32, rate_bps: u64) -> u8 {
+    if rate_bps == 0 {
+        0
+    } else if has_class(shaper, index, rate_bps) {
+        F_CLASS
+    } else {
+        F_POLICE
+    }
+}
+
+/// Returns how long the bucket may run ahead of the clock, in ns.
+fn burst_ns(rate_bps: u64) -> u64 {
+    match rate_bps {
+        0 => 0,
+        bps => POLICER_BURST_NS.max(POLICER_BURST_OCTETS_MIN * 8 * 1_000_000_000 / bps),
+    }
+}
+
+/// Returns the key under which frames of `entry` are found.
+pub(crate) fn up_key(entry: &SessionEntry) -> UpKey {
+    let Attachment { port, vlans, mac } = entry.attachment;
+    UpKey {
+        port: port.0,
+        outer: vlans.outer,
+        inner: vlans.inner,
+        sid: entry.pppoe_sid.unwrap_or(0),
+        mac: mac.0,
+        pad: 0,
+        address: if entry.pppoe_sid.is_some() { [0; 4] } else { entry.address.octets() },
+    }
+}
+
+/// Returns the map entries of a session of the group in `slot`.
+pub(crate) fn records(placed: &Placed, slot: u8, shaper: Shaper, ways: &Ways) -> SessionRecords {
+    let Placed { entry, index } = *placed;
+    let Attachment { port, vlans, mac } = entry.attachment;
+    let s_tag = if entry.s_tag { F_S_TAG } else { 0 };
+    let block = if entry.allowed { 0 } else { F_BLOCK };
+    let nat = entry.nat.map(|nat| (nat.public.octets(), nat.first_port, ports(&nat)));
+    let (nat_public, nat_first, nat_size) = nat.unwrap_or_default();
+    let [up_flags, down_flags] =
+        [entry.rate.up_bps, entry.rate.down_bps].map(|bps| rate_flags(shaper, index, bps));
+    // A class queues packets in the stack.
+    let fast = if up_flags != F_CLASS && ways.up.contains(&port.0) { F_FAST } else { 0 };
+    let device = ways.down.get(&port.0).filter(|_| down_flags != F_CLASS).copied().unwrap_or(0);
+    let mtu = if entry.pppoe_sid.is_some() { PoolRoute::MTU_PPPOE } else { MTU_IPOE };
+    SessionRecords {
+        up_key: up_key(&entry),
+        up: UpValue {
+            session: entry.id.0,
+            nat_public,
+            nat_first,
+            nat_size,
+            rate_bps: entry.rate.up_bps,
+            burst_ns: burst_ns(entry.rate.up_bps),
+            index,
+            address: entry.address.octets(),
+            port: port.0,
+            slot,
+            flags: up_flags | fast | block,
+            pad: [0; 4],
+        },
+        down_key: entry.address.octets(),
+        down: DownValue {
+            session: entry.id.0,
+            rate_bps: entry.rate.down_bps,
+            burst_ns: burst_ns(entry.rate.down_bps),
+            index,
+            port: port.0,
+            outer: vlans.outer,
+            inner: vlans.inner,
+            sid: entry.pppoe_sid.unwrap_or(0),
+            mac: mac.0,
+            slot,
+            flags: down_flags | s_tag | block,
+            nat_public,
+            nat_first,
+            nat_size,
+            mtu: entry.mtu.unwrap_or(mtu),
+            device,
+            ..DownValue::default()
+        },
+    }
+}
+
+/// How many ports a block has.
+fn ports(block: &NatBlock) -> u16 {
+    block.last_port.saturating_sub(block.first_port).saturating_add(1)
+}
+
+/// Returns the session that a former process programmed, from its downward entry; the upward rate, IPv6
+/// and the MTU are in other places and left empty.
+pub(crate) fn placed(address: [u8; 4], down: &DownValue, group: model::GroupId) -> Placed {
+    let entry = SessionEntry {
+        id: SessionId(down.session),
+        group,
+        attachment: Attachment {
+            port: PortId(down.port),
+            vlans: Vlans { outer: down.outer, inner: down.inner },
+            mac: MacAddr(down.mac),
+        },
+        address: Ipv4Addr::from(address),
+        networks6: Networks6::default(),
+        pppoe_sid: (down.sid != 0).then_some(down.sid),
+        mtu: None,
+        s_tag: down.flags & F_S_TAG != 0,
+        rate: Rate { down_bps: down.rate_bps, up_bps: 0 },
+        nat: (down.nat_size > 0).then(|| NatBlock {
+            public: Ipv4Addr::from(down.nat_public),
+            first_port: down.nat_first,
+            last_port: down.nat_first.saturating_add(down.nat_size - 1),
+        }),
+        allowed: down.flags & F_BLOCK == 0,
+    };
+    Placed { entry, index: down.index }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use model::GroupId;
+
+    fn entry() -> SessionEntry {
+        SessionEntry {
+            id: SessionId(77),
+            group: GroupId(3),
+            attachment: Attachment {
+                port: PortId(2),
+                vlans: Vlans { outer: 100, inner: 200 },
+                mac: MacAddr([2, 0, 0, 0, 0, 9]),
+            },
+            address: Ipv4Addr::new(100, 64, 0, 9),
+            networks6: Networks6::default(),
+            pppoe_sid: Some(513),
+            mtu: None,
+            s_tag: true,
+            rate: Rate { down_bps: 8_000_000, up_bps: 0 },
+            nat: None,
+            allowed: true,
+        }
+    }
+
+    #[test]
+    fn a_session_returns_from_its_downward_entry() {
+        for allowed in [true, false] {
+            let public = Ipv4Addr::new(203, 0, 113, 5);
+            let block = NatBlock { public, first_port: 1024, last_port: 65_535 };
+            let nat = allowed.then_some(block);
+            let wanted = Placed { entry: SessionEntry { allowed, nat, ..entry() }, index: 12 };
+            for shaper in [Shaper::Policer, Shaper::Htb] {
+                let r = records(&wanted, 5, shaper, &Ways::default());
+                assert_eq!(placed(r.down_key, &r.down, GroupId(3)), wanted, "{shaper:?}");
+                for flags in [r.up.flags, r.down.flags] {
+                    assert_eq!(flags & F_BLOCK == 0, allowed, "{shaper:?}");
+                }
+            }
+        }
+    }
+
+    #[test]
+    fn the_key_names_the_address_for_ipoe_and_the_session_id_for_pppoe() {
+        assert_eq!(up_key(&entry()).address, [0; 4]);
+        assert_eq!(up_key(&entry()).sid, 513);
+        let ipoe = SessionEntry { pppoe_sid: None, ..entry() };
+        assert_eq!(up_key(&ipoe).address, [100, 64, 0, 9]);
+        assert_eq!(up_key(&ipoe).sid, 0);
+    }
+
+    #[test]
+    fn a_rate_is_enforced_once() {
+        // shaper, index, rate_bps, flags
+        let rows = [
+            (Shaper::Policer, 1, 0, 0),
+            (Shaper::Policer, 1, 1000, F_POLICE),
+            (Shaper::Htb, 1, 0, 0),
+            (Shaper::Htb, 1, 1000, F_CLASS),
+            (Shaper::Htb, CLASS_INDEX_MAX + 1, 1000, F_POLICE), // no minor number is left
+        ];
+        for (shaper, index, bps, want) in rows {
+            assert_eq!(rate_flags(shaper, index, bps), want, "{shaper:?} {index} {bps}");
+        }
+    }
+
+    #[test]
+    fn a_slow_rate_still_passes_ten_packets_at_once() {
+        assert_eq!(burst_ns(64_000) * 64_000 / 8 / 1_000_000_000, 15_140);
+        assert_eq!(burst_ns(1_000_000_000), POLICER_BURST_NS);
+    }
+}

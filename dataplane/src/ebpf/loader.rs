@@ -1,0 +1,476 @@
+use crate::config::XdpMode;
+use crate::ebpf::abi::{
+    CoreValue, DROP_REASONS, DownValue, EndKey, GroupValue, MappingValue, PortValue, PortVlanKey,
+    UpKey, UpValue, VmacKey,
+};
+use crate::ebpf::counters::Counts;
+use crate::ebpf::map::map_error;
+use crate::error::{DataplaneError, chain};
+use crate::fast_path::ports::Attached;
+use crate::interfaces::devices::{Devices, Heard};
+use crate::interfaces::settings::Link;
+use aya::maps::lpm_trie::LpmTrie;
+use aya::maps::{Array, HashMap, Map, MapData, MapError, PerCpuArray, RingBuf};
+use aya::programs::links::{FdLink, PinnedLink};
+use aya::programs::tc::{NlOptions, SchedClassifierLink, TcAttachOptions, TcHandle};
+use aya::programs::xdp::{XdpLink, XdpMode as AyaXdpMode};
+use aya::programs::{Program, ProgramError, SchedClassifier, TcAttachType, Xdp, tc};
+use aya::{Ebpf, EbpfLoader, include_bytes_aligned};
+use std::collections::BTreeSet;
+use std::fs;
+use std::io;
+use std::path::{Path, PathBuf};
+use tracing::info;
+
+/// Grows when the layout of a map or the meaning of a field changes: maps of another layout are not
+/// taken over but made anew, with the fences shut.
+const LAYOUT: u32 = 7;
+/// Preference of our filters in clsact; away from the low numbers that others pick.
+pub(crate) const FILTER_PRIORITY: u16 = 182;
+const FILTER_HANDLE: u16 = 1;
+/// `BPF_FS_MAGIC` of `linux/magic.h`.
+const BPF_FS_MAGIC: u32 = 0xcafe_4a11;
+const BPF_FS: &str = "/sys/fs/bpf";
+
+/// The modes of XDP, as pins name them.
+const XDP_MODES: [&str; 2] = [NATIVE, "generic"];
+const NATIVE: &str = "native";
+const ACCESS_XDP: &str = "access_xdp";
+const CORE_XDP: &str = "core_xdp";
+const TC_PROGRAMS: [&str; 4] = ["access_ingress", "access_egress", "core_ingress", "core_egress"];
+
+/// Flows of one direction that are noted (`bpf/known.h`), and the least and the most of one processor.
+const FLOWS_MAX: u32 = 1 << 17;
+const FLOWS_OF_ONE: (u32, u32) = (1 << 12, 1 << 16);
+
+static OBJECT: &[u8] = include_bytes_aligned!(concat!(env!("OUT_DIR"), "/tandem.bpf.o"));
+
+/// The maps, taken over from a former process or new.
+pub(crate) struct Maps {
+    pub(crate) groups: Array<MapData, GroupValue>,
+    pub(crate) vmacs: HashMap<MapData, VmacKey, u32>,
+    pub(crate) ports: HashMap<MapData, u32, PortValue>,
+    /// By outer VLAN, where ports share an interface.
+    pub(crate) port_vlans: HashMap<MapData, PortVlanKey, PortValue>,
+    /// Access port number to interface index.
+    pub(crate) port_devices: HashMap<MapData, u32, u32>,
+    pub(crate) up: HashMap<MapData, UpKey, UpValue>,
+    pub(crate) down: HashMap<MapData, [u8; 4], DownValue>,
+    /// IPv6 prefixes, with the IPv4 address of their session.
+    pub(crate) networks6: LpmTrie<MapData, [u8; 16], [u8; 4]>,
+    pub(crate) drops: PerCpuArray<MapData, u64>,
+    /// Packets that went past the stack, up and down.
+    pub(crate) fast: PerCpuArray<MapData, u64>,
+    /// The core's interface while they may.
+    pub(crate) core_device: Array<MapData, CoreValue>,
+    /// Networks whose addresses must be translated; the value means nothing.
+    pub(crate) nat_networks: LpmTrie<MapData, [u8; 4], u32>,
+    /// Networks of the addresses that they are translated to, with the slot of their group.
+    pub(crate) nat_public: LpmTrie<MapData, [u8; 4], u32>,
+    /// Networks behind tunnels of IPsec; the value means nothing.
+    pub(crate) protected: LpmTrie<MapData, [u8; 4], u32>,
+    /// Outside ends that operators' rules translate.
+    pub(crate) forwards: HashMap<MapData, EndKey, u32>,
+    pub(crate) has_nat_rules: Array<MapData, u32>,
+    pub(crate) bans: LpmTrie<MapData, [u8; 4], u32>,
+    pub(crate) has_bans: Array<MapData, u32>,
+    /// How often something changed that decides about packets.
+    changes: Array<MapData, u32>,
+    /// Sources that are nobody's, with when they were noted.
+    pub(crate) unknown: HashMap<MapData, UpKey, u64>,
+}
+
+/// Slot to end of the quorum lease, in ns of `CLOCK_BOOTTIME`.
+pub(crate) type Fences = Array<MapData, u64>;
+
+/// The loaded object and where its pins are.
+#[derive(Debug)]
+pub(crate) struct Programs {
+    ebpf: Ebpf,
+    pins: PathBuf,
+    attached: Attached,
+}
+
+fn load_error(e: &(dyn std::error::Error + 'static)) -> DataplaneError {
+    let detail = chain(e);
+    if detail.contains("Operation not permitted") {
+        return DataplaneError::Privilege { action: format!("load eBPF programs ({detail})") };
+    }
+    DataplaneError::Load { detail }
+}
+
+/// The maps of `bpf/nat.h` that change with the packets.
+pub(crate) struct NatMaps {
+    pub(crate) mappings: HashMap<MapData, EndKey, MappingValue>,
+    /// The same map, to read many entries at once.
+    pub(crate) listed: MapData,
+    /// Inside ends whose entry is not at its own place, with the outside port in network order.
+    pub(crate) moved: HashMap<MapData, EndKey, [u8; 4]>,
+    pub(crate) told: RingBuf<MapData>,
+}
+
+/// All that was loaded, or taken over from a former process.
+pub(crate) struct Loaded {
+    pub(crate) programs: Programs,
+    pub(crate) maps: Maps,
+    pub(crate) fences: Fences,
+    pub(crate) counts: Counts,
+    pub(crate) nat: NatMaps,
+    pub(crate) route_changes: Array<MapData, u32>,
+}
+
+/// Loads programs and maps, the latter from their pins in `pin_dir` if they are there.
+pub(crate) fn load(pin_dir: &Path) -> Result<Loaded, DataplaneError> {
+    let pins = prepare_pins(pin_dir)?;
+    let (processors, places) = flow_places();
+    let all_places = processors * places;
+    let mut ebpf = EbpfLoader::new()
+        .default_map_pin_directory(&pins)
+        .map_max_entries("flows_up", all_places)
+        .map_max_entries("flows_down", all_places)
+        .override_global("known_places", &places, true)
+        .load(OBJECT)
+        .map_err(|e| load_error(&e))?;
+    for name in [ACCESS_XDP, CORE_XDP] {
+        let xdp: &mut Xdp = program(&mut ebpf, name)?;
+        xdp.load().map_err(|e| load_error(&e))?;
+    }
+    for name in TC_PROGRAMS {
+        let tc: &mut SchedClassifier = program(&mut ebpf, name)?;
+        tc.load().map_err(|e| load_error(&e))?;
+    }
+    let maps = Maps {
+        groups: take(&mut ebpf, "group_info")?,
+        vmacs: take(&mut ebpf, "vmacs")?,
+        ports: take(&mut ebpf, "ports")?,
+        port_vlans: take(&mut ebpf, "port_vlans")?,
+        port_devices: take(&mut ebpf, "port_devices")?,
+        up: take(&mut ebpf, "sessions_up")?,
+        down: take(&mut ebpf, "sessions_down")?,
+        networks6: take(&mut ebpf, "networks6")?,
+        drops: take(&mut ebpf, "drop_counts")?,
+        fast: take(&mut ebpf, "fast_counts")?,
+        core_device: take(&mut ebpf, "core_device")?,
+        nat_networks: take(&mut ebpf, "nat_networks")?,
+        nat_public: take(&mut ebpf, "nat_public")?,
+        protected: take(&mut ebpf, "protected")?,
+        forwards: take(&mut ebpf, "forwards")?,
+        has_nat_rules: take(&mut ebpf, "has_nat_rules")?,
+        bans: take(&mut ebpf, "bans")?,
+        has_bans: take(&mut ebpf, "has_bans")?,
+        changes: take(&mut ebpf, "changes")?,
+        unknown: take(&mut ebpf, "unknown_sources")?,
+    };
+    let fences = take(&mut ebpf, "fences")?;
+    let counts = Counts::open(take_map(&mut ebpf, "session_flows")?)?;
+    let nat = NatMaps {
+        mappings: take(&mut ebpf, "mappings")?,
+        listed: MapData::from_pin(pins.join("mappings")).map_err(map_error("mappings"))?,
+        moved: take(&mut ebpf, "moved")?,
+        told: take(&mut ebpf, "told")?,
+    };
+    let route_changes = take(&mut ebpf, "route_changes")?;
+    let programs = Programs { ebpf, pins, attached: Attached::default() };
+    Ok(Loaded { programs, maps, fences, counts, nat, route_changes })
+}
+
+/// How many processors there can be, and for how many flows of a direction each has places: 32 MB for all of them on most machines.
+fn flow_places() -> (u32, u32) {
+    let processors = aya::util::nr_cpus().ok().and_then(|n| u32::try_from(n).ok());
+    let processors = processors.unwrap_or(1).max(1);
+    let places = (FLOWS_MAX / processors).clamp(FLOWS_OF_ONE.0, FLOWS_OF_ONE.1);
+    // In pairs.
+    (processors, places & !1)
+}
+
+/// Opens the fences that another process pinned.
+pub(crate) fn pinned_fences(pin_dir: &Path) -> Result<Fences, DataplaneError> {
+    let path = pin_dir.join(format!("layout{LAYOUT}")).join("fences");
+    let map = MapData::from_pin(path).map_err(map_error("fences"))?;
+    Fences::try_from(Map::Array(map)).map_err(map_error("fences"))
+}
+
+/// Returns a program of the object as the kind that it is.
+fn program<'a, P>(ebpf: &'a mut Ebpf, name: &str) -> Result<P, DataplaneError>
+where
+    P: TryFrom<&'a mut Program, Error = ProgramError>,
+{
+    let missing = || DataplaneError::Load { detail: format!("the object has no program {name}") };
+    ebpf.program_mut(name).ok_or_else(missing)?.try_into().map_err(|e| load_error(&e))
+}
+
+fn take<M: TryFrom<Map, Error = MapError>>(
+    ebpf: &mut Ebpf,
+    name: &'static str,
+) -> Result<M, DataplaneError> {
+    M::try_from(take_map(ebpf, name)?).map_err(map_error(name))
+}
+
+fn take_map(ebpf: &mut Ebpf, name: &str) -> Result<Map, DataplaneError> {
+    let missing = || DataplaneError::Load { detail: format!("the object has no map {name}") };
+    ebpf.take_map(name).ok_or_else(missing)
+}
+
+/// Makes the pin directory of this layout, and drops those of others.
+fn prepare_pins(pin_dir: &Path) -> Result<PathBuf, DataplaneError> {
+    let failed = |source| DataplaneError::BpfFs { path: pin_dir.to_owned(), source };
+    if pin_dir.starts_with(BPF_FS) && !is_bpf_fs(Path::new(BPF_FS)) {
+        let none: Option<&str> = None;
+        nix::mount::mount(Some("bpf"), BPF_FS, Some("bpf"), nix::mount::MsFlags::empty(), none)
+            .map_err(|e| failed(e.into()))?;
+    }
+    let ours = format!("layout{LAYOUT}");
+    let pins = pin_dir.join(&ours);
+    fs::create_dir_all(&pins).map_err(failed)?;
+    for entry in fs::read_dir(pin_dir).map_err(failed)? {
+        let entry = entry.map_err(failed)?;
+        if entry.file_name() != ours.as_str() {
+            remove_pins(&entry.path()).map_err(failed)?;
+        }
+    }
+    Ok(pins)
+}
+
+fn is_bpf_fs(path: &Path) -> bool {
+    nix::sys::statfs::statfs(path)
+        .is_ok_and(|s| s.filesystem_type() == nix::sys::statfs::FsType(BPF_FS_MAGIC.into()))
+}
+
+/// Removes a directory of pins; absent is fine.
+pub(crate) fn remove_pins(path: &Path) -> io::Result<()> {
+    match fs::remove_dir_all(path) {
+        Err(e) if e.kind() != io::ErrorKind::NotFound => Err(e),
+        Ok(()) | Err(_) => Ok(()),
+    }
+}
+
+/// Takes the tc program off an interface; returns whether there was one.
+pub(crate) fn detach_tc(interface: &str, direction: TcAttachType) -> bool {
+    let handle = TcHandle::new(0, FILTER_HANDLE);
+    SchedClassifierLink::attached(interface, direction, FILTER_PRIORITY, handle, None)
+        .is_ok_and(|link| aya::programs::links::Link::detach(link).is_ok())
+}
+
+/// Takes the programs of tc off all that is no port now and was one before: frames for what stands above it, such as a bond or a
+/// VLAN device, would not pass, and neither would LACP.
+pub(crate) fn free_others(devices: &Devices, there: &[Link]) {
+    let own: BTreeSet<u32> = devices.interfaces.values().copied().collect();
+    for Link { name, .. } in there.iter().filter(|link| !own.contains(&link.index)) {
+        let had = [TcAttachType::Egress, TcAttachType::Ingress].map(|way| detach_tc(name, way));
+        if had.contains(&true) {
+            info!(interface = name, "is no port any more");
+        }
+    }
+}
+
+impl Programs {
+    /// Attaches a tc program, or replaces the one of a former process without a gap. It stays when the
+    /// process ends.
+    pub(crate) fn attach_tc(
+        &mut self,
+        interface: &str,
+        program: &'static str,
+        direction: TcAttachType,
+    ) -> Result<(), DataplaneError> {
+        let failed =
+            |detail| DataplaneError::Attach { interface: interface.to_owned(), program, detail };
+        match tc::qdisc_add_clsact(interface) {
+            Ok(()) => {}
+            Err(e) if format!("{e:?}").contains("AlreadyAttached") => {}
+            Err(e) if chain(&e).contains("File exists") => {}
+            Err(e) => return Err(failed(chain(&e))),
+        }
+        let classifier: &mut SchedClassifier = self::program(&mut self.ebpf, program)?;
+        let handle = TcHandle::new(0, FILTER_HANDLE);
+        let options = NlOptions { priority: FILTER_PRIORITY, handle, classid: None };
+        let attached =
+            classifier.attach_with_options(interface, direction, TcAttachOptions::Netlink(options));
+        let link_id = match attached {
+            Ok(id) => id,
+            Err(first) => {
+                let old = SchedClassifierLink::attached(
+                    interface,
+                    direction,
+                    FILTER_PRIORITY,
+                    handle,
+                    None,
+                )
+                .map_err(|e| failed(e.to_string()))?;
+                // Not there either: the first error says why.
+                classifier.attach_to_link(old).map_err(|_| failed(chain(&first)))?
+            }
+        };
+        let link = classifier.take_link(link_id).map_err(|e| failed(chain(&e)))?;
+        // Dropping the link would detach the filter.
+        std::mem::forget(link);
+        Ok(())
+    }
+
+    /// Attaches XDP, or replaces the program of a former process without a gap; returns the mode. The
+    /// link is pinned, so that it outlives the process.
+    fn attach_xdp(
+        &mut self,
+        program: &str,
+        interface: &str,
+        index: u32,
+        mode: XdpMode,
+    ) -> Result<&'static str, DataplaneError> {
+        let pins = self.pins.clone();
+        let xdp: &mut Xdp = self::program(&mut self.ebpf, program)?;
+        let tries: &[(&'static str, AyaXdpMode)] = match mode {
+            XdpMode::Auto => &[("native", AyaXdpMode::Driver), ("generic", AyaXdpMode::Skb)],
+            XdpMode::Native => &[("native", AyaXdpMode::Driver)],
+            XdpMode::Generic => &[("generic", AyaXdpMode::Skb)],
+        };
+        for (name, _) in tries {
+            if replace_xdp(xdp, &pin_path(&pins, name, index)) {
+                return Ok(name);
+            }
+        }
+        for name in XDP_MODES {
+            // Unpinning detaches: a link of another mode, or of an interface that is gone.
+            let _ = fs::remove_file(pin_path(&pins, name, index));
+        }
+        let mut failed = None;
+        for &(name, mode) in tries {
+            match xdp.attach_to_if_index(index, mode) {
+                Ok(id) => {
+                    pin_xdp(xdp, id, &pin_path(&pins, name, index), interface, name)?;
+                    return Ok(name);
+                }
+                Err(e) => {
+                    failed = Some(DataplaneError::Xdp {
+                        interface: interface.to_owned(),
+                        mode: name,
+                        detail: chain(&e),
+                    });
+                }
+            }
+        }
+        Err(failed.expect("at least one mode was tried"))
+    }
+
+    /// Attaches XDP to the devices that hear subscribers, to the core if it is given, and to no others.
+    pub(crate) fn hear(
+        &mut self,
+        devices: &Devices,
+        core: Option<&str>,
+        mode: XdpMode,
+        takes_frames: fn(u32) -> bool,
+    ) -> Result<&Attached, DataplaneError> {
+        let core = core.and_then(|name| Some((name, *devices.interfaces.get(name)?)));
+        let wanted = devices.heard.keys().copied().chain(core.map(|(_, index)| index)).collect();
+        // Before the others: the kernel refuses a program below an interface that has one.
+        self.keep_xdp(&wanted)
+            .map_err(|source| DataplaneError::BpfFs { path: self.pins.clone(), source })?;
+        let mut attached = Attached::default();
+        // In the stack, XDP hands frames to any interface, and that is worth more than an early look at them.
+        let unless = |can_hand_on: bool| {
+            if mode == XdpMode::Auto && !can_hand_on { XdpMode::Generic } else { mode }
+        };
+        let from_access = unless(core.is_none_or(|(_, index)| takes_frames(index)));
+        for (index, Heard { name, port }) in &devices.heard {
+            let mode = self.attach_xdp(ACCESS_XDP, name, *index, from_access)?;
+            tracing::info!(interface = name, port, mode, "access port attached");
+            attached.add(*index, mode == NATIVE);
+        }
+        if let Some((name, index)) = core {
+            // Subscribers are served without it.
+            let from_core = match mode {
+                XdpMode::Native => XdpMode::Auto,
+                XdpMode::Auto | XdpMode::Generic => {
+                    unless(devices.ports.values().all(|index| takes_frames(*index)))
+                }
+            };
+            match self.attach_xdp(CORE_XDP, name, index, from_core) {
+                Ok(mode) => attached.add(index, mode == NATIVE),
+                Err(error) => tracing::warn!(
+                    interface = name, %error,
+                    "packets to subscribers cost more than they have to; `ip link show {name}` says whose program is there"
+                ),
+            }
+        }
+        self.attached = attached;
+        Ok(&self.attached)
+    }
+
+    fn keep_xdp(&self, wanted: &BTreeSet<u32>) -> io::Result<()> {
+        for entry in fs::read_dir(&self.pins)? {
+            let entry = entry?;
+            let name = entry.file_name().into_string().unwrap_or_default();
+            let index = name.strip_prefix("xdp_").and_then(|name| name.rsplit('_').next());
+            let index = index.and_then(|index| index.parse::<u32>().ok());
+            if index.is_some_and(|index| !wanted.contains(&index)) {
+                fs::remove_file(entry.path())?;
+            }
+        }
+        Ok(())
+    }
+
+    /// How many devices that should have XDP have none by these pins.
+    pub(crate) fn deaf(&self, devices: &Devices) -> usize {
+        let has_xdp =
+            |index: u32| XDP_MODES.iter().any(|mode| pin_path(&self.pins, mode, index).exists());
+        let wanted = devices.heard.keys().chain(self.attached.devices());
+        wanted.collect::<BTreeSet<_>>().into_iter().filter(|index| !has_xdp(**index)).count()
+    }
+
+    /// Where the pins are.
+    pub(crate) fn pins(&self) -> &Path {
+        &self.pins
+    }
+}
+
+/// Names a link by interface index: names may have dots, which the BPF file system refuses.
+fn pin_path(pins: &Path, mode: &str, index: u32) -> PathBuf {
+    pins.join(format!("xdp_{mode}_{index}"))
+}
+
+fn replace_xdp(xdp: &mut Xdp, path: &Path) -> bool {
+    let Ok(pinned) = PinnedLink::from_pin(path) else { return false };
+    let link: FdLink = pinned.into();
+    let Ok(link) = XdpLink::try_from(link) else { return false };
+    match xdp.attach_to_link(link) {
+        // The pin keeps it; our handle may be dropped.
+        Ok(id) => xdp.take_link(id).is_ok(),
+        Err(_) => false,
+    }
+}
+
+fn pin_xdp(
+    xdp: &mut Xdp,
+    id: aya::programs::xdp::XdpLinkId,
+    path: &Path,
+    interface: &str,
+    mode: &'static str,
+) -> Result<(), DataplaneError> {
+    let failed = |detail| DataplaneError::Xdp { interface: interface.to_owned(), mode, detail };
+    let link = xdp.take_link(id).map_err(|e| failed(chain(&e)))?;
+    let link = FdLink::try_from(link).map_err(|e| failed(chain(&e)))?;
+    link.pin(path).map_err(|e| failed(chain(&e)))?;
+    Ok(())
+}
+
+impl Maps {
+    /// Has the programs look up anew what they have noted of flows. Without it they would within a second.
+    pub(crate) fn forget_flows(&mut self) {
+        let count = self.changes.get(&0, 0).unwrap_or_default();
+        let _ = self.changes.set(0, count.wrapping_add(1), 0);
+    }
+
+    /// Returns how many packets went past the stack, up and down.
+    pub(crate) fn fast(&self) -> [u64; 2] {
+        [0, 1].map(|way| self.fast.get(&way, 0).map_or(0, |per_cpu| per_cpu.iter().sum()))
+    }
+
+    /// Returns the drops of all CPUs, by reason.
+    pub(crate) fn drops(&self) -> Vec<(&'static str, u64)> {
+        (0_u32..)
+            .zip(DROP_REASONS)
+            .map(|(i, name)| {
+                let sum = self.drops.get(&i, 0).map(|per_cpu| per_cpu.iter().sum()).unwrap_or(0);
+                (name, sum)
+            })
+            .collect()
+    }
+}

@@ -1,0 +1,5 @@
+//! Control of the XDP fast path (`bpf/fast_path.h`), which forwards packets between ports without the IP stack.
+
+pub(crate) mod ports;
+pub(crate) mod route_watcher;
+pub(crate) mod rule_selectors;

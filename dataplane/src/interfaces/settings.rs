@@ -1,0 +1,386 @@
+//! Interfaces as the operator sets them in this machine's kernel: VLAN devices, addresses, MTU, up and down.
+//!
+//! What is made here carries a mark that the kernel keeps, so that a daemon that starts anew knows it, and nobody
+//! else's device or address is ever removed.
+
+use crate::config::Drift;
+use crate::error::{DataplaneError, chain};
+use crate::sys::rtnl::{STATIC_ROUTE_PROTOCOL, absent_is_fine, connect, failed};
+use futures::TryStreamExt as _;
+use ipnet::IpNet;
+use model::{LinkSettings, VlanLink};
+use netlink_packet_route::address::{AddressAttribute, AddressMessage, AddressProtocol};
+use netlink_packet_route::link::{
+    BondMode, InfoBond, InfoData, InfoKind, InfoVlan, LinkAttribute, LinkFlags, LinkInfo,
+    LinkMessage,
+};
+use rtnetlink::{AddressMessageBuilder, Handle, LinkUnspec, LinkVlan};
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
+
+/// Marks devices by their group (`ip link show group 7627885`), which the kernel sets while it makes them. No number
+/// that people would choose.
+const INTERFACE_MARK: u32 = 0x74_64_6d;
+/// Marks addresses (`IFA_PROTO`), as [`STATIC_ROUTE_PROTOCOL`] marks routes.
+const ADDRESS_PROTOCOL: AddressProtocol = AddressProtocol::Other(STATIC_ROUTE_PROTOCOL);
+/// The first Linux that keeps a mark on addresses.
+const MARKS_ADDRESSES: (u32, u32) = (5, 18);
+
+/// An interface of the kernel.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Link {
+    /// Number in the kernel.
+    pub index: u32,
+    /// Linux name.
+    pub name: String,
+    /// Largest packet, in octets.
+    pub mtu: u32,
+    /// Switched on.
+    pub up: bool,
+    /// For a VLAN device, the number of the interface below it, and its tag.
+    pub vlan: Option<(u32, u16)>,
+    /// For a port of a bridge or a bond, the number of that one.
+    pub master: Option<u32>,
+    /// What it joins others to, if it does.
+    pub joins: Option<Joins>,
+    /// It was made here.
+    pub ours: bool,
+    /// Addresses with their prefix length, and whether they were set here.
+    pub addresses: BTreeMap<IpNet, bool>,
+}
+
+/// What an interface makes of its ports.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Joins {
+    /// A switch between them.
+    Bridge,
+    /// One link of several.
+    Bond(Bond),
+}
+
+/// Settings of a bond that matter to subscribers.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Bond {
+    /// Why its mode does not carry frames as they are.
+    pub spoils: Option<&'static str>,
+    /// Its links count as up only while ARP requests are answered there.
+    pub asks_by_arp: bool,
+    /// The number of the port that all frames leave by, where it is always one.
+    pub active: Option<u32>,
+}
+
+impl Bond {
+    fn of(settings: &[InfoBond]) -> Self {
+        let mut bond = Self::default();
+        for setting in settings {
+            if let InfoBond::Mode(mode) = setting {
+                bond.spoils = if matches!(mode, BondMode::BalanceTlb | BondMode::BalanceAlb) {
+                    Some("puts addresses of its own on frames")
+                } else if matches!(mode, BondMode::Broadcast) {
+                    Some("sends every frame by all its links")
+                } else {
+                    None
+                };
+            } else if let InfoBond::ArpInterval(interval) = setting {
+                bond.asks_by_arp = *interval > 0;
+            } else if let InfoBond::ActivePort(index) = setting {
+                bond.active = Some(*index);
+            }
+        }
+        bond
+    }
+}
+
+impl Link {
+    /// This interface and all that it consists of: the card of a VLAN device, the ports of a bridge or bond.
+    #[must_use]
+    pub fn with_those_below<'a>(&'a self, links: &'a [Self]) -> Vec<&'a Self> {
+        let mut all = vec![self];
+        let mut next = 0;
+        while let Some(&upper) = all.get(next) {
+            let parent = upper.vlan.map(|(parent, _)| parent);
+            for link in links {
+                let is_below = link.master == Some(upper.index) || parent == Some(link.index);
+                // The number of a parent may be one of another network namespace: the way down could be a circle.
+                if is_below && !all.iter().any(|seen| seen.index == link.index) {
+                    all.push(link);
+                }
+            }
+            next += 1;
+        }
+        all
+    }
+}
+
+/// Sets interfaces of the network namespace that it was opened in.
+#[derive(Debug)]
+pub struct Interfaces {
+    handle: Handle,
+    task: tokio::task::JoinHandle<()>,
+}
+
+impl Drop for Interfaces {
+    fn drop(&mut self) {
+        self.task.abort();
+    }
+}
+
+/// What [`Interfaces::set`] found.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct InterfacesSet {
+    /// What had to be changed.
+    pub drift: Drift,
+    /// What cannot be set, by interface, with the reason.
+    pub refused: BTreeSet<(String, String)>,
+}
+
+impl InterfacesSet {
+    /// Notes what became of one change; returns whether it was done.
+    fn note(&mut self, link: &str, what: &str, done: Result<(), rtnetlink::Error>) -> bool {
+        match done {
+            Ok(()) => true,
+            Err(error) => {
+                self.refused.insert((link.to_owned(), format!("{what}: {}", chain(&error))));
+                false
+            }
+        }
+    }
+}
+
+impl Interfaces {
+    /// Opens a netlink socket. Must run in a tokio runtime.
+    ///
+    /// # Errors
+    /// [`DataplaneError::Netlink`].
+    pub fn open() -> Result<Self, DataplaneError> {
+        let (handle, task) = connect()?;
+        Ok(Self { handle, task })
+    }
+
+    /// Makes these settings those of the operator, and takes back what was set before and is not among them. What
+    /// is refused keeps nothing else out; repeating the call tries it again.
+    ///
+    /// # Errors
+    /// [`DataplaneError::Netlink`] when the kernel's interfaces cannot be read.
+    pub async fn set(&self, wanted: &[LinkSettings]) -> Result<InterfacesSet, DataplaneError> {
+        let mut done = InterfacesSet::default();
+        self.set_devices(&self.there().await?, wanted, &mut done).await;
+        // Unless `promote_secondaries` is on, an IPv4 address that goes takes the others of its network along: the
+        // second look puts them back.
+        for _ in 0..2 {
+            let stale = done.drift.stale;
+            self.set_links(&self.there().await?, wanted, &mut done).await;
+            if done.drift.stale == stale {
+                break;
+            }
+        }
+        Ok(done)
+    }
+
+    /// Removes and makes VLAN devices.
+    async fn set_devices(&self, links: &[Link], wanted: &[LinkSettings], done: &mut InterfacesSet) {
+        let index = |name: &str| links.iter().find(|link| link.name == name).map(|link| link.index);
+        let as_vlan = |vlan: &VlanLink| Some((index(&vlan.parent)?, vlan.id));
+        for link in links.iter().filter(|link| link.ours) {
+            let settings = wanted.iter().find(|settings| settings.name == link.name);
+            let vlan = settings.and_then(|settings| settings.vlan.as_ref());
+            if vlan.and_then(as_vlan) != link.vlan {
+                let deleted = absent_is_fine(self.handle.link().del(link.index).execute().await);
+                done.drift.stale += u64::from(done.note(&link.name, "cannot be removed", deleted));
+            }
+        }
+        for settings in wanted {
+            let Some(vlan) = &settings.vlan else { continue };
+            let there = links.iter().find(|link| link.name == settings.name);
+            let Some((parent, id)) = as_vlan(vlan) else {
+                let why = format!("there is no interface {} for it", vlan.parent);
+                done.refused.insert((settings.name.clone(), why));
+                continue;
+            };
+            if there.is_some_and(|link| link.ours && link.vlan == Some((parent, id))) {
+                continue;
+            }
+            let device = LinkVlan::new(&settings.name, parent, id)
+                .append_extra_attribute(LinkAttribute::Group(INTERFACE_MARK));
+            let made = self.handle.link().add(device.build()).execute().await;
+            done.drift.missing += u64::from(done.note(&settings.name, "cannot be made", made));
+        }
+    }
+
+    async fn set_links(&self, links: &[Link], wanted: &[LinkSettings], done: &mut InterfacesSet) {
+        let nothing = LinkSettings::default();
+        for link in links {
+            let settings = wanted.iter().find(|settings| settings.name == link.name);
+            // Somebody else's device may have the name of one that is to be made.
+            let settings = settings.filter(|settings| settings.vlan.is_none() || link.ours);
+            self.set_link(link, settings.unwrap_or(&nothing), done).await;
+        }
+        for LinkSettings { name, vlan, .. } in wanted {
+            if vlan.is_none() && !links.iter().any(|link| link.name == *name) {
+                done.refused.insert((name.clone(), "there is no such interface".to_owned()));
+            }
+        }
+    }
+
+    async fn set_link(&self, link: &Link, wanted: &LinkSettings, done: &mut InterfacesSet) {
+        let by_index = || LinkUnspec::new_with_index(link.index);
+        if let Some(mtu) = wanted.mtu.filter(|mtu| *mtu != link.mtu) {
+            let set = self.handle.link().set(by_index().mtu(mtu).build()).execute().await;
+            done.drift.changed += u64::from(done.note(&link.name, &format!("MTU {mtu}"), set));
+        }
+        if let Some(up) = wanted.up.filter(|up| *up != link.up) {
+            let message = if up { by_index().up() } else { by_index().down() };
+            let set = self.handle.link().set(message.build()).execute().await;
+            let what = if up { "cannot be switched on" } else { "cannot be switched off" };
+            done.drift.changed += u64::from(done.note(&link.name, what, set));
+        }
+        let ours = link.addresses.iter().filter(|(_, ours)| **ours).map(|(address, _)| address);
+        for address in ours.filter(|address| !wanted.addresses.contains(address)) {
+            let message = address_message(link.index, *address);
+            let deleted = absent_is_fine(self.handle.address().del(message).execute().await);
+            let what = format!("{address} cannot be removed");
+            done.drift.stale += u64::from(done.note(&link.name, &what, deleted));
+        }
+        for address in &wanted.addresses {
+            if link.addresses.contains_key(address) {
+                continue;
+            }
+            if !marks_addresses() {
+                let (major, minor) = MARKS_ADDRESSES;
+                let why = format!("{address}: addresses need Linux {major}.{minor} or newer");
+                done.refused.insert((link.name.clone(), why));
+                continue;
+            }
+            let mut add =
+                self.handle.address().add(link.index, address.addr(), address.prefix_len());
+            add.message_mut().attributes.push(AddressAttribute::Protocol(ADDRESS_PROTOCOL));
+            let added = add.execute().await;
+            done.drift.missing +=
+                u64::from(done.note(&link.name, &format!("address {address}"), added));
+        }
+    }
+
+    /// The interfaces that the kernel has, by number.
+    ///
+    /// # Errors
+    /// [`DataplaneError::Netlink`].
+    pub async fn there(&self) -> Result<Vec<Link>, DataplaneError> {
+        let mut links = BTreeMap::new();
+        let mut messages = self.handle.link().get().execute();
+        while let Some(message) =
+            messages.try_next().await.map_err(|e| failed("list interfaces".to_owned(), &e))?
+        {
+            links.insert(message.header.index, link_of(&message));
+        }
+        let mut messages = self.handle.address().get().execute();
+        while let Some(message) =
+            messages.try_next().await.map_err(|e| failed("list addresses".to_owned(), &e))?
+        {
+            if let Some(link) = links.get_mut(&message.header.index) {
+                link.addresses.extend(address_of(&message));
+            }
+        }
+        Ok(links.into_values().collect())
+    }
+}
+
+/// Whether the kernel would know later which addresses were set here.
+fn marks_addresses() -> bool {
+    let release = std::fs::read_to_string("/proc/sys/kernel/osrelease").unwrap_or_default();
+    version_of(&release) >= MARKS_ADDRESSES
+}
+
+/// The first two numbers of a release such as `6.1.0-32-amd64`.
+fn version_of(release: &str) -> (u32, u32) {
+    let mut numbers = release.split(|c: char| !c.is_ascii_digit()).map(|n| n.parse().unwrap_or(0));
+    (numbers.next().unwrap_or(0), numbers.next().unwrap_or(0))
+}
+
+fn link_of(message: &LinkMessage) -> Link {
+    let header = &message.header;
+    let up = header.flags.contains(LinkFlags::Up);
+    let mut link = Link { index: header.index, up, ..Link::default() };
+    let (mut below, mut tag) = (None, None);
+    for attribute in &message.attributes {
+        if let LinkAttribute::IfName(name) = attribute {
+            link.name.clone_from(name);
+        } else if let LinkAttribute::Mtu(mtu) = attribute {
+            link.mtu = *mtu;
+        } else if let LinkAttribute::Group(group) = attribute {
+            link.ours = *group == INTERFACE_MARK;
+        } else if let LinkAttribute::Link(index) = attribute {
+            below = Some(*index);
+        } else if let LinkAttribute::Controller(index) = attribute {
+            link.master = Some(*index);
+        } else if let LinkAttribute::LinkInfo(infos) = attribute {
+            tag = infos.iter().find_map(tag_of);
+            link.joins = infos.iter().find_map(joins_of);
+        }
+    }
+    link.vlan = below.zip(tag);
+    link
+}
+
+/// The kind comes before the data, which may be missing.
+fn joins_of(info: &LinkInfo) -> Option<Joins> {
+    if let LinkInfo::Data(InfoData::Bond(settings)) = info {
+        return Some(Joins::Bond(Bond::of(settings)));
+    }
+    matches!(info, LinkInfo::Kind(InfoKind::Bridge)).then_some(Joins::Bridge)
+}
+
+fn tag_of(info: &LinkInfo) -> Option<u16> {
+    let LinkInfo::Data(InfoData::Vlan(all)) = info else { return None };
+    all.iter().find_map(|one| if let InfoVlan::Id(id) = one { Some(*id) } else { None })
+}
+
+/// The address, and whether it was set here.
+fn address_of(message: &AddressMessage) -> Option<(IpNet, bool)> {
+    let (mut address, mut ours) = (None, false);
+    for attribute in &message.attributes {
+        if let AddressAttribute::Local(local) = attribute {
+            address = Some(*local);
+        } else if let AddressAttribute::Address(other) = attribute {
+            // On a line between two, this is the other end's.
+            address = address.or(Some(*other));
+        } else if let AddressAttribute::Protocol(protocol) = attribute {
+            ours = *protocol == ADDRESS_PROTOCOL;
+        }
+    }
+    Some((IpNet::new(address?, message.header.prefix_len).ok()?, ours))
+}
+
+fn address_message(index: u32, address: IpNet) -> AddressMessage {
+    let prefix_len = address.prefix_len();
+    match address.addr() {
+        IpAddr::V4(ip) => {
+            AddressMessageBuilder::<Ipv4Addr>::new().index(index).address(ip, prefix_len).build()
+        }
+        IpAddr::V6(ip) => {
+            AddressMessageBuilder::<Ipv6Addr>::new().index(index).address(ip, prefix_len).build()
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_release_is_compared_by_its_numbers() {
+        for (release, want) in
+            [("6.1.0-32-amd64", (6, 1)), ("5.15.0", (5, 15)), ("7-rc1", (7, 0)), ("", (0, 0))]
+        {
+            assert_eq!(version_of(release), want, "{release:?}");
+        }
+    }
+
+    #[test]
+    fn a_port_of_a_bridge_names_the_bridge() {
+        let mut message = LinkMessage::default();
+        message.attributes.push(LinkAttribute::IfName("eth0".to_owned()));
+        message.attributes.push(LinkAttribute::Controller(7));
+        let want = Link { name: "eth0".to_owned(), master: Some(7), ..Link::default() };
+        assert_eq!(link_of(&message), want);
+    }
+}

@@ -1,0 +1,265 @@
+use crate::config::{AccessPort, Config};
+use crate::error::DataplaneError;
+use crate::interfaces::devices::Devices;
+use crate::interfaces::settings::Link;
+use crate::sys::syscall;
+use nix::net::if_::if_nametoindex;
+use std::fs;
+use std::io;
+use std::os::fd::OwnedFd;
+
+/// MTU that an access link should have, in octets: 1500 for the subscriber, 8 for PPPoE (RFC 2516 §4)
+/// with the customer tag in the same room. The outer tag is beyond the MTU.
+const ACCESS_LINK_MTU_OCTETS: i32 = 1508;
+const SYSCTLS: &str = "/proc/sys";
+/// Longest interface name, without the terminating zero of `IFNAMSIZ`.
+const INTERFACE_NAME_OCTETS_MAX: usize = 15;
+
+/// Settings of interfaces, through a socket of the network namespace that the data plane was opened in.
+#[derive(Debug)]
+pub(crate) struct Links {
+    control: OwnedFd,
+}
+
+impl Links {
+    /// Opens the control socket.
+    pub(crate) fn open() -> Result<Self, DataplaneError> {
+        let control = syscall::control_socket().map_err(|source| DataplaneError::Interface {
+            name: String::new(),
+            action: "open a control socket",
+            source,
+        })?;
+        Ok(Self { control })
+    }
+
+    /// Returns the index of an interface.
+    pub(crate) fn index(name: &str) -> Result<u32, DataplaneError> {
+        if_nametoindex(name).map_err(|_| DataplaneError::InterfaceMissing { name: name.to_owned() })
+    }
+
+    /// Checks names, and that each interface exists and has one role.
+    pub(crate) fn check(cfg: &Config) -> Result<(), DataplaneError> {
+        let is_same = |one: &AccessPort, other: &AccessPort| {
+            one.interface == other.interface
+                && (one.vlans == other.vlans || !one.vlans.common(&other.vlans).is_empty())
+        };
+        let mut ports = cfg.access.iter().enumerate();
+        if let Some((_, port)) =
+            ports.find(|(i, port)| cfg.access[..*i].iter().any(|other| is_same(port, other)))
+        {
+            return Err(DataplaneError::InterfaceTwice { name: port.interface.clone() });
+        }
+        for name in cfg.access_interfaces().chain(cfg.core.as_deref()) {
+            let plain = |b: u8| b.is_ascii_alphanumeric() || b"._-@".contains(&b);
+            if name.is_empty()
+                || name.len() > INTERFACE_NAME_OCTETS_MAX
+                || !name.bytes().all(plain)
+                || name.starts_with('.')
+            {
+                return Err(DataplaneError::InterfaceName { name: name.to_owned() });
+            }
+            Self::index(name)?;
+        }
+        match cfg.core.as_deref().filter(|core| cfg.access_interfaces().any(|name| name == *core)) {
+            Some(core) => Err(DataplaneError::InterfaceTwice { name: core.to_owned() }),
+            None => Ok(()),
+        }
+    }
+
+    /// Prepares an access interface: no ARP and no IPv6 of the kernel's own, all frames, room for headers.
+    pub(crate) fn prepare_access(&self, name: &str) -> Result<(), DataplaneError> {
+        self.prepare(name, libc::IFF_UP | libc::IFF_NOARP | libc::IFF_PROMISC)?;
+        if let Err(e) = syscall::disable_unfinished(&self.control, name) {
+            tracing::warn!(
+                interface = name, error = %e,
+                "answers of this node may not reach PPPoE subscribers; run `ethtool -K {name} tx off tso off gso off`"
+            );
+        }
+        // Once a pool has IPv6 it stays on, over restarts too: the routes would go with it.
+        if !is_ipv6_open(name) {
+            sysctl_if_present(&format!("net/ipv6/conf/{name}/disable_ipv6"), "1")?;
+        }
+        let mtu = syscall::interface_mtu(&self.control, name)
+            .map_err(|source| interface_error(name, "read the MTU", source))?;
+        if mtu < ACCESS_LINK_MTU_OCTETS
+            && let Err(e) = syscall::set_interface_mtu(&self.control, name, ACCESS_LINK_MTU_OCTETS)
+        {
+            tracing::warn!(
+                interface = name, mtu, wanted = ACCESS_LINK_MTU_OCTETS, error = %e,
+                "the MTU cannot be raised; full-size packets of double-tagged PPPoE may not fit"
+            );
+        }
+        Ok(())
+    }
+
+    /// Stops the cards below VLAN devices and bonds from merging packets: what is merged there cannot be sent to a PPPoE or
+    /// tagged subscriber, and would be lost. The links of a bond also have to leave tags where they are.
+    pub(crate) fn prepare_below(&self, devices: &Devices, there: &[Link]) {
+        let ours = there.iter().filter(|link| devices.interfaces.contains_key(&link.name));
+        for link in ours.flat_map(|link| link.with_those_below(there).into_iter().skip(1)) {
+            let name = &link.name;
+            let mut done = syscall::disable_merging(&self.control, name);
+            if devices.heard.contains_key(&link.index) {
+                done = done.and_then(|()| syscall::disable_vlan_stripping(&self.control, name));
+            }
+            if let Err(e) = done {
+                tracing::warn!(
+                    interface = name, error = %e,
+                    "packets are merged there, and subscribers lose them; run `ethtool -K {name} gro off lro off rx-gro-hw off rxvlan off`"
+                );
+            }
+        }
+    }
+
+    /// Prepares the core interface: all frames, and no ARP answers for addresses of other interfaces.
+    pub(crate) fn prepare_core(&self, name: &str) -> Result<(), DataplaneError> {
+        self.prepare(name, libc::IFF_UP | libc::IFF_PROMISC)?;
+        // Gateways are addresses of this host on standbys too, which must not answer for them.
+        sysctl(&format!("net/ipv4/conf/{name}/arp_ignore"), "1")?;
+        sysctl(&format!("net/ipv4/conf/{name}/arp_announce"), "2")
+    }
+
+    fn prepare(&self, name: &str, flags: i32) -> Result<(), DataplaneError> {
+        syscall::add_interface_flags(&self.control, name, flags)
+            .map_err(|source| interface_error(name, "set flags", source))?;
+        let done = syscall::disable_merging(&self.control, name)
+            .and_then(|()| syscall::disable_vlan_stripping(&self.control, name));
+        if let Err(e) = done {
+            tracing::warn!(
+                interface = name, error = %e,
+                "receive offloads cannot be switched off; run `ethtool -K {name} gro off lro off rxvlan off`"
+            );
+        }
+        for setting in ["rp_filter", "send_redirects", "accept_redirects"] {
+            sysctl(&format!("net/ipv4/conf/{name}/{setting}"), "0")?;
+        }
+        sysctl(&format!("net/ipv4/conf/{name}/forwarding"), "1")
+    }
+
+    /// Returns an access or core interface to its ordinary flags.
+    pub(crate) fn restore(&self, name: &str) -> Result<(), DataplaneError> {
+        syscall::clear_interface_flags(&self.control, name, libc::IFF_NOARP | libc::IFF_PROMISC)
+            .map_err(|source| interface_error(name, "clear flags", source))
+    }
+
+    /// Returns the hardware address.
+    pub(crate) fn mac(&self, name: &str) -> Result<[u8; 6], DataplaneError> {
+        syscall::interface_mac(&self.control, name)
+            .map_err(|source| interface_error(name, "read the address", source))
+    }
+
+    /// Returns the MTU in octets; more than 16 bits count as the most that they hold.
+    pub(crate) fn mtu(&self, name: &str) -> Option<u16> {
+        let octets = syscall::interface_mtu(&self.control, name).ok()?;
+        Some(u16::try_from(octets.max(0)).unwrap_or(u16::MAX))
+    }
+
+    /// Whether the interface is up with carrier.
+    pub(crate) fn carrier(&self, name: &str) -> bool {
+        let wanted = libc::IFF_UP | libc::IFF_RUNNING;
+        syscall::interface_flags(&self.control, name).is_ok_and(|flags| flags & wanted == wanted)
+    }
+}
+
+/// Sets what concerns all interfaces.
+pub(crate) fn prepare_host() -> Result<(), DataplaneError> {
+    sysctl("net/ipv4/ip_forward", "1")?;
+    // The stricter of `all` and the interface wins.
+    sysctl("net/ipv4/conf/all/rp_filter", "0")?;
+    sysctl("net/ipv4/conf/all/send_redirects", "0")
+}
+
+/// A generation mode that makes no link-local address: then the kernel says nothing of its own on the interface.
+const NO_ADDRESS: &str = "1";
+
+fn is_ipv6_open(name: &str) -> bool {
+    let mode = fs::read_to_string(format!("{SYSCTLS}/net/ipv6/conf/{name}/addr_gen_mode"));
+    mode.is_ok_and(|mode| mode.trim() == NO_ADDRESS)
+}
+
+/// Lets IPv6 packets pass the access interfaces, and makes this machine a router of IPv6.
+pub(crate) fn open_ipv6<'a>(access: impl Iterator<Item = &'a str>) -> Result<(), DataplaneError> {
+    // The routers' addresses stand here.
+    sysctl("net/ipv6/conf/lo/disable_ipv6", "0")?;
+    for name in access {
+        let of = |setting: &str| format!("net/ipv6/conf/{name}/{setting}");
+        sysctl(&of("accept_ra"), "0")?;
+        sysctl(&of("addr_gen_mode"), NO_ADDRESS)?;
+        sysctl(&of("disable_ipv6"), "0")?;
+    }
+    let forwarding = "net/ipv6/conf/all/forwarding";
+    if fs::read_to_string(format!("{SYSCTLS}/{forwarding}")).is_ok_and(|now| now.trim() == "1") {
+        return Ok(());
+    }
+    // A router takes no routes from router advertisements unless it is told to: whatever this machine has
+    // from them, such as the way to its operators, must not go.
+    let conf = format!("{SYSCTLS}/net/ipv6/conf");
+    let interfaces = fs::read_dir(&conf).into_iter().flatten().flatten();
+    for name in interfaces.filter_map(|entry| entry.file_name().into_string().ok()) {
+        let setting = format!("net/ipv6/conf/{name}/accept_ra");
+        if fs::read_to_string(format!("{SYSCTLS}/{setting}")).is_ok_and(|now| now.trim() == "1") {
+            sysctl(&setting, "2")?;
+        }
+    }
+    sysctl(forwarding, "1")
+}
+
+fn interface_error(name: &str, action: &'static str, source: io::Error) -> DataplaneError {
+    match source.raw_os_error() {
+        Some(libc::EPERM) => {
+            DataplaneError::Privilege { action: format!("{action} on interface {name}") }
+        }
+        Some(libc::ENODEV) => DataplaneError::InterfaceMissing { name: name.to_owned() },
+        _ => DataplaneError::Interface { name: name.to_owned(), action, source },
+    }
+}
+
+/// A setting below `/proc/sys`, if the kernel has it.
+pub(crate) fn read_sysctl(path: &str) -> Option<String> {
+    Some(fs::read_to_string(format!("{SYSCTLS}/{path}")).ok()?.trim().to_owned())
+}
+
+/// Writes one, unless it has the value already.
+pub(crate) fn sysctl(path: &str, value: &'static str) -> Result<(), DataplaneError> {
+    let file = format!("{SYSCTLS}/{path}");
+    if read_sysctl(path).is_some_and(|now| now == value) {
+        return Ok(());
+    }
+    fs::write(&file, value).map_err(|source| DataplaneError::Sysctl {
+        path: path.to_owned(),
+        value,
+        source,
+    })
+}
+
+fn sysctl_if_present(path: &str, value: &'static str) -> Result<(), DataplaneError> {
+    match sysctl(path, value) {
+        Err(DataplaneError::Sysctl { source, .. }) if source.kind() == io::ErrorKind::NotFound => {
+            Ok(())
+        }
+        other => other,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::config::{Shaper, XdpMode};
+
+    #[test]
+    fn a_name_that_would_break_a_script_is_refused() {
+        for name in ["", "a b", "x;drop", "\"", "sixteen-octets-x", "../x"] {
+            let cfg = Config {
+                access: vec![],
+                core: Some(name.to_owned()),
+                management: None,
+                xdp: XdpMode::Auto,
+                shaper: Shaper::Policer,
+                fast: true,
+                pin_dir: "/sys/fs/bpf/x".into(),
+            };
+            let got = Links::check(&cfg);
+            assert!(matches!(got, Err(DataplaneError::InterfaceName { .. })), "{name:?}: {got:?}");
+        }
+    }
+}

@@ -1,0 +1,179 @@
+use crate::config::{Drift, SessionEntry};
+use crate::diff::Difference;
+use crate::ebpf::abi::{self, DownValue, UpKey, UpValue};
+use crate::ebpf::map::absent_is_fine;
+use crate::ebpf::map::map_error;
+use crate::ebpf::prefixes::{self, Holders};
+use crate::error::DataplaneError;
+use crate::kernel::Kernel;
+use crate::qos::{self, Class, ClassKey, Htb};
+use crate::routing::pools::Via;
+use crate::session_table::Changes;
+use crate::session_table::Placed;
+use crate::sys::mutex::lock;
+use model::Ipv6Net;
+use std::collections::{BTreeMap, BTreeSet};
+use tracing::warn;
+
+/// What the maps should hold, or do hold.
+#[derive(Debug, Default)]
+struct Entries {
+    up: BTreeMap<UpKey, UpValue>,
+    down: BTreeMap<[u8; 4], DownValue>,
+    networks6: Holders,
+}
+
+/// How the maps differ from what they should hold.
+#[derive(Debug)]
+struct Differences {
+    up: Difference<UpKey, UpValue>,
+    down: Difference<[u8; 4], DownValue>,
+    networks6: Difference<Ipv6Net, [u8; 4]>,
+}
+
+/// Compares programs, maps, operators' rules, classes, routes and guarded networks with `desired` and repairs what differs. The order
+/// is that of `apply`: close, translate and shape, open.
+pub(crate) async fn run(
+    kernel: &Kernel,
+    desired: &[SessionEntry],
+) -> Result<Drift, DataplaneError> {
+    for entry in desired {
+        kernel.slot(entry.group)?;
+    }
+    let steps = {
+        let mut table = lock(&kernel.table);
+        let plan = Changes::towards(&table, desired);
+        kernel.place(&mut table, &plan.changes)?
+    };
+    let placed: Vec<Placed> = lock(&kernel.table).iter().copied().collect();
+
+    let (wanted, actual) = (wanted_entries(kernel, &placed)?, actual_entries(kernel)?);
+    let differences = Differences {
+        up: Difference::between(&actual.up, &wanted.up),
+        down: Difference::between(&actual.down, &wanted.down),
+        networks6: Difference::between(&actual.networks6, &wanted.networks6),
+    };
+    let mut drift = Drift::default();
+    differences.up.count(&mut drift);
+    differences.down.count(&mut drift);
+    differences.networks6.count(&mut drift);
+
+    remove_stale(kernel, &differences)?;
+    repair_rules(kernel, &mut drift).await?;
+    repair_queues(kernel, &mut drift).await?;
+    repair_routes(kernel, &mut drift).await?;
+    if let Err(error) = kernel.repair_ipv6(&mut drift).await {
+        warn!(%error, "the kernel did not take IPv6 networks");
+    }
+    drift = drift.plus(kernel.guard()?);
+    write_wrong(kernel, &differences)?;
+    kernel.end_former_flows(&steps);
+    Ok(drift)
+}
+
+fn wanted_entries(kernel: &Kernel, placed: &[Placed]) -> Result<Entries, DataplaneError> {
+    let ways = lock(&kernel.ways).clone();
+    let mut entries = Entries::default();
+    for p in placed {
+        let r = abi::records(p, kernel.slot(p.entry.group)?, kernel.cfg.shaper, &ways);
+        entries.up.insert(r.up_key, r.up);
+        entries.down.insert(r.down_key, r.down);
+        entries.networks6.extend(prefixes::of(&p.entry));
+    }
+    Ok(entries)
+}
+
+fn actual_entries(kernel: &Kernel) -> Result<Entries, DataplaneError> {
+    let maps = lock(&kernel.maps);
+    Ok(Entries {
+        up: maps.up.iter().collect::<Result<_, _>>().map_err(map_error("sessions_up"))?,
+        down: maps.down.iter().collect::<Result<_, _>>().map_err(map_error("sessions_down"))?,
+        networks6: prefixes::held(&maps)?,
+    })
+}
+
+fn remove_stale(kernel: &Kernel, differences: &Differences) -> Result<(), DataplaneError> {
+    let Differences { up, down, networks6 } = differences;
+    let mut maps = kernel.change();
+    for net in &networks6.stale {
+        prefixes::remove(&mut maps, *net)?;
+    }
+    for key in &up.stale {
+        absent_is_fine(maps.up.remove(key)).map_err(map_error("sessions_up"))?;
+    }
+    for key in &down.stale {
+        absent_is_fine(maps.down.remove(key)).map_err(map_error("sessions_down"))?;
+    }
+    Ok(())
+}
+
+/// Writes what is missing or wrong.
+fn write_wrong(kernel: &Kernel, differences: &Differences) -> Result<(), DataplaneError> {
+    let Differences { up, down, networks6 } = differences;
+    let mut maps = kernel.change();
+    for (key, value, _) in &down.wrong {
+        maps.down.insert(key, value, 0).map_err(map_error("sessions_down"))?;
+    }
+    for (key, value, _) in &up.wrong {
+        maps.up.insert(key, value, 0).map_err(map_error("sessions_up"))?;
+    }
+    for (net, address, _) in &networks6.wrong {
+        prefixes::insert(&mut maps, *net, *address)?;
+    }
+    Ok(())
+}
+
+/// Compares nftables: the node's own rules and the operators'.
+pub(crate) async fn repair_rules(kernel: &Kernel, drift: &mut Drift) -> Result<(), DataplaneError> {
+    kernel.repair_own_rules(drift).await?;
+    kernel.repair_firewall(drift).await
+}
+
+/// Compares the programs on the interfaces, and the queues and classes of HTB.
+pub(crate) async fn repair_queues(
+    kernel: &Kernel,
+    drift: &mut Drift,
+) -> Result<(), DataplaneError> {
+    drift.missing += kernel.repair_attachments().await?;
+    let Some(htb) = kernel.htb else { return Ok(()) };
+    let ports = kernel.ports();
+    let mut wanted: BTreeMap<ClassKey, Class> = BTreeMap::new();
+    for p in lock(&kernel.table).iter() {
+        wanted.append(&mut htb.classes(p, &ports));
+    }
+    let interfaces: BTreeSet<&str> = kernel.interfaces().collect();
+    drift.missing += Htb::put_roots(&Vec::from_iter(interfaces.iter().copied())).await?;
+    let actual = qos::classes(&kernel.routes.handle, &interfaces).await?;
+    let difference = Difference::between(&actual, &wanted);
+    difference.count(drift);
+    let mut script = String::new();
+    for key in &difference.stale {
+        key.delete(&mut script);
+    }
+    for (key, class, _) in &difference.wrong {
+        key.put(actual.get(key), class, &mut script);
+    }
+    Htb::run(&script).await
+}
+
+/// Compares the gateways' addresses, the routes to pools and those to single subscribers.
+pub(crate) async fn repair_routes(
+    kernel: &Kernel,
+    drift: &mut Drift,
+) -> Result<(), DataplaneError> {
+    let groups: Vec<_> = lock(&kernel.groups).values().cloned().collect();
+    let addresses = kernel.routes.addresses().await?;
+    let (there, own) = kernel.routes.there().await?;
+    for group in &groups {
+        let vias = kernel.vias(group)?;
+        let places = vias.iter().flat_map(Via::places);
+        let missing = places.filter(|place| !there.contains(place)).count()
+            + group.gateways.iter().filter(|gateway| !addresses.contains(gateway)).count();
+        if missing > 0 {
+            drift.missing += u64::try_from(missing).unwrap_or(u64::MAX);
+            kernel.routes.put(group, &vias).await?;
+        }
+    }
+    *drift = drift.plus(kernel.repair_own_routes(own).await);
+    kernel.open_fast().await
+}

@@ -1,0 +1,61 @@
+//! Keeps the IPv6 pool routes and gateway addresses in sync with the configured groups.
+
+use super::Kernel;
+use crate::config::{Drift, Ipv6Route};
+use crate::error::DataplaneError;
+use crate::interfaces::setup::{self, Links};
+use crate::sys::mutex::lock;
+use model::{Ipv6Net, PortId};
+use std::collections::BTreeSet;
+use std::net::Ipv6Addr;
+
+impl Kernel {
+    /// Brings addresses and routes of a group from `old` to `new`.
+    pub(crate) async fn change_ipv6(
+        &self,
+        old: &[Ipv6Route],
+        new: &[Ipv6Route],
+    ) -> Result<(), DataplaneError> {
+        let place = |route: &Ipv6Route| (route.network, route.port);
+        let kept: BTreeSet<(Ipv6Net, PortId)> = new.iter().map(place).collect();
+        for route in old.iter().filter(|route| !kept.contains(&place(route))) {
+            self.routes.remove_ipv6(route.network, self.interface_of(route)?).await?;
+        }
+        let routers = |routes: &[Ipv6Route]| -> BTreeSet<Ipv6Addr> {
+            routes.iter().map(|route| route.router).collect()
+        };
+        for router in routers(old).difference(&routers(new)) {
+            self.routes.remove_router(*router).await?;
+        }
+        if !new.is_empty() {
+            setup::open_ipv6(self.access.values().map(String::as_str))?;
+        }
+        for route in new {
+            self.routes.put_ipv6(route, self.interface_of(route)?).await?;
+        }
+        Ok(())
+    }
+
+    /// Puts routes back that somebody has removed.
+    pub(crate) async fn repair_ipv6(&self, drift: &mut Drift) -> Result<(), DataplaneError> {
+        let groups = lock(&self.groups).clone();
+        let routes: Vec<&Ipv6Route> = groups.values().flat_map(|group| &group.ipv6).collect();
+        if routes.is_empty() {
+            return Ok(());
+        }
+        let there = self.routes.there_ipv6().await?;
+        for route in routes {
+            let interface = self.interface_of(route)?;
+            if !there.contains(&(route.network, interface)) {
+                drift.missing += 1;
+                self.routes.put_ipv6(route, interface).await?;
+            }
+        }
+        Ok(())
+    }
+
+    fn interface_of(&self, route: &Ipv6Route) -> Result<u32, DataplaneError> {
+        let PortId(port) = route.port;
+        Links::index(self.access.get(&port).ok_or(DataplaneError::UnknownPort(port))?)
+    }
+}

@@ -1,0 +1,179 @@
+//! Flows as an operator sees them.
+
+use super::padding;
+use super::wire::{
+    self, CTA_ID, CTA_IP_V4_DST, CTA_IP_V4_SRC, CTA_PROTO_DST_PORT, CTA_PROTO_ICMP_ID,
+    CTA_PROTO_NUM, CTA_PROTO_SRC_PORT, CTA_TIMEOUT, CTA_TUPLE_IP, CTA_TUPLE_ORIG, CTA_TUPLE_PROTO,
+    CTA_TUPLE_REPLY, address, find,
+};
+use std::io;
+use std::net::Ipv4Addr;
+use std::ops::ControlFlow;
+
+const CTA_STATUS: u16 = 3;
+const CTA_PROTOINFO: u16 = 4;
+const CTA_COUNTERS_ORIG: u16 = 9;
+const CTA_COUNTERS_REPLY: u16 = 10;
+const CTA_PROTOINFO_TCP: u16 = 1;
+const CTA_PROTOINFO_TCP_STATE: u16 = 1;
+const CTA_COUNTERS_PACKETS: u16 = 1;
+const CTA_COUNTERS_BYTES: u16 = 2;
+/// `IPS_ASSURED`: both sides have spoken, and the kernel does not drop it early.
+const ASSURED: u32 = 1 << 2;
+/// `enum tcp_conntrack`, from 0.
+const TCP_STATES: [&str; 10] = [
+    "none",
+    "syn_sent",
+    "syn_recv",
+    "established",
+    "fin_wait",
+    "close_wait",
+    "last_ack",
+    "time_wait",
+    "close",
+    "syn_sent2",
+];
+
+/// A flow that the kernel tracks.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Flow {
+    /// The kernel's number of it.
+    pub id: u32,
+    /// Number of the protocol above IP.
+    pub protocol: u8,
+    /// Who opened it, with its port or ICMP identifier, as seen before translation.
+    pub source: (Option<Ipv4Addr>, u16),
+    /// Whom it asked.
+    pub destination: (Option<Ipv4Addr>, u16),
+    /// Where answers go to.
+    pub answers_to: (Option<Ipv4Addr>, u16),
+    /// State of TCP.
+    pub tcp: Option<&'static str>,
+    /// Whether both sides have spoken.
+    pub assured: bool,
+    /// Packets and octets from the opener, when the kernel counts them.
+    pub sent: Option<(u64, u64)>,
+    /// Packets and octets to the opener.
+    pub received: Option<(u64, u64)>,
+    /// Seconds until it is forgotten, unless more packets come.
+    pub expires_s: u32,
+}
+
+/// Reads flows until the page is full.
+pub(super) fn page(offset: usize, limit: usize) -> io::Result<Vec<Flow>> {
+    let (mut seen, mut flows) = (0_usize, Vec::new());
+    super::each(wire::IPV4, flow, |some| {
+        let skipped = offset.saturating_sub(seen);
+        seen += some.len();
+        let room = limit - flows.len();
+        flows.extend(some.into_iter().skip(skipped).take(room));
+        Ok(if flows.len() == limit { ControlFlow::Break(()) } else { ControlFlow::Continue(()) })
+    })?;
+    Ok(flows)
+}
+
+fn flow(body: &[u8]) -> Option<Flow> {
+    let mut flow = Flow::default();
+    for (kind, value, _) in wire::attributes(body)? {
+        match kind {
+            CTA_TUPLE_ORIG => {
+                let ip = find(value, CTA_TUPLE_IP)?;
+                let proto = find(value, CTA_TUPLE_PROTO)?;
+                flow.protocol = *find(proto, CTA_PROTO_NUM)?.first()?;
+                flow.source = (address(find(ip, CTA_IP_V4_SRC)?), port(proto, CTA_PROTO_SRC_PORT));
+                flow.destination =
+                    (address(find(ip, CTA_IP_V4_DST)?), port(proto, CTA_PROTO_DST_PORT));
+            }
+            CTA_TUPLE_REPLY => {
+                let answers_to = address(find(find(value, CTA_TUPLE_IP)?, CTA_IP_V4_DST)?);
+                let proto = find(value, CTA_TUPLE_PROTO)?;
+                flow.answers_to = (answers_to, port(proto, CTA_PROTO_DST_PORT));
+            }
+            CTA_STATUS => flow.assured = word(value)? & ASSURED != 0,
+            CTA_PROTOINFO => flow.tcp = tcp_state(value),
+            CTA_TIMEOUT => flow.expires_s = word(value)?,
+            CTA_ID => flow.id = word(value)?,
+            CTA_COUNTERS_ORIG => flow.sent = counters(value),
+            CTA_COUNTERS_REPLY => flow.received = counters(value),
+            _ => {}
+        }
+    }
+    (flow.source.0? != padding::ADDRESS).then_some(flow)
+}
+
+/// A port, or the identifier of an echo.
+fn port(proto: &[u8], kind: u16) -> u16 {
+    let octets = find(proto, kind).or_else(|| find(proto, CTA_PROTO_ICMP_ID));
+    octets.and_then(<[u8]>::first_chunk).map_or(0, |octets| u16::from_be_bytes(*octets))
+}
+
+fn tcp_state(info: &[u8]) -> Option<&'static str> {
+    let state = find(find(info, CTA_PROTOINFO_TCP)?, CTA_PROTOINFO_TCP_STATE)?.first()?;
+    TCP_STATES.get(usize::from(*state)).copied()
+}
+
+fn counters(value: &[u8]) -> Option<(u64, u64)> {
+    let number = |kind| Some(u64::from_be_bytes(*find(value, kind)?.first_chunk()?));
+    Some((number(CTA_COUNTERS_PACKETS)?, number(CTA_COUNTERS_BYTES)?))
+}
+
+fn word(value: &[u8]) -> Option<u32> {
+    Some(u32::from_be_bytes(*value.first_chunk()?))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn attribute(kind: u16, value: &[u8]) -> Vec<u8> {
+        let mut a = u16::try_from(4 + value.len()).unwrap().to_ne_bytes().to_vec();
+        a.extend(kind.to_ne_bytes());
+        a.extend(value);
+        a.resize(a.len().next_multiple_of(4), 0);
+        a
+    }
+
+    fn tuple(kind: u16, addresses: [[u8; 4]; 2], ports: [u16; 2]) -> Vec<u8> {
+        let ip = [attribute(1, &addresses[0]), attribute(2, &addresses[1])].concat();
+        let [source, destination] = ports.map(u16::to_be_bytes);
+        let proto = [attribute(1, &[6]), attribute(2, &source), attribute(3, &destination)];
+        attribute(kind, &[attribute(1, &ip), attribute(2, &proto.concat())].concat())
+    }
+
+    #[test]
+    fn a_flow_tells_who_talks_to_whom_and_how_much() {
+        let (inside, outside, server) = ([100, 64, 0, 9], [203, 0, 113, 5], [198, 51, 100, 7]);
+        let count = |packets: u64, octets: u64| {
+            [attribute(1, &packets.to_be_bytes()), attribute(2, &octets.to_be_bytes())].concat()
+        };
+        let body = [
+            vec![2, 0, 0, 0],
+            tuple(1, [inside, server], [4000, 443]),
+            tuple(2, [server, outside], [443, 2049]),
+            attribute(3, &0x0000_000e_u32.to_be_bytes()),
+            attribute(4, &attribute(1, &attribute(1, &[3]))),
+            attribute(7, &431_999_u32.to_be_bytes()),
+            attribute(9, &count(5, 600)),
+            attribute(12, &77_u32.to_be_bytes()),
+        ]
+        .concat();
+        let want = Flow {
+            id: 77,
+            protocol: 6,
+            source: (Some(inside.into()), 4000),
+            destination: (Some(server.into()), 443),
+            answers_to: (Some(outside.into()), 2049),
+            tcp: Some("established"),
+            assured: true,
+            sent: Some((5, 600)),
+            received: None,
+            expires_s: 431_999,
+        };
+        assert_eq!(flow(&body), Some(want));
+        for cut in 0..body.len() {
+            // Any of these may be nothing or less than all; none may panic.
+            let _ = flow(&body[..cut]);
+        }
+        assert_eq!(flow(&[10, 0, 0, 0]), None, "not IPv4");
+    }
+}

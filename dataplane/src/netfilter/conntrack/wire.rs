@@ -1,0 +1,215 @@
+//! The messages of ctnetlink (`linux/netfilter/nfnetlink_conntrack.h`) that listing and ending flows need.
+
+pub(super) use crate::sys::netlink::find;
+use crate::sys::netlink::{Attributes, aligned, attribute};
+use std::net::Ipv4Addr;
+
+/// `NFNL_SUBSYS_CTNETLINK` in the high octet, the operation in the low one.
+const CT_NEW: u16 = 1 << 8;
+const CT_GET: u16 = 1 << 8 | 1;
+const CT_DELETE: u16 = 1 << 8 | 2;
+
+const NLM_F_REQUEST: u16 = 0x01;
+const NLM_F_ACK: u16 = 0x04;
+const NLM_F_DUMP: u16 = 0x300;
+const NLM_F_CREATE: u16 = 0x400;
+const NLMSG_ERROR: u16 = 2;
+const NLMSG_DONE: u16 = 3;
+
+pub(super) const CTA_TUPLE_ORIG: u16 = 1;
+pub(super) const CTA_TUPLE_REPLY: u16 = 2;
+pub(super) const CTA_TIMEOUT: u16 = 7;
+const CTA_MARK: u16 = 8;
+pub(super) const CTA_ID: u16 = 12;
+const CTA_MARK_MASK: u16 = 21;
+const NLA_F_NESTED: u16 = 0x8000;
+pub(super) const CTA_TUPLE_IP: u16 = 1;
+pub(super) const CTA_TUPLE_PROTO: u16 = 2;
+pub(super) const CTA_IP_V4_SRC: u16 = 1;
+pub(super) const CTA_IP_V4_DST: u16 = 2;
+pub(super) const CTA_PROTO_NUM: u16 = 1;
+pub(super) const CTA_PROTO_SRC_PORT: u16 = 2;
+pub(super) const CTA_PROTO_DST_PORT: u16 = 3;
+pub(super) const CTA_PROTO_ICMP_ID: u16 = 4;
+
+/// Octets of `nlmsghdr` and of `nfgenmsg`.
+const HEADER_OCTETS: usize = 16;
+pub(super) const GENERIC_OCTETS: usize = 4;
+/// `AF_UNSPEC` and `AF_INET`.
+pub(super) const ALL: u8 = 0;
+pub(super) const IPV4: u8 = 2;
+const UDP: u8 = 17;
+
+/// One message of an answer.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) enum Message<T> {
+    /// A flow.
+    Entry(T),
+    /// A flow of no interest: not IPv4, or without what makes it one.
+    Other,
+    /// The list is complete.
+    Done,
+    /// The answer to a deletion, or to a list that cannot be had: 0, or an error number of the system.
+    Answer(i32),
+}
+
+/// The octets do not form messages.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("a ctnetlink message is cut short at octet {0}")]
+pub(crate) struct Malformed(usize);
+
+/// Asks for all flows of a family.
+pub(super) fn list(sequence: u32, family: u8) -> Vec<u8> {
+    message(CT_GET, NLM_F_REQUEST | NLM_F_DUMP, sequence, (family, &[]))
+}
+
+/// Asks for the end of the flow that is listed with these attributes.
+pub(super) fn delete(family: u8, attributes: &[u8]) -> Vec<u8> {
+    message(CT_DELETE, NLM_F_REQUEST, 0, (family, attributes))
+}
+
+/// Asks for the end of all flows whose mark is `mark` below `mask`.
+pub(crate) fn delete_marked(sequence: u32, mark: u32, mask: u32) -> Vec<u8> {
+    let mark = attribute(CTA_MARK, &mark.to_be_bytes());
+    let by = [mark, attribute(CTA_MARK_MASK, &mask.to_be_bytes())].concat();
+    message(CT_DELETE, NLM_F_REQUEST | NLM_F_ACK, sequence, (IPV4, &by))
+}
+
+/// Asks for a new flow of UDP between two ports of one address. It ends by itself after that many seconds.
+pub(crate) fn insert(
+    sequence: u32,
+    address: Ipv4Addr,
+    ports: (u16, u16),
+    mark: u32,
+    for_s: u32,
+) -> Vec<u8> {
+    let tuple = |kind, (source, destination): (u16, u16)| {
+        let address = address.octets();
+        let ip = [attribute(CTA_IP_V4_SRC, &address), attribute(CTA_IP_V4_DST, &address)];
+        let proto = [
+            attribute(CTA_PROTO_NUM, &[UDP]),
+            attribute(CTA_PROTO_SRC_PORT, &source.to_be_bytes()),
+            attribute(CTA_PROTO_DST_PORT, &destination.to_be_bytes()),
+        ];
+        let both = [
+            attribute(CTA_TUPLE_IP | NLA_F_NESTED, &ip.concat()),
+            attribute(CTA_TUPLE_PROTO | NLA_F_NESTED, &proto.concat()),
+        ];
+        attribute(kind | NLA_F_NESTED, &both.concat())
+    };
+    let flow = [
+        tuple(CTA_TUPLE_ORIG, ports),
+        tuple(CTA_TUPLE_REPLY, (ports.1, ports.0)),
+        attribute(CTA_TIMEOUT, &for_s.to_be_bytes()),
+        attribute(CTA_MARK, &mark.to_be_bytes()),
+    ];
+    message(CT_NEW, NLM_F_REQUEST | NLM_F_CREATE, sequence, (IPV4, &flow.concat()))
+}
+
+/// A request about the resource of this number, such as a group of logged packets.
+pub(super) fn about(kind: u16, resource: u16, attributes: &[u8]) -> Vec<u8> {
+    let mut m = message(kind, NLM_F_REQUEST, 0, (ALL, attributes));
+    m[HEADER_OCTETS + 2..][..2].copy_from_slice(&resource.to_be_bytes());
+    m
+}
+
+fn message(kind: u16, flags: u16, sequence: u32, (family, attributes): (u8, &[u8])) -> Vec<u8> {
+    let len = HEADER_OCTETS + GENERIC_OCTETS + attributes.len();
+    let mut m = Vec::with_capacity(len);
+    m.extend(u32::try_from(len).unwrap_or(u32::MAX).to_ne_bytes());
+    m.extend(kind.to_ne_bytes());
+    m.extend(flags.to_ne_bytes());
+    m.extend(sequence.to_ne_bytes());
+    m.extend([0; 4]); // the kernel fills in the port
+    m.extend([family, 0, 0, 0]); // family, version, resource id
+    m.extend(attributes);
+    m
+}
+
+/// Reads what one `recv` gave: for each message, the number of its request and its content. `parse` makes something of a flow's
+/// attributes.
+pub(super) fn read_as<T>(
+    mut octets: &[u8],
+    parse: impl Fn(&[u8]) -> Option<T>,
+    mut each: impl FnMut(u32, Message<T>),
+) -> Result<(), Malformed> {
+    let total = octets.len();
+    while !octets.is_empty() {
+        let malformed = Malformed(total - octets.len());
+        let header = octets.first_chunk::<HEADER_OCTETS>().ok_or(malformed)?;
+        let len = usize::try_from(word(&header[..4]).ok_or(malformed)?).unwrap_or(usize::MAX);
+        let body = octets.get(HEADER_OCTETS..len).ok_or(malformed)?;
+        let kind = u16::from_ne_bytes([header[4], header[5]]);
+        let message = match kind {
+            NLMSG_DONE => Message::Done,
+            NLMSG_ERROR => {
+                Message::Answer(word(body).ok_or(malformed)?.cast_signed().saturating_neg())
+            }
+            _ => parse(body).map_or(Message::Other, Message::Entry),
+        };
+        each(word(&header[8..]).ok_or(malformed)?, message);
+        octets = octets.get(aligned(len)..).unwrap_or_default();
+    }
+    Ok(())
+}
+
+/// The attributes of an IPv4 flow.
+pub(super) fn attributes(body: &[u8]) -> Option<Attributes<'_>> {
+    let attributes = body.get(GENERIC_OCTETS..)?;
+    (*body.first()? == IPV4).then_some(Attributes(attributes))
+}
+
+pub(super) fn address(octets: &[u8]) -> Option<Ipv4Addr> {
+    Some(Ipv4Addr::from(*octets.first_chunk::<4>()?))
+}
+
+fn word(octets: &[u8]) -> Option<u32> {
+    Some(u32::from_ne_bytes(*octets.first_chunk()?))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    type Read = (u32, Message<Vec<u8>>);
+
+    fn read_all(octets: &[u8]) -> Result<Vec<Read>, Malformed> {
+        let mut all = Vec::new();
+        read_as(octets, |body| Some(body.to_vec()), |sequence, m| all.push((sequence, m)))?;
+        Ok(all)
+    }
+
+    #[test]
+    fn an_inserted_flow_reads_as_one() {
+        let address = Ipv4Addr::new(192, 0, 0, 8);
+        let octets = insert(7, address, (5, 9), 0xc000_0001, 30);
+        let all = read_all(&octets).unwrap();
+        let [(7, Message::Entry(body))] = &all[..] else { panic!("{all:?}") };
+        let tuple = |kind| {
+            let (_, tuple, _) = attributes(body).unwrap().find(|(k, ..)| *k == kind).unwrap();
+            let ip = find(tuple, CTA_TUPLE_IP).unwrap();
+            let port = find(find(tuple, CTA_TUPLE_PROTO).unwrap(), CTA_PROTO_SRC_PORT).unwrap();
+            (super::address(find(ip, CTA_IP_V4_SRC).unwrap()), port.to_vec())
+        };
+        assert_eq!(tuple(CTA_TUPLE_ORIG), (Some(address), vec![0, 5]));
+        assert_eq!(tuple(CTA_TUPLE_REPLY), (Some(address), vec![0, 9]));
+    }
+
+    #[test]
+    fn an_answer_carries_its_request_and_error() {
+        let mut refused = message(NLMSG_ERROR, 0, 9, (IPV4, &[]));
+        refused[16..20].copy_from_slice(&(-2_i32).to_ne_bytes());
+        assert_eq!(read_all(&refused).unwrap(), [(9, Message::Answer(2))]);
+        let done = message(NLMSG_DONE, 0, 7, (IPV4, &[]));
+        assert_eq!(read_all(&done).unwrap(), [(7, Message::Done)]);
+    }
+
+    #[test]
+    fn octets_cut_anywhere_are_refused() {
+        let whole = insert(7, Ipv4Addr::LOCALHOST, (5, 9), 1, 30);
+        for cut in 1..whole.len() {
+            assert!(read_all(&whole[..cut]).is_err(), "cut at {cut}");
+        }
+        assert_eq!(read_all(&[0; 16]), Err(Malformed(0)), "a length of zero would never end");
+    }
+}

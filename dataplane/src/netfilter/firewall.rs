@@ -1,0 +1,444 @@
+//! Operators' rules as the text of one nftables table.
+//!
+//! The table stands beside that of `nft.rs` and sees packets after it: a subscriber keeps its port block,
+//! and what is dropped there never comes here. `fixed` lines stand first in each chain and keep the node itself
+//! out of the rules.
+
+mod hits;
+mod table;
+
+pub use hits::{Hits, RuleHits};
+pub(crate) use table::{Table, TableChange};
+
+use crate::config::{Config, GroupConfig};
+use crate::ebpf::abi::{MARK_HEARD, MARK_SIGN, MARK_SIGN_FLOW, MARK_SIGN_MASK};
+use crate::ebpf::nat_networks;
+use crate::netfilter::conntrack::log::{GROUP, PREFIX};
+use ipnet::IpNet;
+use model::firewall::{
+    Addresses, ClusterAccess, Direction, Family, FilterRule, Firewall, Interface, NamedSet,
+    NatRule, Place, PortRange, Ports, Protocol, Traffic, Translation, Verdict,
+};
+use model::{GroupId, PortId, UnixMs};
+use std::collections::BTreeMap;
+use std::net::IpAddr;
+use table::{Hook, Rule};
+
+/// Lines of one rule in the kernel's log: what is more says nothing new, and everybody can cause it.
+const LOG_LIMIT: &str = "limit rate 10/second burst 20 packets";
+
+/// What the text depends on besides the rules.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Site {
+    access: BTreeMap<PortId, String>,
+    core: Option<String>,
+    /// Networks whose addresses are translated by port blocks.
+    private: Vec<String>,
+    cluster: ClusterAccess,
+}
+
+/// The rules as nftables text, for people.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct FirewallText {
+    /// What stands there whatever operators write.
+    pub fixed: Vec<String>,
+    /// Filter rules.
+    pub filter: Vec<String>,
+    /// Address translation.
+    pub nat: Vec<String>,
+}
+
+/// Returns the text as a node has it that knows neither ports nor groups: `access` and `core` stand for their
+/// interfaces.
+#[must_use]
+pub fn firewall_text(firewall: &Firewall, cluster: &ClusterAccess, at: UnixMs) -> FirewallText {
+    let site = Site {
+        access: BTreeMap::from([(PortId(1), "access".to_owned())]),
+        core: Some("core".to_owned()),
+        private: Vec::new(),
+        cluster: cluster.clone(),
+    };
+    text(firewall, &site, at)
+}
+
+pub(crate) fn text(firewall: &Firewall, site: &Site, at: UnixMs) -> FirewallText {
+    let mut text = FirewallText::default();
+    for hook in hooks(firewall, site, Some(at)) {
+        text.fixed.extend(hook.fixed.iter().map(|line| format!("{} {line}", hook.name)));
+        let rules = if hook.place.starts_with("nat") { &mut text.nat } else { &mut text.filter };
+        let lines = hook.rules.iter().flat_map(|rule| &rule.lines);
+        rules.extend(lines.map(|line| format!("{} {line}", hook.name)));
+    }
+    text
+}
+
+/// Returns the table; there is none when there is nothing to do. Without a time every rule is in force, as a check wants it.
+pub(crate) fn table(firewall: &Firewall, site: &Site, at: Option<UnixMs>) -> Table {
+    if firewall.is_empty() {
+        return Table::default();
+    }
+    let sets = firewall.sets.iter().map(|(name, set)| named_set(name, set));
+    let mut table = Table::new(sets.collect());
+    for hook in hooks(firewall, site, at) {
+        table.add(hook);
+    }
+    table
+}
+
+fn set_name(name: &str, family: Option<Family>) -> String {
+    match family {
+        Some(Family::V4) => format!("a4_{name}"),
+        Some(Family::V6) => format!("a6_{name}"),
+        None => format!("p_{name}"),
+    }
+}
+
+/// One set for each IP version, or one of ports.
+fn named_set(name: &str, set: &NamedSet) -> String {
+    let text = |family, kind: &str, elements: Vec<String>| {
+        let name = set_name(name, family);
+        if elements.is_empty() {
+            return String::new();
+        }
+        let elements = elements.join(", ");
+        format!(
+            "\tset {name} {{\n\t\ttype {kind}; flags interval; auto-merge;\n\t\telements = {{ {elements} }}\n\t}}\n"
+        )
+    };
+    match set {
+        NamedSet::Networks(all) => [(Family::V4, "ipv4_addr"), (Family::V6, "ipv6_addr")]
+            .map(|(family, kind)| {
+                let own = all.iter().filter(|net| Family::of(net.addr()) == family);
+                text(Some(family), kind, own.map(ToString::to_string).collect())
+            })
+            .concat(),
+        NamedSet::Ports(all) => text(None, "inet_service", all.iter().map(port_range).collect()),
+    }
+}
+
+fn port_range(range: &PortRange) -> String {
+    let PortRange { first, last } = range;
+    if first == last { first.to_string() } else { format!("{first}-{last}") }
+}
+
+/// The hooks that have rules.
+fn hooks(firewall: &Firewall, site: &Site, at: Option<UnixMs>) -> Vec<Hook> {
+    let in_force = |rule: &&FilterRule| match (&rule.schedule, at) {
+        (Some(schedule), Some(at)) => schedule.contains(at),
+        (None, _) | (_, None) => true,
+    };
+    let (node, through): (Vec<_>, Vec<_>) = firewall
+        .rules
+        .iter()
+        .filter(in_force)
+        .partition(|rule| rule.traffic.destination.addresses == Addresses::Node);
+    let filter = |rules: Vec<&FilterRule>| -> Vec<Rule> {
+        let lines = |rule| site.filter(firewall, rule);
+        rules.into_iter().map(|rule| Rule { id: rule.id.clone(), lines: lines(rule) }).collect()
+    };
+    let nat = |before: bool| -> Vec<Rule> {
+        let lines = |rule| site.translate(firewall, rule, before);
+        firewall.nat.iter().map(|rule| Rule { id: rule.id.clone(), lines: lines(rule) }).collect()
+    };
+    let mut hooks = vec![
+        Hook {
+            name: "input",
+            place: "filter hook input priority filter",
+            fixed: site.spared(true),
+            rules: filter(node),
+        },
+        Hook {
+            name: "forward",
+            place: "filter hook forward priority filter",
+            fixed: site.passing(),
+            rules: filter(through),
+        },
+        Hook {
+            name: "prerouting",
+            place: "nat hook prerouting priority dstnat",
+            fixed: site.spared(false),
+            rules: nat(true),
+        },
+        // After the port blocks: the first translation of a flow stays.
+        Hook {
+            name: "postrouting",
+            place: "nat hook postrouting priority srcnat + 10",
+            fixed: site.untranslated(),
+            rules: nat(false),
+        },
+    ];
+    hooks.retain(|hook| hook.rules.iter().any(|rule| !rule.lines.is_empty()));
+    hooks
+}
+
+/// `{ a, b }`, or the only one.
+fn any_of(items: &[String]) -> String {
+    match items {
+        [one] => one.clone(),
+        all => format!("{{ {} }}", all.join(", ")),
+    }
+}
+
+fn quoted(name: &String) -> String {
+    format!("\"{name}\"")
+}
+
+impl Site {
+    pub(crate) fn of(
+        cfg: &Config,
+        groups: &BTreeMap<GroupId, GroupConfig>,
+        cluster: &ClusterAccess,
+    ) -> Self {
+        let private = nat_networks::private(groups.values());
+        Self {
+            access: cfg.access.iter().map(|p| (p.port, p.interface.clone())).collect(),
+            core: cfg.core.clone(),
+            private: private.keys().map(|(len, network)| format!("{network}/{len}")).collect(),
+            cluster: cluster.clone(),
+        }
+    }
+
+    /// Names of access and core ports.
+    fn ports(&self) -> String {
+        any_of(&self.access.values().chain(&self.core).map(quoted).collect::<Vec<_>>())
+    }
+
+    /// What reaches the node itself and is none of the rules' business: all that does not come through a port,
+    /// and what the cluster and its operators need if their network is the core's.
+    fn spared(&self, with_answers: bool) -> Vec<String> {
+        let mut lines = vec![format!("iifname != {} accept", self.ports())];
+        if with_answers {
+            lines.push("ct state established,related accept".to_owned());
+        }
+        let tcp: Vec<String> = self.cluster.ports.iter().map(ToString::to_string).collect();
+        for (ip, family) in [("ip", Family::V4), ("ip6", Family::V6)] {
+            let members = self.cluster.addresses.iter().filter(|a| Family::of(**a) == family);
+            let members: Vec<String> = members.map(ToString::to_string).collect();
+            if members.is_empty() {
+                continue;
+            }
+            let members = any_of(&members);
+            lines.push(format!("{ip} saddr {members} accept"));
+            if !tcp.is_empty() {
+                lines.push(format!("{ip} daddr {members} tcp dport {} accept", any_of(&tcp)));
+            }
+        }
+        lines
+    }
+
+    /// What passes between other interfaces of the machine, and what belongs to a flow that has passed: here, or at the node that served its
+    /// subscriber before.
+    fn passing(&self) -> Vec<String> {
+        let ports = self.ports();
+        let heard = MARK_SIGN_FLOW | MARK_HEARD;
+        vec![
+            format!("iifname != {ports} oifname != {ports} accept"),
+            "ct state established,related accept".to_owned(),
+            format!("meta mark and {:#x} == {heard:#x} accept", MARK_SIGN_MASK | MARK_HEARD),
+        ]
+    }
+
+    /// What keeps its source: everything that no subscriber sends, and private addresses with port blocks.
+    fn untranslated(&self) -> Vec<String> {
+        let mut lines = vec![format!("meta mark and {MARK_SIGN_MASK:#x} != {MARK_SIGN:#x} accept")];
+        if !self.private.is_empty() {
+            lines.push(format!("ip saddr {} accept", any_of(&self.private)));
+        }
+        lines
+    }
+
+    /// The interfaces here that an operator means; none when they are on other nodes only.
+    fn interfaces(&self, interface: &Interface) -> Vec<String> {
+        match interface {
+            Interface::Access => self.access.values().map(quoted).collect(),
+            Interface::Port(port) => self.access.get(port).map(quoted).into_iter().collect(),
+            Interface::Core => self.core.iter().map(quoted).collect(),
+            Interface::Named(name) => vec![quoted(name)],
+        }
+    }
+
+    /// The lines of a filter rule: one for each combination that nftables cannot say at once.
+    fn filter(&self, firewall: &Firewall, rule: &FilterRule) -> Vec<String> {
+        let places = match &rule.interface {
+            None => vec![String::new()],
+            Some(interface) => {
+                let names = self.interfaces(interface);
+                let sides: &[&str] = match rule.direction {
+                    Direction::In => &["iifname"],
+                    Direction::Out => &["oifname"],
+                    Direction::Any => &["iifname", "oifname"],
+                };
+                let sides = sides.iter().filter(|_| !names.is_empty());
+                sides.map(|side| format!("{side} {} ", any_of(&names))).collect()
+            }
+        };
+        let mut lines = Vec::new();
+        for traffic in matches(firewall, &rule.traffic) {
+            for place in &places {
+                let which = format!("{place}{traffic}");
+                let blocks = rule.verdict != Verdict::Pass;
+                if rule.log || (blocks && firewall.log_blocked) {
+                    // Into the kernel's log, and to the daemon.
+                    let log = format!("log prefix \"{}{}{}\"", PREFIX.0, rule.id, PREFIX.1);
+                    lines.push(format!("{which}{LOG_LIMIT} {log} {log} group {GROUP}"));
+                }
+                let mut end = |which: &str, verdict: &str| {
+                    lines.push(format!("{which}counter {verdict} comment \"{}\"", rule.id));
+                };
+                match rule.verdict {
+                    Verdict::Pass => end(&which, "accept"),
+                    Verdict::Drop => end(&which, "drop"),
+                    Verdict::Reject => {
+                        let protocol = rule.traffic.protocol;
+                        let reset = "reject with tcp reset";
+                        if protocol == Protocol::Tcp {
+                            end(&which, reset);
+                            continue;
+                        }
+                        if matches!(protocol, Protocol::Any | Protocol::TcpUdp) {
+                            end(&format!("{which}meta l4proto tcp "), reset);
+                        }
+                        end(&which, "reject with icmpx admin-prohibited");
+                    }
+                }
+            }
+        }
+        lines
+    }
+
+    /// The lines of a translation at one of its two hooks, before or after routing.
+    fn translate(&self, firewall: &Firewall, rule: &NatRule, before: bool) -> Vec<String> {
+        let names = self.interfaces(&rule.interface);
+        let with_port = |ports: String| if ports.is_empty() { ports } else { format!(":{ports}") };
+        let to = |what: &str, address: IpAddr, ports: String| match address {
+            IpAddr::V4(address) => format!("{what} ip to {address}{}", with_port(ports)),
+            IpAddr::V6(address) if ports.is_empty() => format!("{what} ip6 to {address}"),
+            IpAddr::V6(address) => format!("{what} ip6 to [{address}]:{ports}"),
+        };
+        let (traffic, action) = match (rule.translation, before) {
+            (Translation::Source(address, ports), false) => {
+                let ports = ports.as_ref().map(port_range).unwrap_or_default();
+                (rule.traffic.clone(), to("snat", address, ports))
+            }
+            (Translation::Masquerade, false) => (rule.traffic.clone(), "masquerade".to_owned()),
+            (Translation::Destination(address, port), true) => {
+                let port = port.map(|p| p.to_string()).unwrap_or_default();
+                (rule.traffic.clone(), to("dnat", address, port))
+            }
+            (Translation::OneToOne { outside, .. }, false) => {
+                (rule.traffic.clone(), to("snat", outside, String::new()))
+            }
+            (Translation::OneToOne { inside, outside }, true) => {
+                let addresses = Addresses::Network(IpNet::from(outside));
+                let destination = Place { addresses, ports: Ports::Any };
+                let source = rule.traffic.destination.clone();
+                let traffic = Traffic { source, destination, ..rule.traffic };
+                (traffic, to("dnat", inside, String::new()))
+            }
+            (Translation::Source(..) | Translation::Masquerade, true)
+            | (Translation::Destination(..), false) => return Vec::new(),
+        };
+        if names.is_empty() {
+            return Vec::new();
+        }
+        let side = if before { "iifname" } else { "oifname" };
+        let place = format!("{side} {}", any_of(&names));
+        matches(firewall, &traffic)
+            .into_iter()
+            .map(|which| format!("{place} {which}counter {action} comment \"{}\"", rule.id))
+            .collect()
+    }
+}
+
+/// What a rule asks of a packet, once for each IP version where that matters; each ends in a space unless it
+/// is empty. None when nothing can match, as with an empty set.
+fn matches(firewall: &Firewall, traffic: &Traffic) -> Vec<String> {
+    let Traffic { family, protocol, source, destination } = traffic;
+    let has = |place: &Place, family: Family| match &place.addresses {
+        Addresses::Any | Addresses::Node => true,
+        Addresses::Network(net) => Family::of(net.addr()) == family,
+        Addresses::Set(name) => match firewall.sets.get(name) {
+            Some(NamedSet::Networks(all)) => all.iter().any(|n| Family::of(n.addr()) == family),
+            Some(NamedSet::Ports(_)) | None => false,
+        },
+    };
+    let is_free = |place: &Place| matches!(place.addresses, Addresses::Any | Addresses::Node);
+    let is_bound = family.is_some()
+        || matches!(protocol, Protocol::Icmp | Protocol::Icmp6)
+        || !is_free(source)
+        || !is_free(destination);
+    let families = if is_bound { vec![Some(Family::V4), Some(Family::V6)] } else { vec![None] };
+    let Some(ports) = port_match(firewall, source, destination) else { return Vec::new() };
+    let fits = |version: &Option<Family>| {
+        version.is_none_or(|version| {
+            let other = match version {
+                Family::V4 => Protocol::Icmp6,
+                Family::V6 => Protocol::Icmp,
+            };
+            family.is_none_or(|wanted| wanted == version)
+                && *protocol != other
+                && has(source, version)
+                && has(destination, version)
+        })
+    };
+    let text = |version: Option<Family>| {
+        let addresses = version.map(|v| address_match(v, source, destination)).unwrap_or_default();
+        format!("{addresses}{}{ports}", protocol_match(*protocol))
+    };
+    families.into_iter().filter(fits).map(text).collect()
+}
+
+fn address_match(version: Family, source: &Place, destination: &Place) -> String {
+    let ip = if version == Family::V4 { "ip" } else { "ip6" };
+    let mut text = String::new();
+    for (way, place) in [("saddr", source), ("daddr", destination)] {
+        match &place.addresses {
+            Addresses::Any | Addresses::Node => {}
+            Addresses::Network(net) => text += &format!("{ip} {way} {net} "),
+            Addresses::Set(name) => {
+                text += &format!("{ip} {way} @{} ", set_name(name, Some(version)));
+            }
+        }
+    }
+    if text.is_empty() {
+        let version = if version == Family::V4 { "ipv4" } else { "ipv6" };
+        text = format!("meta nfproto {version} ");
+    }
+    text
+}
+
+fn protocol_match(protocol: Protocol) -> &'static str {
+    match protocol {
+        Protocol::Any => "",
+        Protocol::Tcp => "meta l4proto tcp ",
+        Protocol::Udp => "meta l4proto udp ",
+        Protocol::TcpUdp => "meta l4proto { tcp, udp } ",
+        Protocol::Icmp => "meta l4proto icmp ",
+        Protocol::Icmp6 => "meta l4proto icmpv6 ",
+        Protocol::Esp => "meta l4proto esp ",
+        Protocol::Ah => "meta l4proto ah ",
+        // By number: not every nft has its name.
+        Protocol::Gre => "meta l4proto 47 ",
+    }
+}
+
+/// What is asked of the ports; `None` when a set of them is empty.
+fn port_match(firewall: &Firewall, source: &Place, destination: &Place) -> Option<String> {
+    let mut text = String::new();
+    for (way, place) in [("sport", source), ("dport", destination)] {
+        match &place.ports {
+            Ports::Any => {}
+            Ports::Range(range) => text += &format!("th {way} {} ", port_range(range)),
+            Ports::Set(name) => match firewall.sets.get(name) {
+                Some(NamedSet::Ports(all)) if !all.is_empty() => {
+                    text += &format!("th {way} @{} ", set_name(name, None));
+                }
+                Some(NamedSet::Ports(_) | NamedSet::Networks(_)) | None => return None,
+            },
+        }
+    }
+    Some(text)
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,304 @@
+mod class;
+mod leaf;
+mod shaped;
+
+pub(crate) use class::{Class, classes};
+pub use shaped::Shaped;
+
+use crate::config::Shaper;
+use crate::config::overhead::Overhead;
+use crate::ebpf::abi::has_class;
+use crate::error::DataplaneError;
+use crate::session_table::{Placed, Step};
+use crate::sys::tool::TC;
+use aya::programs::TcAttachType;
+use leaf::{Leaf, Leaves};
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt::Write as _;
+
+/// Packets in the queue of traffic without a class.
+const DIRECT_QUEUE_PACKETS: u32 = 1000;
+/// How `tc` shows our root.
+const ROOT: &str = "qdisc htb 1: ";
+/// Minor number of the class that [`Htb::probe`] makes and removes.
+const PROBE_MINOR: u32 = 0xfffe;
+
+/// The HTB trees of one node: class `1:index` on the access port shapes down, on the core port up.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Htb {
+    leaves: Leaves,
+    line: Overhead,
+}
+
+/// Returns whether a program of that name is attached.
+pub(crate) async fn is_attached(
+    interface: &str,
+    program: &str,
+    direction: TcAttachType,
+) -> Result<bool, DataplaneError> {
+    let hook = if direction == TcAttachType::Egress { "egress" } else { "ingress" };
+    match TC.run(&["filter", "show", "dev", interface, hook], "").await {
+        Ok(text) => Ok(text.split_whitespace().any(|word| word == program)),
+        // Without a clsact qdisc, tc complains about the parent.
+        Err(DataplaneError::Tool { .. }) => Ok(false),
+        Err(other) => Err(other),
+    }
+}
+
+/// Where a class is.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct ClassKey {
+    pub(crate) interface: String,
+    pub(crate) index: u32,
+}
+
+impl Htb {
+    /// Puts an HTB root on each interface that has none of ours, and finds out which queues the kernel has.
+    pub(crate) async fn open(interfaces: &[&str], shaper: Shaper) -> Result<Self, DataplaneError> {
+        Self::put_roots(interfaces).await?;
+        let (wanted, line): (&[Leaf], _) = match shaper {
+            Shaper::Cake(line) => (&[Leaf::Cake, Leaf::FqCodel], line),
+            Shaper::Htb | Shaper::Policer => (&[Leaf::FqCodel], Overhead::RAW),
+        };
+        let has = match interfaces.first() {
+            Some(interface) => Self::probe(interface, wanted).await?,
+            None => Vec::new(),
+        };
+        let leaves = Leaves::of(&has, leaf::memory_octets());
+        leaves.tell(wanted);
+        Ok(Self { leaves, line })
+    }
+
+    /// Puts an HTB root on each interface that has none of ours; returns how many had none.
+    pub(crate) async fn put_roots(interfaces: &[&str]) -> Result<u64, DataplaneError> {
+        let mut missing = 0;
+        for interface in interfaces {
+            let shown = TC.run(&["qdisc", "show", "dev", interface, "root"], "").await?;
+            if !shown.starts_with(ROOT) {
+                let limit = DIRECT_QUEUE_PACKETS;
+                let script = format!(
+                    "qdisc replace dev {interface} root handle 1: htb direct_qlen {limit}\n"
+                );
+                TC.run(&["-batch", "-"], &script).await?;
+                missing += 1;
+            }
+        }
+        Ok(missing)
+    }
+
+    /// Removes the roots that a former process with this shaper left.
+    pub(crate) async fn remove(interfaces: &[&str]) -> Result<(), DataplaneError> {
+        let mut script = String::new();
+        for interface in BTreeSet::from_iter(interfaces) {
+            let shown = TC.run(&["qdisc", "show", "dev", interface, "root"], "").await?;
+            if shown.starts_with(ROOT) {
+                let _ = writeln!(script, "qdisc del dev {interface} root");
+            }
+        }
+        Self::run(&script).await
+    }
+
+    /// Tries these queues below a class of its own, and returns those that the kernel has.
+    async fn probe(interface: &str, wanted: &[Leaf]) -> Result<Vec<Leaf>, DataplaneError> {
+        let class = format!("dev {interface} classid 1:{PROBE_MINOR:x}");
+        let make = format!("class replace {class} parent 1: htb rate 1mbit\n");
+        TC.run(&["-batch", "-"], &make).await?;
+        let mut has = Vec::new();
+        for leaf in wanted {
+            let kind = leaf.kind();
+            let put = format!("qdisc replace dev {interface} parent 1:{PROBE_MINOR:x} {kind}\n");
+            if TC.run(&["-batch", "-"], &put).await.is_ok() {
+                has.push(*leaf);
+            }
+        }
+        TC.run(&["-batch", "-"], &format!("class del {class}\n")).await?;
+        Ok(has)
+    }
+
+    /// Returns the classes that a session has.
+    pub(crate) fn classes(self, placed: &Placed, ports: &Ports<'_>) -> BTreeMap<ClassKey, Class> {
+        let leaf = self.leaves.leaf(placed.index);
+        let rates = ports.rates(placed);
+        rates.map(|(key, rate_bps)| (key, Class::of(leaf, self.line, rate_bps))).collect()
+    }
+
+    /// Writes the commands that bring the classes of one session from `before` to `after`.
+    pub(crate) fn step(self, step: &Step, ports: &Ports<'_>, script: &mut String) {
+        let classes = |placed: &Option<Placed>| {
+            placed.as_ref().map(|placed| self.classes(placed, ports)).unwrap_or_default()
+        };
+        let (before, after) = (classes(&step.before), classes(&step.after));
+        for key in before.keys().filter(|k| !after.contains_key(k)) {
+            key.delete(script);
+        }
+        for (key, class) in &after {
+            key.put(before.get(key), class, script);
+        }
+    }
+
+    /// Runs a script; commands after a failed one still run.
+    pub(crate) async fn run(script: &str) -> Result<(), DataplaneError> {
+        if script.is_empty() {
+            return Ok(());
+        }
+        TC.run(&["-force", "-batch", "-"], script).await.map(drop)
+    }
+}
+
+impl ClassKey {
+    /// Writes the commands that make a class, or change what is there. Packets that wait go on waiting, unless their queue becomes one of
+    /// another kind.
+    pub(crate) fn put(&self, there: Option<&Class>, class: &Class, script: &mut String) {
+        let Self { interface, index } = self;
+        let queue = format!("dev {interface} parent 1:{index:x} handle {:x}:", index + 1);
+        let leaf = class.leaf_words().unwrap_or_default();
+        let mut write = |line: String| {
+            script.push_str(&line);
+            script.push('\n');
+        };
+        let Some(old) = there else {
+            write(format!("class replace {}", class.words(self)));
+            return write(format!("qdisc replace {queue} {leaf}"));
+        };
+        if !old.is_sized_like(class) {
+            write(format!("class change {}", class.words(self)));
+        }
+        if old.leaf != class.leaf {
+            // Under one handle the kernel takes no other kind.
+            if old.leaf.is_some() {
+                write(format!("qdisc del dev {interface} parent 1:{index:x}"));
+            }
+            write(format!("qdisc replace {queue} {leaf}"));
+        } else if old.leaf_words().as_ref() != Some(&leaf) {
+            write(format!("qdisc change {queue} {leaf}"));
+        }
+    }
+
+    /// Writes the command that removes the class with its queue.
+    pub(crate) fn delete(&self, script: &mut String) {
+        let Self { interface, index } = self;
+        // Writing to a String cannot fail.
+        let _ = writeln!(script, "class del dev {interface} classid 1:{index:x}");
+    }
+}
+
+/// The interfaces of this node that have classes.
+#[derive(Clone, Debug)]
+pub(crate) struct Ports<'a> {
+    pub(crate) shaper: Shaper,
+    pub(crate) access: &'a BTreeMap<u16, String>,
+    pub(crate) core: Option<&'a str>,
+}
+
+impl Ports<'_> {
+    /// Returns where a session has classes, with its rates in bits per second.
+    fn rates(&self, placed: &Placed) -> impl Iterator<Item = (ClassKey, u64)> {
+        let Placed { entry, index } = *placed;
+        let access = self.access.get(&entry.attachment.port.0).map(String::as_str);
+        [(access, entry.rate.down_bps), (self.core, entry.rate.up_bps)]
+            .into_iter()
+            .filter(move |&(_, bps)| has_class(self.shaper, index, bps))
+            .filter_map(move |(interface, bps)| {
+                Some((ClassKey { interface: interface?.to_owned(), index }, bps))
+            })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::config::SessionEntry;
+    use model::{Attachment, GroupId, MacAddr, PortId, Rate, SessionId, Vlans};
+
+    pub(super) fn placed(down_bps: u64, up_bps: u64) -> Placed {
+        let attachment =
+            Attachment { port: PortId(1), vlans: Vlans::NONE, mac: MacAddr([2, 0, 0, 0, 0, 1]) };
+        let entry = SessionEntry {
+            id: SessionId(1),
+            group: GroupId(1),
+            attachment,
+            address: [10, 0, 0, 1].into(),
+            networks6: crate::config::Networks6::default(),
+            pppoe_sid: None,
+            mtu: None,
+            s_tag: false,
+            rate: Rate { down_bps, up_bps },
+            nat: None,
+            allowed: true,
+        };
+        Placed { entry, index: 0x1a }
+    }
+
+    #[test]
+    fn steps_make_change_and_remove_classes() {
+        let access = BTreeMap::from([(1, "acc0".to_owned())]);
+        let ports = Ports { shaper: Shaper::Htb, access: &access, core: Some("core0") };
+        let htb = Htb { leaves: Leaves::of(&[], 0), line: Overhead::RAW };
+        let script = |before, after| {
+            let mut text = String::new();
+            htb.step(&Step { before, after }, &ports, &mut text);
+            text
+        };
+        let made = script(None, Some(placed(8_000_000, 0)));
+        assert_eq!(
+            made,
+            "class replace dev acc0 parent 1: classid 1:1a htb rate 8000000bit \
+             burst 10000b cburst 10000b quantum 1514\n\
+             qdisc replace dev acc0 parent 1:1a handle 1b: pfifo limit 100\n"
+        );
+        let changed = script(Some(placed(8_000_000, 0)), Some(placed(9_000_000, 0)));
+        assert!(changed.starts_with("class change dev acc0 "), "{changed}");
+        assert_eq!(changed.lines().count(), 1);
+        let removed = script(Some(placed(8, 8)), None);
+        assert_eq!(removed, "class del dev acc0 classid 1:1a\nclass del dev core0 classid 1:1a\n");
+        assert_eq!(script(Some(placed(800, 800)), Some(placed(801, 803))), "");
+    }
+
+    #[test]
+    fn the_line_counts_in_the_class_and_cake_is_below_it() {
+        let access = BTreeMap::from([(1, "acc0".to_owned())]);
+        let ports = Ports { shaper: Shaper::Cake(Overhead::RAW), access: &access, core: None };
+        let rows = [
+            ("raw", "rate 65000000bit burst 81250b cburst 81250b quantum 1514"),
+            (
+                "docsis",
+                "rate 65000000bit burst 81250b cburst 81250b quantum 1514 overhead 4 mpu 64",
+            ),
+            ("pppoe-ptm", "rate 64000000bit burst 80000b cburst 80000b quantum 1514 overhead 16"),
+            (
+                "ipoa-vcmux",
+                "rate 65000000bit burst 81250b cburst 81250b quantum 1514 linklayer atm",
+            ),
+        ];
+        for (name, want) in rows {
+            let htb =
+                Htb { leaves: Leaves::of(&[Leaf::Cake], 1 << 30), line: name.parse().unwrap() };
+            let mut text = String::new();
+            let step = Step { before: None, after: Some(placed(65_000_000, 0)) };
+            htb.step(&step, &ports, &mut text);
+            let (class, leaf) = text.split_once('\n').unwrap();
+            assert!(class.ends_with(&format!(" htb {want}")), "{name}: {class}");
+            let queue = "qdisc replace dev acc0 parent 1:1a handle 1b: cake ";
+            assert!(leaf.starts_with(queue), "{leaf}");
+        }
+    }
+
+    #[test]
+    fn a_queue_is_changed_in_place_and_only_another_kind_replaces_it() {
+        let key = ClassKey { interface: "acc0".into(), index: 0x1a };
+        let class = |leaf, mbps: u64| Class::of(leaf, Overhead::RAW, mbps * 1_000_000);
+        let script = |old, new| {
+            let mut text = String::new();
+            key.put(Some(&old), &new, &mut text);
+            let verbs = |line: &str| line.split(' ').take(2).collect::<Vec<_>>().join(" ");
+            text.lines().map(verbs).collect::<Vec<_>>()
+        };
+        let slow = class(Leaf::Cake, 1);
+        assert_eq!(script(slow, class(Leaf::Cake, 2)), ["class change", "qdisc change"]);
+        assert_eq!(script(class(Leaf::Cake, 10), class(Leaf::Cake, 20)), ["class change"]);
+        assert_eq!(script(slow, class(Leaf::FqCodel, 1)), ["qdisc del", "qdisc replace"]);
+        let mut foreign = slow;
+        foreign.leaf = None;
+        assert_eq!(script(foreign, slow), ["qdisc replace"]);
+    }
+}

@@ -1,0 +1,64 @@
+//! What holds a session to its rates.
+
+use super::{Htb, Leaf};
+use crate::config::Shaper;
+use crate::config::overhead::Overhead;
+use crate::ebpf::abi::has_class;
+use crate::session_table::Placed;
+
+/// What holds a session to its rates, as the kernel was told.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Shaped {
+    /// `cake`, `htb` or `policer`.
+    pub by: &'static str,
+    /// What a packet counts.
+    pub overhead: Overhead,
+}
+
+impl Shaped {
+    const POLICED: Self = Self { by: "policer", overhead: Overhead::IP };
+
+    /// What the kernel was told of a session; `None` of one without a rate.
+    pub(crate) fn of(placed: &Placed, shaper: Shaper, htb: Option<Htb>) -> Option<Self> {
+        let Placed { entry, index } = placed;
+        let rate_bps = entry.rate.down_bps.max(entry.rate.up_bps);
+        if rate_bps == 0 {
+            return None;
+        }
+        let Some(htb) = htb.filter(|_| has_class(shaper, *index, rate_bps)) else {
+            return Some(Self::POLICED);
+        };
+        let by = if htb.leaves.leaf(*index) == Leaf::Cake { "cake" } else { "htb" };
+        Some(Self { by, overhead: htb.line })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::ebpf::abi::CLASS_INDEX_MAX;
+    use crate::qos::Leaves;
+    use crate::qos::tests::placed;
+
+    #[test]
+    fn a_session_names_what_the_kernel_was_told() {
+        let line = "docsis".parse().unwrap();
+        let has = |queues: &[Leaf]| Some(Htb { leaves: Leaves::of(queues, 8 << 30), line });
+        let rows = [
+            (has(&[Leaf::Cake, Leaf::FqCodel]), 1024, "cake"),
+            // No memory for more.
+            (has(&[Leaf::Cake, Leaf::FqCodel]), 1025, "htb"),
+            (has(&[Leaf::FqCodel]), 1, "htb"),
+            (has(&[]), 1, "htb"),
+            (has(&[]), CLASS_INDEX_MAX + 1, "policer"),
+            (None, 1, "policer"),
+        ];
+        for (htb, index, by) in rows {
+            let placed = Placed { index, ..placed(8_000_000, 0) };
+            let overhead = if by == "policer" { Overhead::IP } else { line };
+            let told = Shaped::of(&placed, Shaper::Cake(line), htb);
+            assert_eq!(told, Some(Shaped { by, overhead }), "{htb:?}, {index}");
+        }
+        assert_eq!(Shaped::of(&placed(0, 0), Shaper::Policer, None), None);
+    }
+}

@@ -1,0 +1,168 @@
+//! The messages of rtnetlink (`linux/rtnetlink.h`) and nftables (`linux/netfilter/nf_tables.h`) that tell of changes, as far as it matters
+//! whose they are.
+
+use crate::sys::netlink::{aligned, find};
+use crate::sys::syscall::CbpfInsn;
+
+// Groups of rtnetlink: `RTNLGRP_TC`, `_IPV4_IFADDR`, `_IPV4_ROUTE`, `_IPV4_RULE`, `_IPV6_IFADDR`, `_IPV6_ROUTE`.
+pub(super) const ROUTING_GROUPS: [u32; 6] = [4, 5, 7, 8, 9, 11];
+/// `NFNLGRP_NFTABLES`.
+pub(super) const NFTABLES_GROUP: u32 = 7;
+
+const DELADDR: u16 = 21;
+const DELROUTE: u16 = 25;
+const DELRULE: u16 = 33;
+const DELQDISC: u16 = 37;
+const DELTCLASS: u16 = 41;
+const DELTFILTER: u16 = 45;
+
+const HEADER_OCTETS: usize = 16;
+/// Octets of `nfgenmsg`.
+const GENERIC_OCTETS: usize = 4;
+/// `NFNL_SUBSYS_NFTABLES` in the high octet, `NFT_MSG_NEWGEN` in the low one.
+const NEWGEN: u16 = 10 << 8 | 15;
+/// The table in every message of nftables but the last.
+const TABLE: u16 = 1;
+const GEN_PROC_NAME: u16 = 3;
+
+const LOAD_OCTET: u16 = 0x30;
+const JUMP_IF_EQUAL: u16 = 0x15;
+const RETURN: u16 = 0x06;
+/// Where the type of a message has its low octet, and a route its protocol.
+const TYPE_AT: u32 = if cfg!(target_endian = "little") { 4 } else { 5 };
+const PROTOCOL_AT: u32 = 21;
+
+/// Lets removals through, of routes those with our marks alone: routing daemons change theirs by the thousand.
+pub(super) const FILTER: &[CbpfInsn] = &[
+    (LOAD_OCTET, 0, 0, TYPE_AT),
+    (JUMP_IF_EQUAL, 6, 0, DELROUTE as u32),
+    (JUMP_IF_EQUAL, 11, 0, DELADDR as u32),
+    (JUMP_IF_EQUAL, 10, 0, DELRULE as u32),
+    (JUMP_IF_EQUAL, 9, 0, DELQDISC as u32),
+    (JUMP_IF_EQUAL, 8, 0, DELTCLASS as u32),
+    (JUMP_IF_EQUAL, 7, 0, DELTFILTER as u32),
+    (RETURN, 0, 0, 0),
+    (LOAD_OCTET, 0, 0, PROTOCOL_AT),
+    (JUMP_IF_EQUAL, 4, 0, 2), // the kernel's, as routes to single subscribers have it
+    (JUMP_IF_EQUAL, 3, 0, 182),
+    (JUMP_IF_EQUAL, 2, 0, 183),
+    (JUMP_IF_EQUAL, 1, 0, 184),
+    (JUMP_IF_EQUAL, 0, 1, 185),
+    (RETURN, 0, 0, u32::MAX),
+    (RETURN, 0, 0, 0),
+];
+
+/// What a message is about.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) enum Subject {
+    /// A route, a rule or an address went.
+    Route,
+    /// A queue, class or filter of the interface with this number went.
+    Queue(u32),
+    /// Something in a table of nftables changed.
+    Table(String),
+    /// A transaction of nftables is complete.
+    End,
+}
+
+/// One change.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct Change {
+    /// Number of the socket that asked for it; 0 for the kernel.
+    pub(super) port: u32,
+    pub(super) subject: Subject,
+    /// Name of the program, where the kernel tells it.
+    pub(super) by: Option<String>,
+}
+
+/// Reads what the filter has let through.
+pub(super) fn routing(octets: &[u8]) -> Vec<Change> {
+    let change = |(kind, port, body): (u16, u32, &[u8])| {
+        let subject = match kind {
+            DELADDR | DELROUTE | DELRULE => Subject::Route,
+            // `tcmsg`: family and padding, then the interface.
+            DELQDISC | DELTCLASS | DELTFILTER => Subject::Queue(word(body.get(4..)?)?),
+            _ => return None,
+        };
+        Some(Change { port, subject, by: None })
+    };
+    Messages(octets).filter_map(change).collect()
+}
+
+/// Reads messages of nftables.
+pub(super) fn nftables(octets: &[u8]) -> Vec<Change> {
+    let change = |(kind, port, body): (u16, u32, &[u8])| {
+        let text = |wanted| {
+            let value = find(body.get(GENERIC_OCTETS..)?, wanted)?;
+            let text = value.split(|octet| *octet == 0).next()?;
+            Some(String::from_utf8_lossy(text).into_owned())
+        };
+        if kind == NEWGEN {
+            return Some(Change { port, subject: Subject::End, by: text(GEN_PROC_NAME) });
+        }
+        Some(Change { port, subject: Subject::Table(text(TABLE)?), by: None })
+    };
+    Messages(octets).filter_map(change).collect()
+}
+
+/// Type, port and body of each message; ends at the first broken one.
+struct Messages<'a>(&'a [u8]);
+
+impl<'a> Iterator for Messages<'a> {
+    type Item = (u16, u32, &'a [u8]);
+
+    fn next(&mut self) -> Option<Self::Item> {
+        let header = self.0.first_chunk::<HEADER_OCTETS>()?;
+        let len = usize::try_from(word(header)?).ok()?;
+        let body = self.0.get(HEADER_OCTETS..len)?;
+        self.0 = self.0.get(aligned(len)..).unwrap_or_default();
+        Some((u16::from_ne_bytes([header[4], header[5]]), word(&header[12..])?, body))
+    }
+}
+
+fn word(octets: &[u8]) -> Option<u32> {
+    Some(u32::from_ne_bytes(*octets.first_chunk()?))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn message(kind: u16, port: u32, body: &[u8]) -> Vec<u8> {
+        let len = u32::try_from(HEADER_OCTETS + body.len()).unwrap();
+        let head = [&len.to_ne_bytes()[..], &kind.to_ne_bytes(), &[0; 6], &port.to_ne_bytes()];
+        [&head.concat(), body].concat()
+    }
+
+    fn named(kind: u16, name: &[u8]) -> Vec<u8> {
+        let len = u16::try_from(4 + name.len()).unwrap();
+        let mut octets = [&len.to_ne_bytes()[..], &kind.to_ne_bytes(), name].concat();
+        octets.resize(octets.len().next_multiple_of(4), 0);
+        octets
+    }
+
+    #[test]
+    fn a_transaction_of_nftables_names_its_tables_and_its_program() {
+        let flushed = [&[1, 0, 0, 0][..], &named(TABLE, b"tandem_x\0")].concat();
+        let end = [&[0; 4][..], &named(1, &[0; 4]), &named(GEN_PROC_NAME, b"nft\0")].concat();
+        let all = [message(10 << 8 | 2, 77, &flushed), message(NEWGEN, 77, &end)].concat();
+        let table = Subject::Table("tandem_x".into());
+        let want = [
+            Change { port: 77, subject: table, by: None },
+            Change { port: 77, subject: Subject::End, by: Some("nft".into()) },
+        ];
+        assert_eq!(nftables(&all), want);
+        for cut in 0..all.len() {
+            assert!(nftables(&all[..cut]).len() < 2, "cut at {cut}");
+        }
+        assert_eq!(nftables(&[0; 32]), [], "a length of zero would never end");
+    }
+
+    #[test]
+    fn a_queue_is_one_of_its_interface_and_a_route_one_of_anybody() {
+        let queue = [&[0; 4][..], &9_u32.to_ne_bytes(), &[0; 12]].concat();
+        let all = [message(DELQDISC, 5, &queue), message(DELROUTE, 6, &[0; 12])].concat();
+        let found: Vec<_> = routing(&all).into_iter().map(|c| (c.port, c.subject)).collect();
+        assert_eq!(found, [(5, Subject::Queue(9)), (6, Subject::Route)]);
+    }
+}

@@ -1,0 +1,129 @@
+//! Runs tools of the system with a script on standard input.
+
+use crate::error::DataplaneError;
+use crate::sys::monitor;
+use std::path::{Path, PathBuf};
+use std::process::Stdio;
+use std::time::Duration;
+use tokio::io::AsyncWriteExt;
+use tokio::process::Command;
+
+/// Where Debian puts programs.
+const PATH: &str = "/usr/sbin:/usr/bin:/sbin:/bin:/usr/local/sbin:/usr/local/bin";
+/// A batch must finish within this; 10,000 HTB classes on veth take 5 s, and that is the slow end.
+const TOOL_TIMEOUT_S: u64 = 60;
+/// Octets of a tool's complaint that go into an error.
+const DETAIL_OCTETS_MAX: usize = 600;
+
+/// A program and the Debian package that has it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Tool {
+    /// Its name, to be looked for where Debian puts programs.
+    pub program: &'static str,
+    /// The package.
+    pub package: &'static str,
+}
+
+pub(crate) const TC: Tool = Tool { program: "tc", package: "iproute2" };
+pub(crate) const IP: Tool = Tool { program: "ip", package: "iproute2" };
+/// The shell of FRR.
+pub const VTYSH: Tool = Tool { program: "vtysh", package: "frr" };
+pub(crate) const HOSTNAMECTL: Tool = Tool { program: "hostnamectl", package: "systemd" };
+pub(crate) const TIMEDATECTL: Tool = Tool { program: "timedatectl", package: "systemd" };
+pub(crate) const NFT: Tool = Tool { program: "nft", package: "nftables" };
+
+impl Tool {
+    /// Finds its file, if it is installed.
+    fn path(self) -> Option<PathBuf> {
+        PATH.split(':')
+            .map(|folder| Path::new(folder).join(self.program))
+            .find(|path| path.is_file())
+    }
+
+    /// Runs the tool, feeds it `script` and returns what it printed.
+    ///
+    /// # Errors
+    /// [`DataplaneError::ToolMissing`], [`DataplaneError::ToolSlow`], and [`DataplaneError::Tool`] with what it complained of.
+    pub async fn run(self, args: &[&str], script: &str) -> Result<String, DataplaneError> {
+        let missing = |source| DataplaneError::ToolMissing {
+            program: self.program,
+            package: self.package,
+            source,
+        };
+        // A bare name with a `PATH` of its own is started by `fork`, which holds all threads of the daemon while it copies their page tables.
+        let path = self.path().ok_or_else(|| missing(nix::errno::Errno::ENOENT.into()))?;
+        let mut child = Command::new(path)
+            .arg0(self.program)
+            .args(args)
+            .env("PATH", PATH)
+            .stdin(Stdio::piped())
+            .stdout(Stdio::piped())
+            .stderr(Stdio::piped())
+            .kill_on_drop(true)
+            .spawn()
+            .map_err(missing)?;
+        child.id().into_iter().for_each(monitor::own_tool);
+        let mut stdin = child.stdin.take();
+        let feed = async {
+            if let Some(pipe) = stdin.as_mut() {
+                // A tool that stopped reading says why on its standard error.
+                let _ = pipe.write_all(script.as_bytes()).await;
+            }
+            drop(stdin);
+        };
+        let both = async { tokio::join!(feed, child.wait_with_output()).1 };
+        let output = tokio::time::timeout(Duration::from_secs(TOOL_TIMEOUT_S), both)
+            .await
+            .map_err(|_| DataplaneError::ToolSlow {
+                program: self.program,
+                bound_s: TOOL_TIMEOUT_S,
+            })?
+            .map_err(missing)?;
+        if output.status.success() {
+            return Ok(String::from_utf8_lossy(&output.stdout).into_owned());
+        }
+        let mut detail = String::from_utf8_lossy(&output.stderr).trim().to_owned();
+        let mut cut = detail.len().min(DETAIL_OCTETS_MAX);
+        while !detail.is_char_boundary(cut) {
+            cut -= 1;
+        }
+        detail.truncate(cut);
+        Err(DataplaneError::Tool { program: self.program, detail })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Minor page faults of this thread so far: proc_pid_stat(5).
+    fn faults() -> usize {
+        let stat = std::fs::read_to_string("/proc/thread-self/stat").unwrap();
+        stat.rsplit_once(") ").unwrap().1.split(' ').nth(7).unwrap().parse().unwrap()
+    }
+
+    #[tokio::test]
+    async fn a_tool_starts_without_a_copy_of_the_daemons_memory() {
+        const PAGES: usize = 256;
+        let mut memory = std::hint::black_box(vec![1_u8; PAGES * 4096]);
+        let cat = Tool { program: "cat", package: "coreutils" };
+        assert_eq!(cat.run(&[], "words").await.unwrap(), "words");
+        // After a `fork`, the first write to each page is a fault.
+        let before = faults();
+        memory.fill(2);
+        std::hint::black_box(&memory);
+        let faults = faults() - before;
+        assert!(faults < PAGES / 2, "{faults} faults");
+    }
+
+    #[tokio::test]
+    async fn a_tool_that_is_not_there_names_its_package() {
+        for program in ["no-such-tool", "/usr/lib/no-such-tool"] {
+            let error = Tool { program, package: "tools" }.run(&[], "").await.unwrap_err();
+            assert!(
+                matches!(error, DataplaneError::ToolMissing { package: "tools", .. }),
+                "{error}"
+            );
+        }
+    }
+}
