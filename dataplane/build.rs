@@ -25,7 +25,7 @@ fn compile() -> Result<(), String> {
     let clang = env::var("CLANG").unwrap_or_else(|_| "clang".to_owned());
     let ran = Command::new(&clang)
         .args(["-O2", "-g", "-Wall", "-Wextra", "-Werror", "-target", "bpf", "-mcpu=v3"])
-        // Debian keeps asm/types.h in a folder per architecture, which -target bpf does not search.
+        // Debian keeps asm/types.h in a directory per architecture, which -target bpf does not search.
         .arg(format!("-I/usr/include/{arch}-linux-gnu"))
         // Keep paths of the build machine out of the debug information.
         .arg(

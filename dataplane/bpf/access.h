@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: (GPL-2.0-only OR MIT) */
-/* Whose a frame of an access port is, and what becomes of it. */
+/* Access port ingress: frame parsing, session lookup, anti-spoofing and decapsulation. */
 #ifndef TANDEM_ACCESS_H
 #define TANDEM_ACCESS_H
 
@@ -29,10 +29,10 @@ struct pppoe {
 	__be16 protocol;
 };
 
-/* The DSCP in the second octet of a header; the rest marks congestion, RFC 3168 section 5. */
+/* DSCP bits of the TOS byte; the other two are ECN, RFC 3168 section 5. */
 #define IP_CLASS_MASK 0xfc
 
-/* Where the layers of a frame begin, as octets from its start. */
+/* VLAN IDs, EtherType and payload offset of a frame. */
 struct parsed {
 	__u16 outer;
 	__u16 inner;
@@ -40,7 +40,10 @@ struct parsed {
 	__u16 offset;
 };
 
-/* Where the packet begins: two octets behind a multiple of four, and no further in than two tags need. The verifier forgets it on the way. */
+/*
+ * Returns the payload offset, masked so that the verifier knows its bounds and alignment: at most two tags, and 2
+ * modulo 4.
+ */
 static __always_inline __u32 offset_of(const struct parsed *p)
 {
 	return (p->offset & 0x1c) | 2;
@@ -90,7 +93,7 @@ static __always_inline int parse_tags(void *data, void *end, struct parsed *p)
 	return 0;
 }
 
-/* Frames for the daemon pass to its packet socket, unless the group is not ours to answer for. */
+/* Passes a control frame to the daemon's packet socket if the group's fence is open. */
 static __always_inline int control(__u32 slot)
 {
 	return fence_open(slot) ? XDP_PASS : drop_xdp(DROP_FENCE_SHUT);
@@ -106,7 +109,10 @@ static __always_inline bool is_dhcp_request(struct iphdr *ip, void *end)
 	return (void *)(udp + 1) <= end && udp->dest == bpf_htons(DHCP_SERVER_PORT);
 }
 
-/* What the daemon answers of IPv6: neighbour discovery, pings of the gateway and DHCPv6, all without extension headers. */
+/*
+ * Whether the daemon handles this IPv6 packet: neighbour discovery, echo request or DHCPv6, without extension
+ * headers.
+ */
 static __always_inline bool is_control6(struct ipv6hdr *ip, void *end)
 {
 	struct udphdr *udp = (void *)(ip + 1);
@@ -119,42 +125,44 @@ static __always_inline bool is_control6(struct ipv6hdr *ip, void *end)
 	       udp->dest == bpf_htons(DHCP6_SERVER_PORT);
 }
 
-/* Drops a packet of no session; an address that is somebody else's is spoofing. The daemon hears of some: of sources of
- * IPoE, and of hosts that do not know yet that their PPPoE session is no more. Frames of those pass to its packet socket,
- * and access_ingress drops them. */
+/*
+ * Drops a packet that matches no session; it counts as spoofed if another session has its source address. Within a
+ * rate limit, unknown IPoE sources are recorded, and frames of unknown PPPoE sessions pass to the daemon's packet
+ * socket. access_ingress then drops those.
+ */
 static __always_inline int drop_unknown(struct up_key *key, __u32 slot, __u16 type, __be32 source)
 {
-	bool is_known = bpf_map_lookup_elem(&sessions_down, &source);
+	bool is_assigned = bpf_map_lookup_elem(&sessions_down, &source);
 
-	count_drop(is_known ? DROP_SPOOFED_SOURCE : DROP_NO_SESSION);
+	count_drop(is_assigned ? DROP_SPOOFED_SOURCE : DROP_NO_SESSION);
 	if (!fence_open(slot))
 		return XDP_DROP;
 	if (key->sid)
-		return may_tell(STRANGE_SESSIONS) ? XDP_PASS : XDP_DROP;
+		return may_report(REPORT_SESSIONS) ? XDP_PASS : XDP_DROP;
 	if (type == ETH_P_IP)
 		note_unknown(key);
 	return XDP_DROP;
 }
 
-/* A packet of a subscriber. */
+/* Parse results for a subscriber's packet. */
 struct packet {
 	__u16 type; /* EtherType without encapsulation, host order */
-	__u16 strip; /* octets between its Ethernet header and itself */
-	__u32 octets;
-	__be32 source; /* IPv4 address of the session that it claims to be from, 0 if IPv6 names none */
-	__u8 verdict; /* on one that goes no further this way */
-	bool is_known; /* its flow stands in its place */
+	__u16 strip; /* encapsulation bytes between the Ethernet and IP headers */
+	__u32 bytes;
+	__be32 source; /* IPv4 address of the claimed session; 0 if an IPv6 source matches none */
+	__u8 verdict; /* XDP action if no session is returned */
+	bool is_cached; /* flow cache hit */
 };
 
-static __always_inline struct up_value *end_with(struct packet *packet, int verdict)
+static __always_inline struct up_value *set_verdict(struct packet *packet, int verdict)
 {
 	packet->verdict = verdict;
 	return NULL;
 }
 
-/* Counts and unwraps a packet that is its subscriber's. */
-static __always_inline int let_in(struct xdp_md *ctx, struct up_value *session, struct packet *packet,
-			     struct known_up *known)
+/* Meters, decapsulates and forwards a packet that passed anti-spoofing. */
+static __always_inline int accept_packet(struct xdp_md *ctx, struct up_value *session, struct packet *packet,
+			     struct cached_up *cached)
 {
 	struct accepted accepted = { { ACCEPTED_SIGN_0, ACCEPTED_SIGN_1 }, 0 };
 	__u8 vmac[ETH_ALEN] __attribute__((aligned(2)));
@@ -168,7 +176,7 @@ static __always_inline int let_in(struct xdp_md *ctx, struct up_value *session, 
 	flows = bpf_map_lookup_elem(&session_flows, &session->index);
 	if (!flows)
 		return drop_xdp(DROP_NO_SESSION);
-	if (!meter(&flows->up, session->flags, packet->octets, session->rate_bps, session->burst_ns))
+	if (!meter(&flows->up, session->flags, packet->bytes, session->rate_bps, session->burst_ns))
 		return drop_xdp(DROP_POLICED);
 	accepted.mark = MARK_SIGN | ((__u32)session->slot << MARK_SLOT_SHIFT) |
 			(session->index & MARK_INDEX_MASK);
@@ -187,7 +195,7 @@ static __always_inline int let_in(struct xdp_md *ctx, struct up_value *session, 
 	copy_mac(eth->h_dest, vmac);
 	eth->h_proto = bpf_htons(packet->type);
 	if (session->flags & F_FAST) {
-		int verdict = packet->type == ETH_P_IP ? fast_up4(ctx, session, known, !packet->is_known) :
+		int verdict = packet->type == ETH_P_IP ? fast_up4(ctx, session, cached, !packet->is_cached) :
 							 fast_up6(ctx, session);
 
 		if (verdict != XDP_PASS)
@@ -206,7 +214,7 @@ static __always_inline struct up_value *session_of(struct up_key *key, __u32 slo
 	struct up_value *session = bpf_map_lookup_elem(&sessions_up, key);
 
 	if (packet->type == ETH_P_IP && (!session || session->address != packet->source)) {
-		__be32 *holder = holder4(packet->source);
+		__be32 *holder = session_key4(packet->source);
 
 		if (holder) {
 			packet->source = *holder;
@@ -217,15 +225,17 @@ static __always_inline struct up_value *session_of(struct up_key *key, __u32 slo
 		}
 	}
 	if (!session)
-		return end_with(packet, drop_unknown(key, slot, packet->type, packet->source));
+		return set_verdict(packet, drop_unknown(key, slot, packet->type, packet->source));
 	if (session->address != packet->source)
-		return end_with(packet, drop_xdp(packet->source ? DROP_SPOOFED_SOURCE : DROP_NO_SESSION));
+		return set_verdict(packet, drop_xdp(packet->source ? DROP_SPOOFED_SOURCE : DROP_NO_SESSION));
 	return session;
 }
 
-/* The place of a subscriber's flow, if its frame holds a whole plain IPv4 packet that says nothing new. The long way tells what is wrong with
- * others. A function of its own for the sake of its stack. */
-static __noinline struct known_up *place_up(struct xdp_md *ctx, const struct parsed *p, struct packet *packet)
+/*
+ * Returns the flow cache entry for an upstream frame, or NULL unless it holds a complete, eligible IPv4 packet that
+ * does not change its flow's state. identify() diagnoses all other frames. Not inlined, to limit stack use.
+ */
+static __noinline struct cached_up *cache_entry_up(struct xdp_md *ctx, const struct parsed *p, struct packet *packet)
 {
 	void *data = (void *)(long)ctx->data, *end = (void *)(long)ctx->data_end;
 	__u32 offset = offset_of(p);
@@ -233,9 +243,9 @@ static __noinline struct known_up *place_up(struct xdp_md *ctx, const struct par
 	struct iphdr *ip = (void *)pppoe;
 	struct ethhdr *eth = data;
 	struct flow_key key = {};
-	struct known_up *known;
-	struct upper u = {};
-	__u32 room = ~0u, tick = now_tick(), at;
+	struct cached_up *cached;
+	struct transport u = {};
+	__u32 max_len = ~0u, tick = now_tick(), at;
 	__u16 sid = 0;
 
 	packet->strip = offset - sizeof(*eth);
@@ -244,36 +254,35 @@ static __noinline struct known_up *place_up(struct xdp_md *ctx, const struct par
 		    pppoe->protocol != bpf_htons(PPP_IPV4) || !pppoe->sid)
 			return NULL;
 		sid = pppoe->sid;
-		room = bpf_ntohs(pppoe->length);
+		max_len = bpf_ntohs(pppoe->length);
 		packet->strip += PPPOE_LEN;
 		ip = (void *)(pppoe + 1);
 	} else if (p->type != ETH_P_IP) {
 		return NULL;
 	}
-	if ((void *)(eth + 1) > end || !is_virtual(eth->h_dest) || !is_plain4(ip, end, &u) ||
-	    does(u.protocol, u.tcp, u.ports[1]))
+	if ((void *)(eth + 1) > end || !is_virtual(eth->h_dest) || !is_eligible4(ip, end, &u) || packet_effect(u.protocol, u.tcp, u.ports[1]))
 		return NULL;
 	packet->type = ETH_P_IP;
-	packet->octets = bpf_ntohs(ip->tot_len);
-	if (packet->octets < sizeof(*ip) || packet->octets + TYPE_LEN > room ||
-	    (void *)ip + packet->octets > end)
+	packet->bytes = bpf_ntohs(ip->tot_len);
+	if (packet->bytes < sizeof(*ip) || packet->bytes + TYPE_LEN > max_len ||
+	    (void *)ip + packet->bytes > end)
 		return NULL;
 	key.addresses = ip->saddr | (__u64)ip->daddr << 32;
 	key.ports = u.ports[0] | (__u64)u.ports[1] << 16 | (__u64)ctx->ingress_ifindex << 32;
 	key.line = sid | (__u64)p->outer << 16 | (__u64)p->inner << 32 | (__u64)u.protocol << 48 |
 		   (__u64)(ip->tos & IP_CLASS_MASK) << 56;
-	key.stations = mac_bits(eth->h_source) | (__u64)eth->h_dest[ETH_ALEN - 1] << 48;
-	at = place_of(&key);
-	known = bpf_map_lookup_elem(&flows_up, &at);
-	if (known && is_taken(&known->flow, &key, tick)) {
+	key.macs = mac_bits(eth->h_source) | (__u64)eth->h_dest[ETH_ALEN - 1] << 48;
+	at = cache_index(&key);
+	cached = bpf_map_lookup_elem(&flows_up, &at);
+	if (cached && is_occupied(&cached->flow, &key, tick)) {
 		at ^= 1;
-		known = bpf_map_lookup_elem(&flows_up, &at);
+		cached = bpf_map_lookup_elem(&flows_up, &at);
 	}
-	packet->is_known = known && is_known(&known->flow, &key, tick);
-	return known;
+	packet->is_cached = cached && cache_hit(&cached->flow, &key, tick);
+	return cached;
 }
 
-/* Finds the access port that frames of an outer VLAN come from; false when they belong to none. */
+/* Looks up the access port for an interface and outer VLAN; false if there is none. */
 static __always_inline bool find_port(__u32 ifindex, __u32 vlan, struct port *port)
 {
 	struct port *found = bpf_map_lookup_elem(&ports, &ifindex);
@@ -291,13 +300,13 @@ static __always_inline bool find_port(__u32 ifindex, __u32 vlan, struct port *po
 	return port->port;
 }
 
-/* Finds out whose a frame is, and asks all there is to ask; NULL for one that goes no further this way. */
+/* Validates a frame and returns its session, or NULL with packet->verdict set. */
 static __noinline struct up_value *identify(struct xdp_md *ctx, const struct parsed *p, struct packet *packet)
 {
 	void *data = (void *)(long)ctx->data;
 	void *end = (void *)(long)ctx->data_end;
 	__u32 offset = offset_of(p);
-	__u32 room = ~0u; /* octets that PPPoE leaves for the packet */
+	__u32 max_len = ~0u; /* payload length according to the PPPoE header */
 	struct ethhdr *eth = data;
 	struct up_key key = {};
 	struct group *group;
@@ -306,14 +315,14 @@ static __noinline struct up_value *identify(struct xdp_md *ctx, const struct par
 	struct iphdr *ip;
 
 	if ((void *)(eth + 1) > end)
-		return end_with(packet, drop_xdp(DROP_MALFORMED));
+		return set_verdict(packet, drop_xdp(DROP_MALFORMED));
 	if (!find_port(ctx->ingress_ifindex, p->outer, &port))
-		return end_with(packet, drop_xdp(DROP_NO_GROUP));
+		return set_verdict(packet, drop_xdp(DROP_NO_GROUP));
 	group = group_at(port.slot);
 	if (!group)
-		return end_with(packet, drop_xdp(DROP_NO_GROUP));
+		return set_verdict(packet, drop_xdp(DROP_NO_GROUP));
 	if (p->type == ETHERTYPE_PPPOE_DISCOVERY || p->type == ETH_P_ARP)
-		return end_with(packet, control(port.slot));
+		return set_verdict(packet, control(port.slot));
 
 	packet->type = p->type;
 	packet->strip = offset - sizeof(*eth);
@@ -322,58 +331,58 @@ static __noinline struct up_value *identify(struct xdp_md *ctx, const struct par
 		pppoe = data + offset;
 		if ((void *)(pppoe + 1) > end || pppoe->version_type != PPPOE_VERSION_TYPE ||
 		    pppoe->code != 0)
-			return end_with(packet, drop_xdp(DROP_MALFORMED));
+			return set_verdict(packet, drop_xdp(DROP_MALFORMED));
 		if (bpf_ntohs(pppoe->protocol) >= PPP_CONTROL_MIN)
-			return end_with(packet, control(port.slot));
+			return set_verdict(packet, control(port.slot));
 		if (pppoe->protocol == bpf_htons(PPP_IPV4))
 			packet->type = ETH_P_IP;
 		else if (pppoe->protocol == bpf_htons(PPP_IPV6))
 			packet->type = ETH_P_IPV6;
 		else
-			return end_with(packet, drop_xdp(DROP_NOT_IPV4));
-		room = bpf_ntohs(pppoe->length);
+			return set_verdict(packet, drop_xdp(DROP_NOT_IPV4));
+		max_len = bpf_ntohs(pppoe->length);
 		key.sid = bpf_ntohs(pppoe->sid);
-		if (!key.sid || room < TYPE_LEN)
-			return end_with(packet, drop_xdp(DROP_MALFORMED));
-		room -= TYPE_LEN;
+		if (!key.sid || max_len < TYPE_LEN)
+			return set_verdict(packet, drop_xdp(DROP_MALFORMED));
+		max_len -= TYPE_LEN;
 		packet->strip += PPPOE_LEN;
 		ip = (void *)(pppoe + 1);
 	}
 
 	if (packet->type == ETH_P_IP) {
 		if ((void *)(ip + 1) > end)
-			return end_with(packet, drop_xdp(DROP_MALFORMED));
+			return set_verdict(packet, drop_xdp(DROP_MALFORMED));
 		if (!key.sid && is_dhcp_request(ip, end))
-			return end_with(packet, control(port.slot));
-		packet->octets = bpf_ntohs(ip->tot_len);
-		if (ip->version != 4 || ip->ihl < 5 || packet->octets < sizeof(*ip))
-			return end_with(packet, drop_xdp(DROP_MALFORMED));
+			return set_verdict(packet, control(port.slot));
+		packet->bytes = bpf_ntohs(ip->tot_len);
+		if (ip->version != 4 || ip->ihl < 5 || packet->bytes < sizeof(*ip))
+			return set_verdict(packet, drop_xdp(DROP_MALFORMED));
 		packet->source = ip->saddr;
 	} else if (packet->type == ETH_P_IPV6) {
 		struct ipv6hdr *ip6 = (void *)ip;
 		__be32 *holder;
 
 		if ((void *)(ip6 + 1) > end || ip6->version != 6)
-			return end_with(packet, drop_xdp(DROP_MALFORMED));
+			return set_verdict(packet, drop_xdp(DROP_MALFORMED));
 		if (stays_on_link(&ip6->daddr))
-			return end_with(packet, is_control6(ip6, end) ? control(port.slot) :
+			return set_verdict(packet, is_control6(ip6, end) ? control(port.slot) :
 								       drop_xdp(DROP_LINK_LOCAL));
 		if (stays_on_link(&ip6->saddr))
-			return end_with(packet, drop_xdp(DROP_LINK_LOCAL));
-		packet->octets = sizeof(*ip6) + bpf_ntohs(ip6->payload_len);
-		holder = holder6(&ip6->saddr);
+			return set_verdict(packet, drop_xdp(DROP_LINK_LOCAL));
+		packet->bytes = sizeof(*ip6) + bpf_ntohs(ip6->payload_len);
+		holder = session_key6(&ip6->saddr);
 		if (holder)
 			packet->source = *holder;
 	} else {
-		return end_with(packet, drop_xdp(DROP_NOT_IPV4));
+		return set_verdict(packet, drop_xdp(DROP_NOT_IPV4));
 	}
 
-	if (packet->octets > room || (void *)ip + packet->octets > end)
-		return end_with(packet, drop_xdp(DROP_MALFORMED));
+	if (packet->bytes > max_len || (void *)ip + packet->bytes > end)
+		return set_verdict(packet, drop_xdp(DROP_MALFORMED));
 	if (!same_mac(eth->h_dest, group->vmac))
-		return end_with(packet, drop_xdp(DROP_OTHER_MAC));
+		return set_verdict(packet, drop_xdp(DROP_OTHER_MAC));
 	if (packet->type == ETH_P_IP && banned(ip->saddr, ip->daddr, ip->protocol))
-		return end_with(packet, drop_xdp(DROP_BANNED));
+		return set_verdict(packet, drop_xdp(DROP_BANNED));
 	key.port = port.port;
 	key.outer = p->outer;
 	key.inner = p->inner;

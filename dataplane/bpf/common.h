@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: (GPL-2.0-only OR MIT) */
-/* Layouts and maps shared by the programs; src/abi.rs mirrors the structures octet by octet. */
+/* Structures and maps shared by all programs. src/ebpf/abi.rs mirrors the layouts byte for byte. */
 #ifndef TANDEM_COMMON_H
 #define TANDEM_COMMON_H
 
@@ -19,39 +19,45 @@
 #define SESSIONS_MAX 131072
 #define NAT_NETWORKS_MAX 1024
 #define PORT_VLANS_MAX 65536
-/* a session has its link, an address and a delegated prefix */
+/* per session: a link prefix, an address and a delegated prefix */
 #define NETWORKS6_MAX (3 * SESSIONS_MAX)
 
 /* session flags */
 #define F_POLICE 0x01 /* token bucket on, rate_bps and burst_ns are set */
 #define F_CLASS 0x02  /* an HTB class 1:index exists */
 #define F_S_TAG 0x04  /* outer TPID towards the subscriber is 0x88a8 */
-#define F_BLOCK 0x08  /* the subscriber is not allowed: nothing passes */
-#define F_FAST 0x10   /* upwards: plain packets go past the stack */
+#define F_BLOCK 0x08  /* the subscriber is blocked: all traffic is dropped */
+#define F_FAST 0x10   /* upstream packets may take the fast path */
 
-/* skb->mark of a packet from a subscriber: 01 slot:6 class:1 index:23. The two top bits tell our marks
- * from those of other software. */
+/*
+ * skb->mark of a packet from a subscriber: 01 slot:6 class:1 index:23. The two top bits distinguish our marks from
+ * those of other software.
+ */
 #define MARK_SIGN 0x40000000u
 #define MARK_SIGN_MASK 0xc0000000u
 #define MARK_SLOT_SHIFT 24
 #define MARK_CLASS 0x00800000u
 #define MARK_INDEX_MASK 0x007fffffu
 
-/* A packet from the core that was translated bears the mark of its session under this sign: an address may have got another one before
- * it leaves. */
+/*
+ * Signature of translated inbound packets. The mark carries the session index, because the address may be reassigned
+ * before the packet leaves.
+ */
 #define MARK_SIGN_FLOW 0x80000000u
-/* Its flow began at another node: operators' rules (src/firewall.rs) let it pass as one that connection tracking knows. */
-#define MARK_HEARD 0x00800000u
-/* A fragment from the core, which has to be put together before anybody knows whom it is for. No session has index 0. */
-#define MARK_PIECES MARK_SIGN_FLOW
+/* The flow began on another node, so the firewall (src/netfilter/firewall.rs) accepts it like an established one. */
+#define MARK_REPLICATED 0x00800000u
+/* An inbound fragment that must be reassembled before its mapping can be found. No session has index 0. */
+#define MARK_FRAGMENT MARK_SIGN_FLOW
 
 /* HTB roots have handle 1: on access and core. */
 #define CLASS_MAJOR 0x00010000u
 
-/* access_xdp tells access_ingress of a packet that it has accepted in the place of the source address, which
- * nobody needs any more. The first octet has the group bit, which no source address may have (IEEE 802.3
- * section 3.2.3), and access_xdp drops frames that do: no station can send this. Metadata in front of the packet
- * would say the same, but neither every driver nor every kernel has it. */
+/*
+ * access_xdp passes the mark of an accepted packet to access_ingress in the source MAC field, which is not needed
+ * after that. The first byte has the group bit set. That is illegal in a source address (IEEE 802.3 section 3.2.3)
+ * and access_xdp drops such frames, so the signature cannot be forged. XDP metadata would do the same, but not every
+ * driver and kernel supports it.
+ */
 #define ACCEPTED_SIGN_0 0x55
 #define ACCEPTED_SIGN_1 0x54
 
@@ -60,7 +66,7 @@ struct accepted {
 	__u32 mark;
 } __attribute__((packed, aligned(2)));
 
-_Static_assert(sizeof(struct accepted) == ETH_ALEN, "takes the place of an address");
+_Static_assert(sizeof(struct accepted) == ETH_ALEN, "must fit the source MAC field");
 
 /* An access port and the group that it belongs to. */
 struct port {
@@ -96,7 +102,7 @@ struct up_key {
 	__be32 address; /* 0 for PPPoE, where the session id is unique */
 };
 
-/* A session and its port block; without ports it has none. */
+/* A session ID and its CGNAT port block; size is 0 without NAT. */
 struct block {
 	__u64 session;
 	__be32 public;
@@ -128,9 +134,9 @@ struct down_value {
 	__u8 mac[ETH_ALEN];
 	__u8 slot;
 	__u8 flags;
-	__u16 mtu; /* largest packet */
+	__u16 mtu; /* in bytes */
 	__u16 pad;
-	__u32 device; /* that plain packets go to past the stack; 0 is none */
+	__u32 device; /* egress ifindex for the fast path; 0 disables it */
 	__u32 pad2;
 };
 
@@ -140,8 +146,8 @@ struct flow {
 	__u64 bytes;
 	__u64 dropped;
 	__u64 tat_ns; /* theoretical arrival time of the token bucket */
-	__u64 refused; /* for want of a port */
-	/* For TCP, UDP and ICMP: the tick when the port block was full, and the part of it that is searched next. */
+	__u64 refused; /* dropped because the port block was full */
+	/* Port search state for TCP, UDP and ICMP: the tick when the block was full, and the part to search next. */
 	__u32 full[3];
 	__u32 part[3];
 };
@@ -191,7 +197,7 @@ struct {
 	__type(value, struct down_value);
 } sessions_down SEC(".maps");
 
-/* IPv6 prefix of a session -> its IPv4 address, and so all else that is known of it: every session has one. */
+/* Prefix of a session -> its IPv4 address. Every session has one, and it is the key for all other state. */
 struct network6 {
 	__u32 prefix_len;
 	struct in6_addr address;
@@ -206,7 +212,7 @@ struct {
 	__type(value, __be32);
 } networks6 SEC(".maps");
 
-/* The daemon reads it without system calls, and adds what other nodes have counted. */
+/* Session counters. The daemon reads them through mmap and adds traffic counted on other nodes. */
 struct {
 	__uint(type, BPF_MAP_TYPE_ARRAY);
 	__uint(max_entries, SESSIONS_MAX);
@@ -241,7 +247,7 @@ struct {
 	__type(value, __u32);
 } vmacs SEC(".maps");
 
-/* Networks of pools whose addresses must not be seen outside. */
+/* Private pool networks, whose addresses must not leave untranslated. */
 struct nat_key {
 	__u32 prefix_len;
 	__be32 address;
@@ -265,7 +271,7 @@ struct {
 	__type(value, struct port);
 } ports SEC(".maps");
 
-/* Where access ports share an interface: its index and an outer VLAN -> access port. All others belong to the one in `ports`. */
+/* (ifindex, outer VLAN) -> access port, where ports share an interface. Other VLANs use the entry in `ports`. */
 struct {
 	__uint(type, BPF_MAP_TYPE_HASH);
 	__uint(max_entries, PORT_VLANS_MAX);
@@ -275,7 +281,7 @@ struct {
 	__type(value, struct port);
 } port_vlans SEC(".maps");
 
-/* Access port -> interface index. The kernel's routes lead all subscribers of a group to one of its ports. */
+/* Access port -> ifindex. Kernel routes point at one port of a group, so access_egress may have to redirect. */
 struct {
 	__uint(type, BPF_MAP_TYPE_HASH);
 	__uint(max_entries, PORTS_MAX);
@@ -297,7 +303,7 @@ static __always_inline void count_drop(__u32 reason)
 	__u64 *n = bpf_map_lookup_elem(&drop_counts, &reason);
 
 	if (n)
-		(*n)++; /* per CPU, and neither XDP nor tc is re-entered on one */
+		(*n)++; /* not atomic: per CPU, and neither XDP nor tc is re-entrant */
 }
 
 static __always_inline int drop_xdp(__u32 reason)
@@ -313,17 +319,20 @@ static __always_inline bool fence_open(__u32 slot)
 	return until && bpf_ktime_get_boot_ns() < *(volatile __u64 *)until;
 }
 
-/* A MAC address by twos: it begins at an even place everywhere, and octet by octet it costs as much as a lookup. */
-typedef __u16 __attribute__((may_alias)) two_octets;
+/*
+ * MAC addresses are always 2-byte aligned and are accessed as 16-bit words: bytewise access costs as much as a map
+ * lookup.
+ */
+typedef __u16 __attribute__((may_alias)) mac_word;
 
 static __always_inline bool same_mac(const __u8 *a, const __u8 *b)
 {
-	const two_octets *x = (const void *)a, *y = (const void *)b;
+	const mac_word *x = (const void *)a, *y = (const void *)b;
 
 	return x[0] == y[0] && x[1] == y[1] && x[2] == y[2];
 }
 
-/* Whether it is the virtual MAC of a group, or of another router: 00:00:5e:00:01:VRID, RFC 9568 section 7.3. */
+/* Whether this is a VRRP virtual MAC, ours or another router's: 00:00:5e:00:01:VRID, RFC 9568 section 7.3. */
 static __always_inline bool is_virtual(const __u8 *mac)
 {
 	return !mac[0] && !mac[1] && mac[2] == 0x5e && !mac[3] && mac[4] == 1;
@@ -331,8 +340,8 @@ static __always_inline bool is_virtual(const __u8 *mac)
 
 static __always_inline void copy_mac(__u8 *to, const __u8 *from)
 {
-	two_octets *x = (void *)to;
-	const two_octets *y = (const void *)from;
+	mac_word *x = (void *)to;
+	const mac_word *y = (const void *)from;
 
 	x[0] = y[0];
 	x[1] = y[1];
@@ -342,36 +351,38 @@ static __always_inline void copy_mac(__u8 *to, const __u8 *from)
 /* A MAC address as a number. */
 static __always_inline __u64 mac_bits(const __u8 *mac)
 {
-	const two_octets *x = (const void *)mac;
+	const mac_word *x = (const void *)mac;
 
 	return x[0] | (__u64)x[1] << 16 | (__u64)x[2] << 32;
 }
 
 /* Returns the IPv4 address of the session that an IPv6 address belongs to. */
-static __always_inline __be32 *holder6(const struct in6_addr *address)
+static __always_inline __be32 *session_key6(const struct in6_addr *address)
 {
 	struct network6 key = { .prefix_len = 128, .address = *address };
 
 	return bpf_map_lookup_elem(&networks6, &key);
 }
 
-/* The same for an IPv4 address that is no session's own but in a network behind one, which stands in the map in the
- * way of RFC 4291 §2.5.5.2. */
-static __always_inline __be32 *holder4(__be32 address)
+/*
+ * Like session_key6(), for an IPv4 address in a network routed to a session. Those networks are stored as IPv4-mapped
+ * prefixes, RFC 4291 section 2.5.5.2.
+ */
+static __always_inline __be32 *session_key4(__be32 address)
 {
 	struct in6_addr mapped = {};
 
 	mapped.in6_u.u6_addr16[5] = 0xffff;
 	mapped.in6_u.u6_addr32[3] = address;
-	return holder6(&mapped);
+	return session_key6(&mapped);
 }
 
-/* Whether no router passes packets from or to an address on: link-local (fe80::/10) and multicast. */
+/* Whether an address is link-local (fe80::/10) or multicast, and so is never forwarded. */
 static __always_inline bool stays_on_link(const struct in6_addr *address)
 {
-	const __u8 *octets = address->in6_u.u6_addr8;
+	const __u8 *bytes = address->in6_u.u6_addr8;
 
-	return octets[0] == 0xff || (octets[0] == 0xfe && (octets[1] & 0xc0) == 0x80);
+	return bytes[0] == 0xff || (bytes[0] == 0xfe && (bytes[1] & 0xc0) == 0x80);
 }
 
 static __always_inline struct group *group_at(__u32 slot)
@@ -381,17 +392,19 @@ static __always_inline struct group *group_at(__u32 slot)
 	return g && g->known ? g : NULL;
 }
 
-/* Generic cell rate algorithm (ITU-T I.371): one word holds the bucket, so that a compare-and-swap
- * is all the locking. Returns whether the packet conforms. */
-static __always_inline bool conforms(struct flow *f, __u64 octets, __u64 rate_bps, __u64 burst_ns)
+/*
+ * Generic cell rate algorithm (ITU-T I.371). The bucket is one word, so compare-and-swap replaces locking. Returns
+ * whether the packet conforms.
+ */
+static __always_inline bool conforms(struct flow *f, __u64 bytes, __u64 rate_bps, __u64 burst_ns)
 {
 	__u64 now = bpf_ktime_get_boot_ns();
 	__u64 cost_ns;
 
 	if (!rate_bps)
 		return true;
-	cost_ns = octets * 8 * 1000000000ull / rate_bps;
-	/* A loser of the race tries again; after the last try it passes, which errs by one packet. */
+	cost_ns = bytes * 8 * 1000000000ull / rate_bps;
+	/* Retry on contention. After the last attempt the packet passes uncharged. */
 	for (int i = 0; i < 4; i++) {
 		__u64 old = *(volatile __u64 *)&f->tat_ns;
 		__u64 from = old > now ? old : now;
@@ -404,15 +417,15 @@ static __always_inline bool conforms(struct flow *f, __u64 octets, __u64 rate_bp
 	return true;
 }
 
-/* Counts a packet, as dropped if it is above the rate; returns whether it passes. */
-static __always_inline bool meter(struct flow *f, __u8 flags, __u64 octets, __u64 rate_bps, __u64 burst_ns)
+/* Polices and counts a packet; returns whether it passes. */
+static __always_inline bool meter(struct flow *f, __u8 flags, __u64 bytes, __u64 rate_bps, __u64 burst_ns)
 {
-	if ((flags & F_POLICE) && !conforms(f, octets, rate_bps, burst_ns)) {
+	if ((flags & F_POLICE) && !conforms(f, bytes, rate_bps, burst_ns)) {
 		__sync_fetch_and_add(&f->dropped, 1);
 		return false;
 	}
 	__sync_fetch_and_add(&f->packets, 1);
-	__sync_fetch_and_add(&f->bytes, octets);
+	__sync_fetch_and_add(&f->bytes, bytes);
 	return true;
 }
 

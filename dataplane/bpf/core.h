@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: (GPL-2.0-only OR MIT) */
-/* What becomes of IPv4 packets at the core port: which are translated, which go back in, and which are dropped. */
+/* CGNAT on the core port's tc hooks: inbound and outbound translation, and hairpinning. */
 #ifndef TANDEM_CORE_H
 #define TANDEM_CORE_H
 
@@ -11,10 +11,12 @@ static __always_inline int drop_tc(__u32 reason)
 	return TC_ACT_SHOT;
 }
 
-/* Leads a packet for a public address of ours back in, if this node serves its subscriber: the core router would send it here anyway
- * (RFC 4787 REQ-9). Fragments from outside come this way, too, once the stack has put them into order. Returns TC_ACT_OK if it is for
- * somebody else. */
-static __always_inline int turn_back(struct __sk_buff *skb)
+/*
+ * Hairpinning (RFC 4787 REQ-9): translates a packet for one of our public addresses and reinjects it, if this node
+ * is active for the group. Inbound fragments also take this path after reassembly. Returns TC_ACT_OK if the packet
+ * is not for a local mapping.
+ */
+static __always_inline int hairpin(struct __sk_buff *skb)
 {
 	struct group *group;
 	struct view v = {};
@@ -27,7 +29,7 @@ static __always_inline int turn_back(struct __sk_buff *skb)
 	switch (translate_in(skb, &v)) {
 	case NAT_DONE:
 		break;
-	case NAT_TORN:
+	case NAT_REWRITE_FAILED:
 		return drop_tc(DROP_NO_ROOM);
 	default:
 		return TC_ACT_OK;
@@ -37,30 +39,32 @@ static __always_inline int turn_back(struct __sk_buff *skb)
 	return bpf_redirect(skb->ifindex, BPF_F_INGRESS);
 }
 
-/* Translates a packet from the core, or leaves it to the operators' rules in the stack. */
-static __always_inline int arrive(struct __sk_buff *skb)
+/* Translates a packet from the core, or leaves it to the operator's NAT rules in the stack. */
+static __always_inline int nat_ingress(struct __sk_buff *skb)
 {
 	struct view v = {};
 
 	if (!has_ip(skb, &v) || !public_slot(v.ip.daddr))
 		return TC_ACT_OK;
 	if (v.ip.frag_off & bpf_htons(IP_FRAGMENT_OFFSET | IP_MORE_FRAGMENTS)) {
-		skb->mark = MARK_PIECES;
+		skb->mark = MARK_FRAGMENT;
 		return TC_ACT_OK;
 	}
 	switch (translate_in(skb, &v)) {
 	case NAT_DONE:
 		return TC_ACT_OK;
-	case NAT_TORN:
+	case NAT_REWRITE_FAILED:
 		return drop_tc(DROP_NO_ROOM);
 	default:
 		return has_rules() ? TC_ACT_OK : drop_tc(DROP_NO_MAPPING);
 	}
 }
 
-/* Gives a subscriber's packet its outside end. No private address leaves: neither without a port block or a free port, nor of a protocol
- * without ports. */
-static __always_inline int leave(struct __sk_buff *skb)
+/*
+ * Translates a subscriber's outbound packet. A private source never leaks: the packet is dropped if there is no port
+ * block or free port, or its protocol has no ports.
+ */
+static __always_inline int nat_egress(struct __sk_buff *skb)
 {
 	struct view v = {};
 	bool private;
@@ -73,25 +77,27 @@ static __always_inline int leave(struct __sk_buff *skb)
 	switch (translate_out(skb, &v)) {
 	case NAT_DONE:
 		return TC_ACT_OK;
-	case NAT_TORN:
+	case NAT_REWRITE_FAILED:
 		return drop_tc(DROP_NO_ROOM);
 	case NAT_NO_PORT:
 		if (private)
-			return drop_tc(v.end.does & DOES_REPORT ? DROP_UNTRANSLATED : DROP_NO_PORT);
+			return drop_tc(v.endpoint.effect & EFFECT_ERROR ? DROP_UNTRANSLATED : DROP_NO_PORT);
 		return TC_ACT_OK;
 	default:
 		return private ? drop_tc(DROP_UNTRANSLATED) : TC_ACT_OK;
 	}
 }
 
-/* Translates what the node itself reports of a subscriber's packet from the core, such as one that is too large for PPPoE: the sender knows
- * the outside end only. */
-static __always_inline int report(struct __sk_buff *skb)
+/*
+ * Translates the node's own ICMP errors about inbound packets, such as fragmentation needed. The remote host knows
+ * only the outside endpoint.
+ */
+static __always_inline int nat_local_icmp(struct __sk_buff *skb)
 {
 	struct view v = {};
 
 	if (has_ip(skb, &v) && v.ip.protocol == IPPROTO_ICMP && !is_private(v.ip.saddr) &&
-	    translate_out(skb, &v) == NAT_TORN)
+	    translate_out(skb, &v) == NAT_REWRITE_FAILED)
 		return drop_tc(DROP_NO_ROOM);
 	return TC_ACT_OK;
 }

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: (GPL-2.0-only OR MIT) */
-/* Frames towards subscribers: addresses, up to two tags, PPPoE. */
+/* Encapsulation towards subscribers: Ethernet, up to two VLAN tags, PPPoE. */
 #ifndef TANDEM_FRAME_H
 #define TANDEM_FRAME_H
 
@@ -15,16 +15,16 @@
 #define PPPOE_LEN 8 /* PPPoE header and PPP protocol, RFC 2516 section 4 */
 #define FRAME_LEN_MAX (sizeof(struct ethhdr) + 2 * TAG_LEN + PPPOE_LEN)
 
-/* How many octets the frame of a session has more than plain Ethernet. */
-static __always_inline __u32 frame_room(const struct down_value *session)
+/* Returns the bytes that a session's encapsulation adds to an Ethernet header. */
+static __always_inline __u32 encap_len(const struct down_value *session)
 {
 	return (session->outer ? TAG_LEN : 0) + (session->inner ? TAG_LEN : 0) +
 	       (session->sid ? PPPOE_LEN : 0);
 }
 
-/* Writes the frame around a packet of that EtherType, for which there is room; false if there are not even so many octets. */
+/* Writes the headers into space reserved before the packet; false if the buffer is too short. */
 static __always_inline bool put_frame(void *data, void *end, const struct down_value *session,
-				      const struct group *group, __be16 type, __u32 octets)
+				      const struct group *group, __be16 type, __u32 bytes)
 {
 	struct ethhdr *eth = data;
 	__be16 *at = data + 2 * ETH_ALEN;
@@ -48,7 +48,7 @@ static __always_inline bool put_frame(void *data, void *end, const struct down_v
 	*at++ = bpf_htons(ETHERTYPE_PPPOE_SESSION);
 	*at++ = bpf_htons(PPPOE_VERSION_TYPE << 8);
 	*at++ = bpf_htons(session->sid);
-	*at++ = bpf_htons(octets + TYPE_LEN);
+	*at++ = bpf_htons(bytes + TYPE_LEN);
 	*at = bpf_htons(type == bpf_htons(ETH_P_IPV6) ? PPP_IPV6 : PPP_IPV4);
 	return true;
 }

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: (GPL-2.0-only OR MIT) */
-/* Policy: bans, and the list of sources that are nobody's. */
+/* Bans, and rate-limited reporting of unknown sources. */
 #ifndef TANDEM_POLICY_H
 #define TANDEM_POLICY_H
 
@@ -7,14 +7,14 @@
 
 #define BANS_MAX 16384
 #define UNKNOWN_MAX 1024
-/* Strangers of one kind that the daemon hears of per CPU and second: what a flood of random ones may cost. */
+/* Reports to the daemon per kind, CPU and second. Bounds the cost of a flood from random sources. */
 #define UNKNOWN_PER_S 256
 #define SECOND_NS 1000000000ull
 
-/* kinds of strangers */
-#define STRANGE_SOURCES 0
-#define STRANGE_SESSIONS 1
-#define STRANGE_KINDS 2
+/* kinds of reports */
+#define REPORT_SOURCES 0
+#define REPORT_SESSIONS 1
+#define REPORT_KINDS 2
 
 /* scopes of a ban */
 #define BAN_ALL 0x01
@@ -25,7 +25,7 @@ struct ban_key {
 	__be32 address;
 };
 
-/* A more specific network also bears the scopes of those around it: only the longest match is found. */
+/* Lookups return only the longest match, so each network also carries the scopes of those that cover it. */
 struct {
 	__uint(type, BPF_MAP_TYPE_LPM_TRIE);
 	__uint(max_entries, BANS_MAX);
@@ -35,8 +35,7 @@ struct {
 	__type(value, __u32);
 } bans SEC(".maps");
 
-/* Sources of IPoE frames that belong to no session, until the daemon takes them: each is noted once in
- * that time, and the oldest makes room. */
+/* IPoE sources without a session. Each is recorded once until the daemon drains the map; the oldest are evicted. */
 struct {
 	__uint(type, BPF_MAP_TYPE_LRU_HASH);
 	__uint(max_entries, UNKNOWN_MAX);
@@ -51,12 +50,12 @@ struct budget {
 
 struct {
 	__uint(type, BPF_MAP_TYPE_PERCPU_ARRAY);
-	__uint(max_entries, STRANGE_KINDS);
+	__uint(max_entries, REPORT_KINDS);
 	__type(key, __u32);
 	__type(value, struct budget);
 } unknown_budget SEC(".maps");
 
-/* Whether there is any: mostly nobody has to look for one. */
+/* Whether any ban exists. Saves the trie lookup in the common case. */
 struct {
 	__uint(type, BPF_MAP_TYPE_ARRAY);
 	__uint(max_entries, 1);
@@ -93,8 +92,8 @@ static __always_inline bool banned_skb(struct __sk_buff *skb, struct ethhdr *eth
 	return banned(ip.saddr, ip.daddr, ip.protocol);
 }
 
-/* Whether the daemon may hear of one more stranger of this kind. */
-static __always_inline bool may_tell(__u32 kind)
+/* Takes one report of this kind from the budget; false if it is exhausted. */
+static __always_inline bool may_report(__u32 kind)
 {
 	struct budget *budget = bpf_map_lookup_elem(&unknown_budget, &kind);
 	__u64 now = bpf_ktime_get_boot_ns();
@@ -116,7 +115,7 @@ static __always_inline void note_unknown(struct up_key *key)
 {
 	__u64 now;
 
-	if (bpf_map_lookup_elem(&unknown_sources, key) || !may_tell(STRANGE_SOURCES))
+	if (bpf_map_lookup_elem(&unknown_sources, key) || !may_report(REPORT_SOURCES))
 		return;
 	now = bpf_ktime_get_boot_ns();
 	bpf_map_update_elem(&unknown_sources, key, &now, BPF_NOEXIST);

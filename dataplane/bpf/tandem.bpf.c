@@ -4,9 +4,9 @@
  *   subscriber -> [access_xdp] -> (AF_PACKET taps) -> [access_ingress] -> IP stack -> [core_egress] -> core router
  *   core router -> [core_xdp] -> [core_ingress] -> IP stack -> [access_egress] -> subscriber
  *
- * The two of XDP send plain packets out by the other port at once (fast.h).
+ * The two XDP programs forward eligible packets directly to the other port (fast_path.h).
  *
- * Each asks the fence of the group before it lets anything of that group pass, and drops what is banned.
+ * The programs check a group's fence before passing its traffic, and drop banned packets.
  */
 #include "access.h"
 #include "common.h"
@@ -20,24 +20,26 @@ int access_xdp(struct xdp_md *ctx)
 	void *end = (void *)(long)ctx->data_end;
 	struct packet packet = {};
 	struct up_value *session;
-	struct known_up *known;
+	struct cached_up *cached;
 	struct ethhdr *eth = data;
 	struct parsed p;
 
 	if ((void *)(eth + 1) > end)
 		return drop_xdp(DROP_MALFORMED);
-	/* Between the two ends of a link: without LACP, a bond has no links. */
+	/* Pass LACP and other slow protocols, or the bond would lose its members. */
 	if (eth->h_proto == bpf_htons(ETH_P_SLOW))
 		return XDP_PASS;
 	if (parse_tags(data, end, &p) || (eth->h_source[0] & MAC_GROUP_BIT))
 		return drop_xdp(DROP_MALFORMED);
-	known = place_up(ctx, &p, &packet);
-	session = known && packet.is_known ? &known->session : identify(ctx, &p, &packet);
-	return session ? let_in(ctx, session, &packet, known) : packet.verdict;
+	cached = cache_entry_up(ctx, &p, &packet);
+	session = cached && packet.is_cached ? &cached->session : identify(ctx, &p, &packet);
+	return session ? accept_packet(ctx, session, &packet, cached) : packet.verdict;
 }
 
-/* Lets in what access_xdp accepted. All else was for the packet sockets, which have seen it by now:
- * the kernel must not answer it. */
+/*
+ * Admits packets that access_xdp accepted. Everything else was meant for the packet sockets, which have seen it by
+ * now, and must not reach the stack.
+ */
 SEC("classifier")
 int access_ingress(struct __sk_buff *skb)
 {
@@ -55,28 +57,30 @@ int access_ingress(struct __sk_buff *skb)
 	return TC_ACT_OK;
 }
 
-/* Writes the frame around a packet of that EtherType. */
+/* Encapsulates a packet for its subscriber. */
 static __always_inline int wrap(struct __sk_buff *skb, struct down_value *session,
-				struct group *group, __be16 type, __u32 octets)
+				struct group *group, __be16 type, __u32 bytes)
 {
-	__u32 grow = frame_room(session);
+	__u32 grow = encap_len(session);
 
 	if (grow) {
-		/* Segmentation knows nothing of PPPoE: offloads must be off, as open() sees to. */
+		/* GSO cannot segment PPPoE, so the daemon disables these offloads. */
 		if (skb->gso_size)
 			return drop_tc(DROP_SEGMENT_OFFLOAD);
-		/* Queues read the IP header where it was: for flows, and to mark congestion in it. */
+		/* This keeps the network header offset, which qdiscs use for flow hashing and ECN marking. */
 		if (bpf_skb_change_head(skb, grow, 0))
 			return drop_tc(DROP_NO_ROOM);
 	}
 	if (bpf_skb_pull_data(skb, FRAME_LEN_MAX) ||
-	    !put_frame((void *)(long)skb->data, (void *)(long)skb->data_end, session, group, type, octets))
+	    !put_frame((void *)(long)skb->data, (void *)(long)skb->data_end, session, group, type, bytes))
 		return drop_tc(DROP_NO_ROOM);
 	return TC_ACT_OK;
 }
 
-/* Sends routed packets to their session, and the daemon's own frames, which already bear a virtual
- * MAC (routed ones bear the device's), while the fence of its group is open. Nothing else leaves an access port. */
+/*
+ * Sends routed packets to their session, and passes the daemon's frames, while the group's fence is open. The
+ * daemon's frames have a virtual source MAC; routed ones have the device's. Everything else is dropped.
+ */
 SEC("classifier")
 int access_egress(struct __sk_buff *skb)
 {
@@ -86,7 +90,7 @@ int access_egress(struct __sk_buff *skb)
 	struct ethhdr eth;
 	__be32 address;
 	__u32 *device;
-	__u32 octets;
+	__u32 bytes;
 	__u32 port;
 	int verdict;
 
@@ -117,10 +121,10 @@ int access_egress(struct __sk_buff *skb)
 
 		if (bpf_skb_load_bytes(skb, sizeof(eth), &ip, sizeof(ip)))
 			return drop_tc(DROP_MALFORMED);
-		/* The kernel's own reports of multicast groups. */
+		/* The kernel's own MLD reports. */
 		if (stays_on_link(&ip.daddr))
 			return drop_tc(DROP_FOREIGN_FRAME);
-		holder = holder6(&ip.daddr);
+		holder = session_key6(&ip.daddr);
 		if (!holder)
 			return drop_tc(DROP_NO_SESSION);
 		address = *holder;
@@ -129,7 +133,7 @@ int access_egress(struct __sk_buff *skb)
 	}
 	session = bpf_map_lookup_elem(&sessions_down, &address);
 	if (!session && eth.h_proto == bpf_htons(ETH_P_IP)) {
-		__be32 *holder = holder4(address);
+		__be32 *holder = session_key4(address);
 
 		if (holder) {
 			address = *holder;
@@ -155,18 +159,19 @@ int access_egress(struct __sk_buff *skb)
 	flows = bpf_map_lookup_elem(&session_flows, &session->index);
 	if (!flows)
 		return drop_tc(DROP_NO_SESSION);
-	octets = skb->len - sizeof(eth);
-	if (!meter(&flows->down, session->flags, octets, session->rate_bps, session->burst_ns))
+	bytes = skb->len - sizeof(eth);
+	if (!meter(&flows->down, session->flags, bytes, session->rate_bps, session->burst_ns))
 		return drop_tc(DROP_POLICED);
 	skb->priority = session->flags & F_CLASS ? CLASS_MAJOR | session->index : 0;
-	verdict = wrap(skb, session, group, eth.h_proto, octets);
-	/* There it is a frame with the virtual MAC, as those of the daemon are. */
+	verdict = wrap(skb, session, group, eth.h_proto, bytes);
+	/* On the other port the frame has the virtual MAC and passes like one from the daemon. */
 	return verdict == TC_ACT_OK && *device != skb->ifindex ? bpf_redirect(*device, 0) : verdict;
 }
 
-/* Lets frames to a virtual MAC in while its fence is open; the daemon has seen ARP and neighbour
- * solicitations by now. A ban also
- * keeps packets from the node itself. */
+/*
+ * Admits frames for a virtual MAC while its fence is open. The daemon's socket has already seen ARP and neighbour
+ * solicitations. Bans also apply to traffic for the node itself.
+ */
 SEC("classifier")
 int core_ingress(struct __sk_buff *skb)
 {
@@ -174,7 +179,7 @@ int core_ingress(struct __sk_buff *skb)
 	struct ethhdr eth;
 	__u32 *slot;
 
-	/* From turn_back(): what comes from a wire has no mark. */
+	/* Reinjected by hairpin(): packets from the wire have no mark. */
 	if ((skb->mark & MARK_SIGN_MASK) == MARK_SIGN_FLOW) {
 		bpf_skb_change_type(skb, 0 /* PACKET_HOST */);
 		return TC_ACT_OK;
@@ -191,7 +196,7 @@ int core_ingress(struct __sk_buff *skb)
 		return drop_tc(DROP_FENCE_SHUT);
 	bpf_skb_change_type(skb, 0 /* PACKET_HOST */);
 	if (eth.h_proto == bpf_htons(ETH_P_IP))
-		return arrive(skb);
+		return nat_ingress(skb);
 	if (eth.h_proto == bpf_htons(ETH_P_IPV6)) {
 		struct in6_addr to;
 
@@ -203,9 +208,10 @@ int core_ingress(struct __sk_buff *skb)
 	return TC_ACT_SHOT;
 }
 
-/* Packets of subscribers leave with the virtual MAC, translated if their pool is private, and only while
- * the fence is open; the daemon's frames bear the virtual MAC already and need the fence too. The node's
- * own traffic passes untouched. */
+/*
+ * Sends subscriber packets with the virtual MAC, translated if their pool is private, while the fence is open. The
+ * daemon's frames already have the virtual MAC and are fenced too. The node's own traffic is not fenced.
+ */
 SEC("classifier")
 int core_egress(struct __sk_buff *skb)
 {
@@ -226,12 +232,12 @@ int core_egress(struct __sk_buff *skb)
 		if (!fence_open(slot))
 			return drop_tc(DROP_FENCE_SHUT);
 		if (eth.h_proto == bpf_htons(ETH_P_IP)) {
-			verdict = leave(skb);
+			verdict = nat_egress(skb);
 			if (verdict != TC_ACT_OK)
 				return verdict;
 			if (banned_skb(skb, &eth))
 				return drop_tc(DROP_BANNED);
-			verdict = turn_back(skb);
+			verdict = hairpin(skb);
 			if (verdict != TC_ACT_OK)
 				return verdict;
 		}
@@ -242,8 +248,8 @@ int core_egress(struct __sk_buff *skb)
 	}
 	if (banned_skb(skb, &eth))
 		return drop_tc(DROP_BANNED);
-	if (mark == MARK_PIECES) {
-		int verdict = turn_back(skb);
+	if (mark == MARK_FRAGMENT) {
+		int verdict = hairpin(skb);
 
 		return verdict == TC_ACT_OK ? drop_tc(DROP_NO_MAPPING) : verdict;
 	}
@@ -251,10 +257,13 @@ int core_egress(struct __sk_buff *skb)
 	by_mac = bpf_map_lookup_elem(&vmacs, &key);
 	if (by_mac && !fence_open(*by_mac))
 		return drop_tc(DROP_FENCE_SHUT);
-	return eth.h_proto == bpf_htons(ETH_P_IP) ? report(skb) : TC_ACT_OK;
+	return eth.h_proto == bpf_htons(ETH_P_IP) ? nat_local_icmp(skb) : TC_ACT_OK;
 }
 
-/* Takes plain packets for subscribers past the stack, and drops what scans send. All else passes as it came. */
+/*
+ * Forwards eligible downstream packets on the fast path and drops unsolicited ones. Everything else passes
+ * unchanged.
+ */
 SEC("xdp")
 int core_xdp(struct xdp_md *ctx)
 {
@@ -266,7 +275,7 @@ int core_xdp(struct xdp_md *ctx)
 		return XDP_PASS;
 	if (eth->h_proto == bpf_htons(ETH_P_IP))
 		return down4(ctx, core, eth, end);
-	if (eth->h_proto == bpf_htons(ETH_P_IPV6) && !(core->flags & BEHIND_RULES))
+	if (eth->h_proto == bpf_htons(ETH_P_IPV6) && !(core->flags & FIREWALLED))
 		return down6(ctx, eth, end);
 	return XDP_PASS;
 }

@@ -1,3 +1,5 @@
+//! Input and output types of the data plane: ports, groups, sessions, counters and drift.
+
 pub(crate) mod overhead;
 
 use crate::config::overhead::Overhead;
@@ -9,78 +11,78 @@ use std::collections::BTreeSet;
 use std::net::{Ipv4Addr, Ipv6Addr};
 use std::path::PathBuf;
 
-/// What one node's data plane is attached to.
+/// Data plane configuration of one node.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Config {
-    /// Interfaces towards subscribers.
+    /// Subscriber-facing ports.
     pub access: Vec<AccessPort>,
     /// The interface towards the core router.
     pub core: Option<String>,
-    /// The interface towards the other members and the operators, if it is one of its own: no subscriber gets there.
+    /// The dedicated management interface, if any. Subscribers cannot reach it.
     pub management: Option<String>,
-    /// How XDP is attached.
+    /// XDP attach mode.
     pub xdp: XdpMode,
-    /// Who enforces rates.
+    /// Rate enforcement method.
     pub shaper: Shaper,
-    /// Whether plain packets may go from port to port past the IP stack.
+    /// Whether the XDP fast path is enabled.
     pub fast: bool,
-    /// Where maps and links are pinned, such as `/sys/fs/bpf/tandem/node1`: one directory per daemon.
+    /// Directory for pinned maps and links, such as `/sys/fs/bpf/tandem/node1`. Each daemon needs its own.
     pub pin_dir: PathBuf,
 }
 
 impl Config {
-    /// The interfaces towards subscribers, each once.
+    /// Returns the access interfaces, without duplicates.
     pub(crate) fn access_interfaces(&self) -> impl Iterator<Item = &str> {
         let names: BTreeSet<&str> = self.access.iter().map(|port| &*port.interface).collect();
         names.into_iter()
     }
 }
 
-/// An interface towards subscribers, or some VLANs of one.
+/// A subscriber-facing interface, or a set of VLANs on one.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct AccessPort {
-    /// Its cluster-wide number.
+    /// Cluster-wide port ID.
     pub port: PortId,
-    /// The interface of this node.
+    /// Interface name on this node.
     pub interface: String,
-    /// Whether the outer tag towards subscribers is a service tag, TPID 0x88a8; when nothing is said, that of two is.
+    /// Whether the outer tag towards subscribers is an S-tag (TPID 0x88a8). If unset, only QinQ frames get one.
     pub service_tag: Option<bool>,
-    /// The outer VLANs whose frames are its own. Without any it has all that no other port of the interface has.
+    /// Outer VLANs of this port. If empty, the port takes all VLANs that no other port on the interface claims.
     pub vlans: VlanSet,
 }
 
-/// How XDP is attached to access interfaces.
+/// XDP attach mode for access interfaces.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum XdpMode {
-    /// In the driver where it can, else generic.
+    /// Native if the driver supports it, otherwise generic.
     #[default]
     Auto,
-    /// In the stack: works on every interface, and is the faster one on veth.
+    /// Generic XDP: works on every interface, and is faster than native on veth.
     Generic,
-    /// In the driver, or fail.
+    /// Native XDP; fails without driver support.
     Native,
 }
 
-/// Who enforces the rates of sessions.
+/// Method that enforces session rates.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Shaper {
-    /// A token bucket per direction in the eBPF programs: drops what is too much.
+    /// A token bucket per direction in the eBPF programs. Drops excess traffic.
     #[default]
     Policer,
-    /// An HTB class per direction: queues what is too much.
+    /// An HTB class per direction. Queues excess traffic.
     Htb,
-    /// The same with CAKE as its queue, where the kernel has it, for lines of that kind.
+    /// HTB with CAKE as the leaf qdisc if the kernel has it, and the given link-layer overhead.
     Cake(Overhead),
 }
 
 /// A group as this node programs it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct GroupConfig {
-    /// Its number.
+    /// Group ID.
     pub id: GroupId,
-    /// Its virtual MAC, never a device's own.
+    /// Virtual MAC address. Must differ from every interface's own address.
     pub vmac: MacAddr,
-    /// Next hop of its pools on the core network; answered by the daemon, not configured on an interface.
+    /// Next hop for the group's pools on the core network. The daemon answers ARP for it; no interface has it.
     pub core_address: Ipv4Addr,
     /// Prefix length of the core network.
     pub core_prefix_len: u8,
@@ -88,69 +90,70 @@ pub struct GroupConfig {
     pub ports: Vec<PortId>,
     /// Pool gateways, held as /32 on the loopback interface so that the kernel answers pings.
     pub gateways: Vec<Ipv4Addr>,
-    /// Networks of its subscribers.
+    /// IPv4 subscriber networks.
     pub pools: Vec<PoolRoute>,
-    /// Their IPv6 networks.
+    /// IPv6 subscriber networks.
     pub ipv6: Vec<Ipv6Route>,
 }
 
-/// Where packets of subscribers come from whose groups have no port on this node; they reach none of its services either.
+/// Source addresses of subscribers whose groups have no port on this node. They are blocked from its services like
+/// local subscribers.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Strangers {
-    /// Networks of pools.
+pub struct RemoteSubscribers {
+    /// IPv4 pool networks.
     pub networks: BTreeSet<Ipv4Net>,
-    /// What private addresses are translated to.
+    /// Public CGNAT addresses.
     pub public: BTreeSet<Ipv4Range>,
     /// IPv6 networks.
     pub networks6: BTreeSet<Ipv6Net>,
 }
 
-/// A subscriber network and where it is.
+/// An IPv4 subscriber network and its access port.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PoolRoute {
     /// Network address.
     pub network: Ipv4Addr,
     /// Prefix length.
     pub prefix_len: u8,
-    /// The access port that leads there.
+    /// The access port that the route points at.
     pub port: PortId,
-    /// Largest IPv4 packet, in octets: [`PoolRoute::MTU_PPPOE`], or 1500 for IPoE.
+    /// IPv4 MTU in bytes: [`PoolRoute::MTU_PPPOE`], or 1500 for IPoE.
     pub mtu: u16,
-    /// Translation, when the addresses are private.
+    /// CGNAT settings, if the addresses are private.
     pub nat: Option<NatPool>,
 }
 
 impl PoolRoute {
-    /// What PPPoE leaves of an Ethernet payload, in octets. RFC 2516 §7.
+    /// MTU of PPPoE over standard Ethernet, in bytes. RFC 2516 §7.
     pub const MTU_PPPOE: u16 = 1492;
 }
 
-/// An IPv6 network of subscribers and where it is.
+/// An IPv6 subscriber network and its access port.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Ipv6Route {
     /// The network.
     pub network: Ipv6Net,
-    /// The address of every node in it or beside it, held on the loopback interface as a gateway is.
+    /// Gateway address, inside or outside the network. Every node has it on its loopback interface.
     pub router: Ipv6Addr,
-    /// The access port that leads there.
+    /// The access port that the route points at.
     pub port: PortId,
-    /// Largest IPv6 packet, in octets.
+    /// IPv6 MTU in bytes.
     pub mtu: u16,
 }
 
-/// Length of the prefix before an IPv4-mapped address.
+/// Length of the IPv4-mapped prefix `::ffff:0:0/96`.
 const MAPPED_PREFIX_LEN: u8 = 96;
 
-/// The networks of one session besides its IPv4 address: the IPv6 prefixes of its link, its address, and what is delegated
-/// to it, and IPv4 networks behind it as IPv4-mapped prefixes (RFC 4291 §2.5.5.2).
+/// The prefixes of a session other than its IPv4 address: IPv6 link prefix, address and delegated prefix, and routed
+/// IPv4 networks as IPv4-mapped prefixes (RFC 4291 §2.5.5.2).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Networks6([Option<Ipv6Net>; Self::MAX]);
 
 impl Networks6 {
-    /// How many a session may have.
+    /// Maximum prefixes per session.
     pub const MAX: usize = 8;
 
-    /// All of them.
+    /// Iterates over the prefixes.
     pub fn iter(self) -> impl Iterator<Item = Ipv6Net> {
         self.0.into_iter().flatten()
     }
@@ -171,41 +174,41 @@ impl FromIterator<Ipv6Net> for Networks6 {
 /// A session as this node programs it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct SessionEntry {
-    /// Its cluster-wide number.
+    /// Cluster-wide session ID.
     pub id: SessionId,
     /// The group that serves it.
     pub group: GroupId,
-    /// Where its frames come from; checked for each. Subscribers behind one router share its place.
+    /// Port, VLANs and MAC address, checked on every frame. Subscribers behind one router share them.
     pub attachment: Attachment,
-    /// Its only allowed IPv4 source address; every session has one.
+    /// IPv4 address, used for anti-spoofing. Every session has one.
     pub address: Ipv4Addr,
-    /// Its other allowed source addresses.
+    /// Additional allowed source prefixes.
     pub networks6: Networks6,
     /// PPPoE SESSION_ID, `None` for IPoE.
     pub pppoe_sid: Option<u16>,
-    /// Largest IPv4 packet, in octets, where PPP has agreed on another size than [`PoolRoute::MTU_PPPOE`].
+    /// IPv4 MTU in bytes, if PPP negotiated one other than [`PoolRoute::MTU_PPPOE`].
     pub mtu: Option<u16>,
     /// Whether the outer tag towards the subscriber has TPID 0x88a8 instead of 0x8100.
     pub s_tag: bool,
-    /// Rates, 0 is unlimited.
+    /// Rate limits; 0 is unlimited.
     pub rate: Rate,
-    /// Port block, for pools with NAT.
+    /// CGNAT port block, if the pool has NAT.
     pub nat: Option<NatBlock>,
-    /// Whether its packets pass; else they are dropped both ways.
+    /// Whether traffic is allowed. If not, it is dropped in both directions.
     pub allowed: bool,
 }
 
 fn networks6(session: &Session) -> Networks6 {
-    let behind = session.authorisation.iter().flat_map(|given| &given.routes);
+    let routed = session.authorisation.iter().flat_map(|given| &given.routes);
     let mapped = |net: &Ipv4Net| {
         Ipv6Net::around(net.address().to_ipv6_mapped(), MAPPED_PREFIX_LEN + net.prefix_len())
     };
     let ipv6 = session.ipv6.iter().flat_map(|ipv6| ipv6.networks());
-    ipv6.chain(behind.filter_map(mapped)).collect()
+    ipv6.chain(routed.filter_map(mapped)).collect()
 }
 
 impl From<&Session> for SessionEntry {
-    /// Takes a double tag to be an 802.1ad service tag around a customer tag; [`AccessPort::service_tag`] goes before.
+    /// Assumes that QinQ uses an 802.1ad S-tag as the outer tag; [`AccessPort::service_tag`] overrides this.
     fn from(session: &Session) -> Self {
         let pppoe = match &session.kind {
             SessionKind::Pppoe(pppoe) => Some(pppoe),
@@ -228,7 +231,7 @@ impl From<&Session> for SessionEntry {
 }
 
 impl SessionChange {
-    /// The same change of another entry.
+    /// Transforms the entry and keeps the kind of change.
     pub(crate) fn map(self, entry: impl FnOnce(SessionEntry) -> SessionEntry) -> Self {
         match self {
             Self::Put(old) => Self::Put(entry(old)),
@@ -236,7 +239,8 @@ impl SessionChange {
         }
     }
 
-    /// What the kernel is to do with a session: one that was heard nowhere yet is not in it.
+    /// Returns the change that programs a session. A session whose attachment is still unknown is kept out of the
+    /// kernel.
     #[must_use]
     pub fn of(session: &Session) -> Self {
         let entry = SessionEntry::from(session);
@@ -253,14 +257,14 @@ pub enum SessionChange {
     Remove(SessionEntry),
 }
 
-/// Traffic of one session since it began, on whichever nodes carried it.
+/// Traffic of one session since it began, summed over all nodes that carried it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Counters {
-    /// Octets of IP packets from the subscriber.
+    /// Bytes of IP packets from the subscriber.
     pub bytes_up: u64,
     /// Packets from the subscriber.
     pub packets_up: u64,
-    /// Octets of IP packets to the subscriber.
+    /// Bytes of IP packets to the subscriber.
     pub bytes_down: u64,
     /// Packets to the subscriber.
     pub packets_down: u64,
@@ -271,7 +275,7 @@ pub struct Counters {
 }
 
 impl Counters {
-    /// Returns each counter of `self` joined with that of `other`.
+    /// Combines the counters of `self` and `other` pairwise with `f`.
     fn join(self, other: Self, f: fn(u64, u64) -> u64) -> Self {
         Self {
             bytes_up: f(self.bytes_up, other.bytes_up),
@@ -289,7 +293,7 @@ impl Counters {
         self.join(other, u64::saturating_add)
     }
 
-    /// Returns by how much each counter of `self` is above that of `other`, zero where it is not.
+    /// Subtracts `other` from each counter, saturating at zero.
     #[must_use]
     pub fn above(self, other: Self) -> Self {
         self.join(other, u64::saturating_sub)
@@ -302,15 +306,15 @@ impl Counters {
     }
 }
 
-/// What a reconciliation found and repaired, in kernel objects: tc programs, map entries,
-/// classes, NAT elements, tables of rules, routes, bans.
+/// Number of kernel objects that a reconciliation repaired: tc programs, map entries, classes, NAT elements, nftables
+/// tables, routes and bans.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Drift {
-    /// Wanted, but not there.
+    /// Desired but absent.
     pub missing: u64,
-    /// There, but not wanted.
+    /// Present but not desired.
     pub stale: u64,
-    /// There with another content.
+    /// Present with different content.
     pub changed: u64,
 }
 
@@ -325,32 +329,32 @@ impl Drift {
         }
     }
 
-    /// Whether the kernel held exactly what was wanted.
+    /// Whether the kernel matched the desired state.
     #[must_use]
     pub fn is_none(self) -> bool {
         self == Self::default()
     }
 }
 
-/// What the node itself answers to others than its operators.
+/// Services that the node offers to subscribers and VPN peers.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Services {
-    /// Ports of TCP and UDP that subscribers reach at their gateways.
+    /// TCP and UDP ports that are open to subscribers on their gateway addresses.
     pub ports: BTreeSet<u16>,
-    /// Where peers of tunnels come in.
-    pub tunnels: Option<Door>,
+    /// The VPN endpoint, if any.
+    pub tunnels: Option<VpnEndpoint>,
 }
 
-/// Where tunnels end.
+/// The local endpoint of WireGuard and IPsec tunnels.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Door {
-    /// The group whose owner has them.
+pub struct VpnEndpoint {
+    /// The group whose active node terminates the tunnels.
     pub group: GroupId,
-    /// The address that peers dial.
+    /// The address that peers connect to.
     pub address: Ipv4Addr,
-    /// Their UDP ports: nothing else is reached there.
+    /// UDP ports of the tunnels. Other ports on this address are closed.
     pub ports: BTreeSet<u16>,
-    /// Networks behind peers of IPsec. Their packets go through the stack, and pass the core only encrypted.
+    /// Networks behind IPsec peers. Their traffic skips the fast path and crosses the core only encrypted.
     pub protected: BTreeSet<ipnet::Ipv4Net>,
 }
 
@@ -359,7 +363,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_order_in_which_prefixes_are_told_does_not_matter() {
+    fn prefix_order_does_not_matter() {
         let all = ["2001:db8:1::/64", "2001:db8::5/128", "2001:db8:7000::/56"];
         let all = all.map(|net| net.parse::<Ipv6Net>().unwrap());
         let networks = Networks6::from_iter(all);
@@ -369,11 +373,11 @@ mod tests {
     }
 
     #[test]
-    fn what_is_above_and_the_sum_make_the_larger_of_each() {
+    fn adding_the_difference_gives_the_maximum() {
         let own = Counters { bytes_up: 100, packets_up: 7, ..Counters::default() };
-        let told = Counters { bytes_up: 120, packets_up: 5, ..Counters::default() };
-        let missing = told.above(own);
+        let reported = Counters { bytes_up: 120, packets_up: 5, ..Counters::default() };
+        let missing = reported.above(own);
         assert_eq!(missing, Counters { bytes_up: 20, ..Counters::default() });
-        assert_eq!(own.plus(missing), own.max(told));
+        assert_eq!(own.plus(missing), own.max(reported));
     }
 }

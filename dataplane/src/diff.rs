@@ -3,11 +3,11 @@
 use crate::config::Drift;
 use std::collections::BTreeMap;
 
-/// How one kind of kernel object differs from what is wanted.
+/// Difference between the actual and desired objects of one kind.
 #[derive(Debug)]
 pub(crate) struct Difference<K, V> {
     pub(crate) stale: Vec<K>,
-    /// Missing or changed, with the wanted value and whether something is there.
+    /// Missing or changed objects: key, desired value, and whether the key exists.
     pub(crate) wrong: Vec<(K, V, bool)>,
 }
 
@@ -24,7 +24,7 @@ impl<K: Ord + Clone, V: PartialEq + Clone> Difference<K, V> {
 
     pub(crate) fn count(&self, drift: &mut Drift) {
         let number = |n: usize| u64::try_from(n).unwrap_or(u64::MAX);
-        let changed = self.wrong.iter().filter(|(_, _, there)| *there).count();
+        let changed = self.wrong.iter().filter(|(_, _, exists)| *exists).count();
         drift.stale += number(self.stale.len());
         drift.changed += number(changed);
         drift.missing += number(self.wrong.len() - changed);
@@ -36,7 +36,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_difference_tells_missing_changed_and_stale_apart() {
+    fn a_difference_separates_missing_changed_and_stale() {
         let actual = BTreeMap::from([(1, 'a'), (2, 'b'), (3, 'c')]);
         let wanted = BTreeMap::from([(2, 'b'), (3, 'x'), (4, 'd'), (5, 'e')]);
         let difference = Difference::between(&actual, &wanted);

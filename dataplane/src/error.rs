@@ -1,67 +1,69 @@
+//! The error type of the data plane.
+
 use model::{GroupId, MacAddr, SessionId};
 use std::io;
 use std::path::PathBuf;
 
-/// Why the kernel could not be programmed, and what to do about it.
+/// A failure to program the kernel. Messages include a remedy where there is one.
 #[derive(Debug, thiserror::Error)]
 pub enum DataplaneError {
-    /// The process may not change the network.
+    /// The process lacks a required capability.
     #[error("the data plane needs root, or CAP_NET_ADMIN, CAP_NET_RAW and CAP_BPF: {action}")]
     Privilege {
-        /// What was refused.
+        /// The denied operation.
         action: String,
     },
-    /// An interface of the configuration does not exist here.
+    /// A configured interface does not exist.
     #[error(
         "interface {name} does not exist in this network namespace; create it or correct the configuration"
     )]
     InterfaceMissing {
-        /// Its name.
+        /// Interface name.
         name: String,
     },
-    /// A name that the kernel would not take, or that would not be safe in a tc or nft script.
-    #[error("{name:?} is not an interface name: 1 to 15 of letters, digits, '.', '_', '-', '@'")]
+    /// An interface name that is invalid for the kernel or unsafe in a tc or nft script.
+    #[error("{name:?} is not an interface name: use 1 to 15 letters, digits, '.', '_', '-', '@'")]
     InterfaceName {
-        /// The text.
+        /// The rejected name.
         name: String,
     },
-    /// The kernel refused a setting of an interface.
+    /// The kernel rejected an interface setting.
     #[error("cannot {action} on interface {name}")]
     Interface {
-        /// Its name.
+        /// Interface name.
         name: String,
-        /// What was tried.
+        /// The failed operation.
         action: &'static str,
-        /// The kernel's answer.
+        /// The kernel's error.
         source: io::Error,
     },
     /// Two roles share one interface.
     #[error(
-        "interface {name} is configured twice; each access port and the core need their own, or the ports VLANs of their own"
+        "interface {name} is configured twice; the core needs its own interface, and access ports that share one need distinct VLANs"
     )]
     InterfaceTwice {
-        /// Its name.
+        /// Interface name.
         name: String,
     },
-    /// Subscribers cannot be served through an interface as it is.
-    #[error("interface {name} {why}; {instead}")]
-    InterfaceUnfit {
-        /// Its name.
+    /// An interface cannot serve subscribers in its current setup.
+    #[error("interface {name} {why}; {remedy}")]
+    InterfaceUnsuitable {
+        /// Interface name.
         name: String,
-        /// What is wrong with it.
+        /// The problem.
         why: String,
-        /// What to do.
-        instead: String,
+        /// The suggested fix.
+        remedy: String,
     },
-    /// An interface was made anew, and nothing is attached to the new one yet.
-    #[error("interface {name} was made anew and is being prepared")]
-    InterfaceAnew {
-        /// Its name.
+    /// An interface was recreated and the programs are not attached to it yet.
+    #[error("interface {name} was recreated and is being prepared")]
+    InterfaceRecreated {
+        /// Interface name.
         name: String,
     },
-    /// The virtual MAC is the device's own, so frames of the daemon and the kernel cannot be told apart.
+    /// The virtual MAC equals the interface's own, so frames of the daemon and the kernel are indistinguishable.
     #[error(
-        "interface {name} has the virtual MAC {vmac} as its own address; give the interface another"
+        "interface {name} has the virtual MAC {vmac} as its own address; change the interface's MAC address"
     )]
     VirtualMacInUse {
         /// Interface.
@@ -76,12 +78,12 @@ pub enum DataplaneError {
     BpfFs {
         /// The directory.
         path: PathBuf,
-        /// The kernel's answer.
+        /// The kernel's error.
         source: io::Error,
     },
-    /// The object was not accepted.
+    /// The kernel rejected the eBPF object.
     #[error(
-        "the kernel did not take the eBPF object; Linux 5.15 or newer with CONFIG_BPF_SYSCALL is needed: {detail}"
+        "the kernel rejected the eBPF object; Linux 5.15 or newer with CONFIG_BPF_SYSCALL is needed: {detail}"
     )]
     Load {
         /// Loader or verifier message.
@@ -94,7 +96,7 @@ pub enum DataplaneError {
         interface: String,
         /// The mode tried.
         mode: &'static str,
-        /// The kernel's answer.
+        /// The kernel's error.
         detail: String,
     },
     /// A tc program could not be attached.
@@ -106,19 +108,19 @@ pub enum DataplaneError {
         interface: String,
         /// Program.
         program: &'static str,
-        /// The kernel's answer.
+        /// The kernel's error.
         detail: String,
     },
-    /// A map refused an operation.
+    /// A map operation failed.
     #[error("eBPF map {map}: {detail}")]
     Map {
-        /// Its name.
+        /// Map name.
         map: &'static str,
-        /// The kernel's answer.
+        /// The kernel's error.
         detail: String,
     },
-    /// The group was not put.
-    #[error("group {0} is not known to the data plane; put it first")]
+    /// The group has not been added.
+    #[error("group {0} is not known to the data plane; add it first")]
     UnknownGroup(GroupId),
     /// A pool or session names a port that this node does not have.
     #[error("access port {0} is not configured on this node")]
@@ -126,17 +128,17 @@ pub enum DataplaneError {
     /// More groups than slots.
     #[error("no room for group {group}: at most {max} groups per node")]
     TooManyGroups {
-        /// The group refused.
+        /// The rejected group.
         group: GroupId,
-        /// The bound.
+        /// The limit.
         max: usize,
     },
     /// More sessions than slots.
     #[error("no room for session {session}: at most {max} sessions per node")]
     TooManySessions {
-        /// The session refused.
+        /// The rejected session.
         session: SessionId,
-        /// The bound.
+        /// The limit.
         max: u32,
     },
     /// A tool is not installed.
@@ -146,7 +148,7 @@ pub enum DataplaneError {
         program: &'static str,
         /// The package.
         package: &'static str,
-        /// The system's answer.
+        /// The OS error.
         source: io::Error,
     },
     /// A tool failed.
@@ -154,43 +156,43 @@ pub enum DataplaneError {
     Tool {
         /// The tool.
         program: &'static str,
-        /// What it printed.
+        /// Its error output.
         detail: String,
     },
-    /// A tool did not finish.
+    /// A tool timed out.
     #[error(
         "{program} did not finish within {bound_s} s; the kernel is overloaded, or has too many classes: use shaper = policer"
     )]
     ToolSlow {
         /// The tool.
         program: &'static str,
-        /// The bound.
+        /// The timeout, in seconds.
         bound_s: u64,
     },
-    /// A route or address was refused.
+    /// A netlink request failed.
     #[error("cannot {action}: {detail}")]
     Netlink {
-        /// What was tried.
+        /// The failed operation.
         action: String,
-        /// The kernel's answer.
+        /// The kernel's error.
         detail: String,
     },
-    /// Flows could not be listed or ended.
+    /// Conntrack entries could not be listed or deleted.
     #[error("cannot {action}; the kernel needs CONFIG_NF_CT_NETLINK: {detail}")]
     Conntrack {
-        /// What was tried.
+        /// The failed operation.
         action: &'static str,
-        /// The kernel's answer.
+        /// The kernel's error.
         detail: String,
     },
-    /// A kernel setting was refused.
+    /// A sysctl could not be set.
     #[error("cannot set {path} to {value}")]
     Sysctl {
         /// File below `/proc/sys`.
         path: String,
-        /// Wanted value.
+        /// Desired value.
         value: &'static str,
-        /// The system's answer.
+        /// The OS error.
         source: io::Error,
     },
 }
@@ -205,8 +207,8 @@ impl DataplaneError {
             Self::InterfaceName { .. } => "interface_name",
             Self::Interface { .. } => "interface",
             Self::InterfaceTwice { .. } => "interface_twice",
-            Self::InterfaceUnfit { .. } => "interface_unfit",
-            Self::InterfaceAnew { .. } => "interface_anew",
+            Self::InterfaceUnsuitable { .. } => "interface_unfit",
+            Self::InterfaceRecreated { .. } => "interface_anew",
             Self::VirtualMacInUse { .. } => "virtual_mac_in_use",
             Self::BpfFs { .. } => "bpffs",
             Self::Load { .. } => "load",

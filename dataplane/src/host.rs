@@ -1,59 +1,59 @@
-//! What the kernel and the daemons of this machine know: interfaces, routes, BGP neighbours. Its name and time zone can be
-//! changed.
+//! Host state: reads interfaces, routes and BGP neighbours, and sets the host name and time zone.
 
 use crate::error::DataplaneError;
+use crate::sys::rtnl::STATIC_ROUTE_PROTOCOL;
 use crate::sys::tool::{HOSTNAMECTL, IP, TIMEDATECTL, VTYSH};
 use serde::Deserialize;
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::path::Path;
 
-/// Routes that are returned at most; a full table of the Internet is a matter for the routing daemon.
+/// Maximum routes returned. Use the routing daemon to inspect a full Internet table.
 const ROUTES_MAX: usize = 10_000;
 
 /// A network interface.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct HostLink {
-    /// Number in the kernel.
+    /// Kernel ifindex.
     pub index: u32,
     /// Name.
     pub name: String,
-    /// Ethernet address, if it has one.
+    /// MAC address, if it has one.
     pub mac: Option<String>,
-    /// Largest packet, in octets.
+    /// MTU in bytes.
     pub mtu: u32,
-    /// Switched on.
+    /// Administratively up.
     pub enabled: bool,
     /// Has carrier.
     pub carrier: bool,
     /// Addresses with prefix length.
     pub addresses: Vec<String>,
-    /// The first IPv4 address is one for a time, as a DHCP client sets it.
+    /// Whether the first IPv4 address has a limited lifetime, as from a DHCP client.
     pub dynamic: bool,
-    /// What it is when it is a VLAN device.
+    /// Tag and parent, if it is a VLAN device.
     pub vlan: Option<HostVlan>,
-    /// What it has carried.
+    /// Traffic counters.
     pub traffic: LinkTraffic,
 }
 
-/// Traffic of an interface since it was made.
+/// Traffic of an interface since it was created.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct LinkTraffic {
-    /// Octets received.
+    /// Bytes received.
     pub bytes_in: u64,
-    /// Octets sent.
+    /// Bytes sent.
     pub bytes_out: u64,
     /// Packets received.
     pub packets_in: u64,
     /// Packets sent.
     pub packets_out: u64,
-    /// Faulty packets received.
+    /// Receive errors.
     pub errors_in: u64,
-    /// Packets that could not be sent.
+    /// Transmit errors.
     pub errors_out: u64,
 }
 
-/// A route of the kernel.
+/// A kernel route.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct HostRoute {
     /// `default`, an address, or a network.
@@ -61,10 +61,10 @@ pub struct HostRoute {
     /// `unicast`, `local`, `blackhole`, …
     pub kind: String,
     /// Next hop.
-    pub gateway: Option<String>,
+    pub gateway: Option<IpAddr>,
     /// Interface.
     pub interface: Option<String>,
-    /// Who made it: `kernel`, `bgp`, `tandem`, …
+    /// Origin: `kernel`, `bgp`, `tandem`, …
     pub protocol: Option<String>,
     /// Metric.
     pub metric: Option<u32>,
@@ -72,27 +72,27 @@ pub struct HostRoute {
     pub table: String,
 }
 
-/// BGP of FRR on this machine, for IPv4 unicast.
+/// FRR's BGP summary for IPv4 unicast.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct BgpSummary {
     /// Router id.
     pub router_id: Option<String>,
-    /// Own AS.
+    /// Local AS number.
     pub local_as: Option<u32>,
-    /// Neighbours, by address, then those by interface.
+    /// Neighbours sorted by address, followed by unnumbered ones.
     pub neighbors: Vec<BgpNeighbor>,
 }
 
 /// A BGP neighbour.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct BgpNeighbor {
-    /// Its address, or the interface that it is configured by.
+    /// Its address, or its interface if unnumbered.
     pub address: String,
-    /// Its AS.
+    /// Remote AS number.
     pub remote_as: u32,
     /// `Established`, `Active`, …
     pub state: String,
-    /// How long it has been in this state, in milliseconds.
+    /// Time in this state, in milliseconds.
     pub since_ms: u64,
     /// Prefixes received.
     pub prefixes_received: u64,
@@ -100,17 +100,14 @@ pub struct BgpNeighbor {
     pub prefixes_sent: u64,
 }
 
-fn bad(program: &'static str, cause: &serde_json::Error) -> DataplaneError {
-    DataplaneError::Tool {
-        program,
-        detail: format!("printed something else than expected: {cause}"),
-    }
+fn bad_output(program: &'static str, cause: &serde_json::Error) -> DataplaneError {
+    DataplaneError::Tool { program, detail: format!("unexpected output: {cause}") }
 }
 
-/// All interfaces of this network namespace.
+/// Returns all interfaces of this network namespace.
 ///
 /// # Errors
-/// [`DataplaneError::ToolMissing`] and what `ip` says.
+/// If `ip` is missing or fails.
 pub async fn links() -> Result<Vec<HostLink>, DataplaneError> {
     parse_links(&IP.run(&["-j", "-s", "-d", "addr", "show"], "").await?)
 }
@@ -118,9 +115,9 @@ pub async fn links() -> Result<Vec<HostLink>, DataplaneError> {
 /// A VLAN device.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct HostVlan {
-    /// Its tag.
+    /// VLAN ID.
     pub id: u16,
-    /// The interface below it.
+    /// Parent interface.
     pub parent: String,
 }
 
@@ -148,7 +145,7 @@ struct IpLinkInfo {
     info_data: Option<IpVlan>,
 }
 
-/// Kinds of interfaces other than VLAN devices have other fields here.
+/// `info_data` of a link. Its fields differ for interfaces other than VLAN devices.
 #[derive(Deserialize)]
 struct IpVlan {
     id: Option<serde_json::Value>,
@@ -181,7 +178,7 @@ struct IpCount {
 }
 
 fn parse_links(json: &str) -> Result<Vec<HostLink>, DataplaneError> {
-    let links: Vec<IpLink> = serde_json::from_str(json).map_err(|e| bad(IP.program, &e))?;
+    let links: Vec<IpLink> = serde_json::from_str(json).map_err(|e| bad_output(IP.program, &e))?;
     let link = |l: IpLink| {
         let has = |flag: &str| l.flags.iter().any(|f| f == flag);
         let address = |a: IpAddress| Some(format!("{}/{}", a.local?, a.prefixlen));
@@ -214,7 +211,7 @@ fn vlan(info: IpLinkInfo, parent: Option<String>) -> Option<HostVlan> {
     Some(HostVlan { id: data.id?.as_u64()?.try_into().ok()?, parent: parent? })
 }
 
-/// Whether a route leads to a single subscriber, of whom there are many; the list of sessions tells of them.
+/// Whether this is a subscriber's host route. There are many of those, and the session list covers them.
 fn is_to_subscriber(route: &HostRoute) -> bool {
     let is_host = !route.destination.contains('/') && route.destination != "default";
     let is_ipv4 = !route.destination.contains(':');
@@ -222,11 +219,11 @@ fn is_to_subscriber(route: &HostRoute) -> bool {
     is_host && is_ipv4 && by_kernel && route.kind == "unicast" && route.table == "main"
 }
 
-/// Routes of all tables, IPv4 then IPv6, at most 10,000, without those to single subscribers and those that the kernel
-/// keeps for broadcast and multicast.
+/// Returns up to 10,000 routes from all tables, IPv4 first. Omits subscriber host routes and the kernel's broadcast and
+/// multicast routes.
 ///
 /// # Errors
-/// [`DataplaneError::ToolMissing`] and what `ip` says.
+/// If `ip` is missing or fails.
 pub async fn routes() -> Result<Vec<HostRoute>, DataplaneError> {
     let mut routes = Vec::new();
     for family in ["-4", "-6"] {
@@ -237,22 +234,22 @@ pub async fn routes() -> Result<Vec<HostRoute>, DataplaneError> {
     Ok(routes)
 }
 
-/// An IPv4 default route that was not set here, if there is one.
+/// Returns an IPv4 default route that Tandem did not install, if any.
 ///
 /// # Errors
-/// [`DataplaneError::ToolMissing`] and what `ip` says.
+/// If `ip` is missing or fails.
 pub async fn default_route() -> Result<Option<HostRoute>, DataplaneError> {
     let text = IP.run(&["-j", "-4", "route", "show", "default"], "").await?;
-    let ours = Some(crate::STATIC_ROUTE_PROTOCOL.to_string());
+    let ours = Some(STATIC_ROUTE_PROTOCOL.to_string());
     Ok(parse_routes(&text)?.into_iter().find(|route| route.protocol != ours))
 }
 
-/// Prefix length of the most specific route of the table `main` to an address, 0 for the default route; `None` when
-/// nothing leads there.
+/// Returns the prefix length of the longest match for an address in table `main`: 0 for the default route, `None` if
+/// there is no route.
 ///
 /// # Errors
-/// [`DataplaneError::ToolMissing`] and what `ip` says.
-pub async fn way_to(address: IpAddr) -> Result<Option<u8>, DataplaneError> {
+/// If `ip` is missing or fails.
+pub async fn route_prefix_len(address: IpAddr) -> Result<Option<u8>, DataplaneError> {
     let family = if address.is_ipv4() { "-4" } else { "-6" };
     let address = address.to_string();
     let text = IP.run(&["-j", family, "route", "show", "match", address.as_str()], "").await?;
@@ -260,7 +257,7 @@ pub async fn way_to(address: IpAddr) -> Result<Option<u8>, DataplaneError> {
     Ok(routes.iter().filter_map(|route| prefix_len(&route.destination)).max())
 }
 
-/// Of a destination as `ip` prints it.
+/// Returns the prefix length of a destination as `ip` prints it.
 fn prefix_len(destination: &str) -> Option<u8> {
     match destination.split_once('/') {
         Some((_, prefix_len)) => prefix_len.parse().ok(),
@@ -274,7 +271,7 @@ struct IpRoute {
     #[serde(rename = "type")]
     kind: Option<String>,
     dst: String,
-    gateway: Option<String>,
+    gateway: Option<IpAddr>,
     via: Option<IpVia>,
     dev: Option<String>,
     protocol: Option<String>,
@@ -282,17 +279,18 @@ struct IpRoute {
     table: Option<String>,
 }
 
-/// The next hop of another address family.
+/// A next hop in another address family.
 #[derive(Deserialize)]
 struct IpVia {
-    host: String,
+    host: IpAddr,
 }
 
 fn parse_routes(json: &str) -> Result<Vec<HostRoute>, DataplaneError> {
     if json.trim().is_empty() {
         return Ok(Vec::new());
     }
-    let routes: Vec<IpRoute> = serde_json::from_str(json).map_err(|e| bad(IP.program, &e))?;
+    let routes: Vec<IpRoute> =
+        serde_json::from_str(json).map_err(|e| bad_output(IP.program, &e))?;
     let wanted =
         |r: &IpRoute| !matches!(r.kind.as_deref(), Some("broadcast" | "multicast" | "anycast"));
     let route = |r: IpRoute| HostRoute {
@@ -307,12 +305,11 @@ fn parse_routes(json: &str) -> Result<Vec<HostRoute>, DataplaneError> {
     Ok(routes.into_iter().filter(wanted).map(route).collect())
 }
 
-/// What FRR answers to a command; `socket` is the folder with the sockets of its daemons, when it is another than
-/// Debian's.
+/// Runs a `vtysh` command and returns its output. `socket` overrides Debian's directory for FRR's sockets.
 ///
 /// # Errors
-/// [`DataplaneError::ToolMissing`] without FRR, and what `vtysh` says when its daemons do not run.
-pub async fn ask_frr(command: &str, socket: Option<&Path>) -> Result<String, DataplaneError> {
+/// [`DataplaneError::ToolMissing`] without FRR, or the error from `vtysh` if its daemons are not running.
+pub async fn query_frr(command: &str, socket: Option<&Path>) -> Result<String, DataplaneError> {
     let mut args = vec!["-c", command];
     if let Some(socket) = socket.and_then(Path::to_str) {
         args.extend(["--vty_socket", socket]);
@@ -320,12 +317,12 @@ pub async fn ask_frr(command: &str, socket: Option<&Path>) -> Result<String, Dat
     VTYSH.run(&args, "").await
 }
 
-/// What FRR says of BGP.
+/// Returns FRR's BGP summary.
 ///
 /// # Errors
-/// Those of [`ask_frr`].
+/// As [`query_frr`].
 pub async fn bgp_summary(socket: Option<&Path>) -> Result<BgpSummary, DataplaneError> {
-    parse_bgp(&ask_frr("show bgp ipv4 unicast summary json", socket).await?)
+    parse_bgp(&query_frr("show bgp ipv4 unicast summary json", socket).await?)
 }
 
 #[derive(Default, Deserialize)]
@@ -338,7 +335,7 @@ struct FrrSummary {
     peers: BTreeMap<String, FrrPeer>,
 }
 
-/// FRR writes a text with `bgp as-notation dot` or `dot+`.
+/// An AS number. FRR prints it as a string under `bgp as-notation dot` or `dot+`.
 #[derive(Deserialize)]
 #[serde(try_from = "serde_json::Value")]
 struct AsNumber(u32);
@@ -356,7 +353,7 @@ impl TryFrom<serde_json::Value> for AsNumber {
             }
             None => text.parse().ok(),
         };
-        number.map(Self).ok_or_else(|| format!("{text:?} is no AS number"))
+        number.map(Self).ok_or_else(|| format!("{text:?} is not an AS number"))
     }
 }
 
@@ -374,7 +371,8 @@ struct FrrPeer {
 }
 
 fn parse_bgp(json: &str) -> Result<BgpSummary, DataplaneError> {
-    let summary: FrrSummary = serde_json::from_str(json).map_err(|e| bad(VTYSH.program, &e))?;
+    let summary: FrrSummary =
+        serde_json::from_str(json).map_err(|e| bad_output(VTYSH.program, &e))?;
     let neighbor = |(address, peer): (String, FrrPeer)| BgpNeighbor {
         address,
         remote_as: peer.remote_as.0,
@@ -395,28 +393,28 @@ fn parse_bgp(json: &str) -> Result<BgpSummary, DataplaneError> {
     })
 }
 
-/// Makes the machine's systemd give it another host name, which stays.
+/// Sets the host name persistently through systemd.
 ///
 /// # Errors
-/// [`DataplaneError::ToolMissing`] and what `hostnamectl` says.
+/// If `hostnamectl` is missing or fails.
 pub async fn set_hostname(name: &str) -> Result<(), DataplaneError> {
     HOSTNAMECTL.run(&["--no-ask-password", "set-hostname", name], "").await.map(|_| ())
 }
 
-/// Makes the machine's systemd set another time zone, which stays.
+/// Sets the time zone persistently through systemd.
 ///
 /// # Errors
-/// [`DataplaneError::ToolMissing`] and what `timedatectl` says.
+/// If `timedatectl` is missing or fails.
 pub async fn set_timezone(zone: &str) -> Result<(), DataplaneError> {
     TIMEDATECTL.run(&["--no-ask-password", "set-timezone", zone], "").await.map(|_| ())
 }
 
-/// Size of the file system below a path and what an ordinary process may still write, in octets.
+/// Returns the size of the file system at a path and the space available to unprivileged processes, in bytes.
 #[must_use]
 pub fn disk(path: &std::path::Path) -> Option<(u64, u64)> {
     let found = nix::sys::statvfs::statvfs(path).ok()?;
-    let octets = |blocks: u64| blocks.saturating_mul(found.fragment_size());
-    Some((octets(found.blocks()), octets(found.blocks_available())))
+    let bytes = |blocks: u64| blocks.saturating_mul(found.fragment_size());
+    Some((bytes(found.blocks()), bytes(found.blocks_available())))
 }
 
 #[cfg(test)]

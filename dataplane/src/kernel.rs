@@ -1,4 +1,8 @@
+//! The kernel backend of [`Dataplane`](crate::Dataplane): owns the eBPF maps, routes, qdiscs and nftables tables, and
+//! orders the changes to them.
+
 mod access_ports;
+mod attach;
 pub(crate) mod fast_path;
 mod firewall;
 mod host_routes;
@@ -11,36 +15,36 @@ mod routes6;
 mod slots;
 
 use crate::config::{
-    Config, Counters, Drift, GroupConfig, Services, SessionChange, SessionEntry, Shaper, Strangers,
+    Config, Counters, Drift, GroupConfig, RemoteSubscribers, Services, SessionChange, SessionEntry,
 };
 use crate::diff::Difference;
 use crate::ebpf::abi::{self, GroupValue, VmacKey};
-use crate::ebpf::counters::Counts;
-use crate::ebpf::loader::free_others;
+use crate::ebpf::counters::CounterMap;
+use crate::ebpf::loader::detach_from_non_ports;
 use crate::ebpf::loader::{self, Fences, Maps, Programs};
-use crate::ebpf::map::{absent_is_fine, map_error};
+use crate::ebpf::map::{ignore_missing, map_error};
 use crate::ebpf::nat_networks;
 use crate::ebpf::prefixes;
 use crate::error::DataplaneError;
-use crate::fast_path::ports::{Ways, takes_frames};
-use crate::fast_path::route_watcher::RouteNews;
+use crate::fast_path::ports::FastPathPorts;
+use crate::fast_path::route_watcher::RouteWatcher;
 use crate::interfaces::devices::Devices;
-use crate::interfaces::settings::{Interfaces, Link};
-use crate::interfaces::setup::{self, Links};
+use crate::interfaces::settings::Interfaces;
+use crate::interfaces::setup::Links;
 use crate::nat::{Nat, Sweeper};
-use crate::netfilter::conntrack::{self, Flow, Former};
+use crate::netfilter::conntrack::{self, Flow, FlowCleaner};
 use crate::netfilter::conntrack_limits;
-use crate::netfilter::nft::Nft;
+use crate::netfilter::nft::{Nft, RuleContext};
 use crate::qos::{self, Htb, Ports};
 use crate::routing::pools::{Routes, Via};
-use crate::session_table::{Placed, Step, Table};
+use crate::session_table::{IndexedSession, Step, Table};
 use crate::sys::mutex::lock;
-use aya::programs::TcAttachType;
-use firewall::Loaded;
-use maps_guard::Changing;
+use attach::{attach_tc_programs, attach_xdp_programs, attachments, open_shaper};
+use firewall::FirewallState;
+use maps_guard::MapsGuard;
 use model::{GroupId, Ipv6Net, PortId, SessionId, Tick};
 use slots::{restore_slots, slot_of};
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::{Arc, Mutex};
 use tracing::warn;
@@ -50,32 +54,32 @@ pub(crate) struct Kernel {
     pub(crate) cfg: Config,
     /// Access port number to interface name.
     pub(crate) access: BTreeMap<u16, String>,
-    /// Whether two tags begin with a service tag, for ports whose setting does not say it.
+    /// Learned outer TPID of QinQ frames (true for an S-tag), for ports that do not configure it.
     service_tags: Mutex<BTreeMap<PortId, bool>>,
-    /// One programming operation at a time; fences and counters do not wait for it.
+    /// Serializes programming operations. Fences and counters do not wait for it.
     pub(crate) work: tokio::sync::Mutex<()>,
     pub(crate) maps: Mutex<Maps>,
-    /// A lock of its own: the fence is written every few ms, whatever else goes on.
+    /// Locked separately, because fences are renewed every few ms and must not wait.
     fences: Mutex<Fences>,
-    pub(crate) counts: Counts,
+    pub(crate) counts: CounterMap,
     pub(crate) table: Arc<Mutex<Table>>,
     slots: Mutex<BTreeMap<GroupId, u8>>,
     pub(crate) groups: Mutex<BTreeMap<GroupId, GroupConfig>>,
-    pub(crate) strangers: Mutex<Strangers>,
-    /// Ports at which subscribers reach services of this node, at their gateways.
+    pub(crate) remote_subscribers: Mutex<RemoteSubscribers>,
+    /// Services open to subscribers and VPN peers.
     pub(crate) services: Mutex<Services>,
     pub(crate) links: Links,
     pub(crate) interfaces: Interfaces,
-    /// What the programs are attached to.
+    /// The devices that the programs are attached to.
     pub(crate) devices: Mutex<Devices>,
-    pub(crate) ways: Mutex<Ways>,
+    pub(crate) fast_ports: Mutex<FastPathPorts>,
     pub(crate) routes: Routes,
     pub(crate) nft: Nft,
-    pub(crate) firewall: Mutex<Loaded>,
+    pub(crate) firewall: Mutex<FirewallState>,
     pub(crate) nat: Arc<Nat>,
     _sweeper: Sweeper,
-    _route_news: RouteNews,
-    former: Former,
+    _route_watcher: RouteWatcher,
+    conntrack_cleanup: FlowCleaner,
     pub(crate) htb: Option<Htb>,
     pub(crate) programs: Mutex<Programs>,
 }
@@ -87,27 +91,31 @@ impl fmt::Debug for Kernel {
 }
 
 impl Kernel {
-    /// Locks the maps for a change that decides about packets.
-    pub(crate) fn change(&self) -> Changing<'_> {
-        Changing::of(lock(&self.maps))
+    /// Locks the maps for a change that affects forwarding. The flow cache is invalidated on unlock.
+    pub(crate) fn maps_mut(&self) -> MapsGuard<'_> {
+        MapsGuard::of(lock(&self.maps))
     }
 
     pub(crate) async fn open(cfg: Config) -> Result<Self, DataplaneError> {
         Links::check(&cfg)?;
         let links = Links::open()?;
         let interfaces = Interfaces::open()?;
-        let there = interfaces.there().await?;
-        let devices = Devices::of(&cfg.access, cfg.core.as_deref(), &there)?;
+        let present = interfaces.list().await?;
+        let devices = Devices::of(&cfg.access, cfg.core.as_deref(), &present)?;
         let loader::Loaded { mut programs, mut maps, fences, counts, nat, route_changes } =
             loader::load(&cfg.pin_dir)?;
         let slots = restore_slots(&maps)?;
-        maps.forget_ports(&cfg.access, &devices)?;
+        maps.prune_ports(&cfg.access, &devices)?;
         let all = devices.interfaces.keys().cloned().collect();
-        hook(&cfg, &mut programs, &links, (&there, &devices), &all)?;
-        free_others(&devices, &there);
+        attach_tc_programs(&cfg, &mut programs, &links, &present, &devices, &all)?;
+        detach_from_non_ports(&devices, &present);
         let nft = Nft::new(&cfg);
-        let nobody = (&Strangers::default(), &Services::default(), None);
-        nft.open(&cfg, &BTreeMap::new(), nobody, None).await?;
+        let empty = RuleContext {
+            remote: &RemoteSubscribers::default(),
+            services: &Services::default(),
+            vpn_slot: None,
+        };
+        nft.open(&cfg, &BTreeMap::new(), empty, None).await?;
         let htb = open_shaper(&cfg).await?;
 
         let table = restore_table(&maps, &slots)?;
@@ -115,7 +123,7 @@ impl Kernel {
         let table = Arc::new(Mutex::new(table));
         let nat = Nat::open(nat, Arc::clone(&table));
 
-        let ways = hear(&cfg, &mut programs, &devices)?;
+        let fast_ports = attach_xdp_programs(&cfg, &mut programs, &devices)?;
         tracing::info!(pins = %programs.pins().display(), sessions, "data plane open");
         Ok(Self {
             access: cfg.access.iter().map(|p| (p.port.0, p.interface.clone())).collect(),
@@ -127,18 +135,18 @@ impl Kernel {
             table,
             slots: Mutex::new(slots),
             groups: Mutex::default(),
-            strangers: Mutex::default(),
+            remote_subscribers: Mutex::default(),
             services: Mutex::default(),
             links,
             interfaces,
             devices: Mutex::new(devices),
-            ways: Mutex::new(ways),
+            fast_ports: Mutex::new(fast_ports),
             routes: Routes::open().await?,
             nft,
             firewall: Mutex::default(),
-            _sweeper: nat.sweep_always(),
-            _route_news: RouteNews::follow(route_changes)?,
-            former: Former::open(),
+            _sweeper: nat.spawn_sweeper(),
+            _route_watcher: RouteWatcher::follow(route_changes)?,
+            conntrack_cleanup: FlowCleaner::open(),
             nat,
             htb,
             programs: Mutex::new(programs),
@@ -146,7 +154,7 @@ impl Kernel {
         })
     }
 
-    /// Returns the slot of a group that was put.
+    /// Returns the slot of a known group.
     pub(crate) fn slot(&self, group: GroupId) -> Result<u8, DataplaneError> {
         lock(&self.slots).get(&group).copied().ok_or(DataplaneError::UnknownGroup(group))
     }
@@ -180,21 +188,21 @@ impl Kernel {
         self.write_group(slot, Some(group))?;
         self.write_ports(slot, &group.ports)?;
         let old = lock(&self.groups).insert(group.id, group.clone());
-        self.guard()?;
+        self.sync_nat_networks()?;
         if let Some(old) = &old {
             self.remove_unused(old).await?;
         }
         self.routes.put(group, &vias).await?;
         if old.as_ref().is_some_and(|old| old != group) {
-            // With a gateway went the routes that name it as their source.
-            let (_, there) = self.routes.there().await?;
-            self.repair_own_routes(there).await;
+            // Deleting a gateway address also deletes the routes that use it as their source.
+            let (_, present) = self.routes.list().await?;
+            self.repair_host_routes(present).await;
         }
         self.write_rules().await?;
-        let former = old.as_ref().map_or(&[][..], |old| &old.ipv6);
-        if let Err(error) = self.change_ipv6(former, &group.ipv6).await {
-            // A machine whose IPv6 is switched off goes on with IPv4; the reconciler tries again.
-            warn!(group = %group.id, %error, "the kernel did not take the group's IPv6 networks");
+        let previous = old.as_ref().map_or(&[][..], |old| &old.ipv6);
+        if let Err(error) = self.change_ipv6(previous, &group.ipv6).await {
+            // A host with IPv6 disabled continues with IPv4; the reconciler retries.
+            warn!(group = %group.id, %error, "cannot install the group's IPv6 networks");
         }
         Ok(())
     }
@@ -210,7 +218,7 @@ impl Kernel {
         if let Some(old) = old {
             self.change_ipv6(&old.ipv6, &[]).await?;
             self.remove_unused(&old).await?;
-            self.guard()?;
+            self.sync_nat_networks()?;
         }
         self.write_rules().await
     }
@@ -219,7 +227,7 @@ impl Kernel {
         lock(&self.groups).keys().copied().collect()
     }
 
-    /// Removes gateways and routes of a former group that no group has now: a pool may have moved to another one.
+    /// Removes the gateways and routes of `old` that no group uses now. A pool may have moved to another group.
     async fn remove_unused(&self, old: &GroupConfig) -> Result<(), DataplaneError> {
         let (mut gateways, mut vias) = (old.gateways.clone(), self.vias(old)?);
         for group in lock(&self.groups).values() {
@@ -230,33 +238,33 @@ impl Kernel {
         self.routes.remove(&gateways, &vias).await
     }
 
-    /// Tells the programs which networks are translated, and to which; returns what was not so.
-    pub(crate) fn guard(&self) -> Result<Drift, DataplaneError> {
+    /// Writes the private and public NAT networks to the maps and returns the drift.
+    pub(crate) fn sync_nat_networks(&self) -> Result<Drift, DataplaneError> {
         let groups = lock(&self.groups);
         let wanted = [
             nat_networks::private(groups.values()),
             nat_networks::public(groups.values(), &lock(&self.slots)),
         ];
         drop(groups);
-        let mut maps = self.change();
+        let mut maps = self.maps_mut();
         let Maps { nat_networks, nat_public, .. } = &mut *maps;
         let mut drift = Drift::default();
         for (map, wanted) in [nat_networks, nat_public].into_iter().zip(&wanted) {
-            let held = nat_networks::held(map)?;
-            Difference::between(&held, wanted).count(&mut drift);
-            nat_networks::change(map, &held, wanted)?;
+            let installed = nat_networks::installed(map)?;
+            Difference::between(&installed, wanted).count(&mut drift);
+            nat_networks::change(map, &installed, wanted)?;
         }
         Ok(drift)
     }
 
     /// Writes the group of a slot and its virtual MAC, or clears both.
     fn write_group(&self, slot: u8, group: Option<&GroupConfig>) -> Result<(), DataplaneError> {
-        let mut maps = self.change();
+        let mut maps = self.maps_mut();
         let at = u32::from(slot);
         let key = |mac| VmacKey { mac, pad: [0; 2] };
         let old = maps.groups.get(&at, 0).map_err(map_error("group_info"))?;
         if old.known != 0 && group.is_none_or(|g| g.vmac.0 != old.vmac) {
-            // Absent is what is wanted.
+            // A missing entry is fine.
             let _ = maps.vmacs.remove(&key(old.vmac));
         }
         if let Some(group) = group {
@@ -271,13 +279,14 @@ impl Kernel {
         maps.groups.set(at, value, 0).map_err(map_error("group_info"))
     }
 
-    /// Returns the number of an interface that the programs are attached to: nothing may be led to another.
+    /// Returns the ifindex of an interface, provided that the programs are attached to it. Routes must not point at an
+    /// unprotected interface.
     fn attached(&self, name: &str) -> Result<u32, DataplaneError> {
         let index = Links::index(name)?;
         if lock(&self.devices).interfaces.get(name) == Some(&index) {
             return Ok(index);
         }
-        Err(DataplaneError::InterfaceAnew { name: name.to_owned() })
+        Err(DataplaneError::InterfaceRecreated { name: name.to_owned() })
     }
 
     /// Returns the routes of a group and the interfaces they point at.
@@ -290,7 +299,7 @@ impl Kernel {
         group.pools.iter().map(via).collect()
     }
 
-    /// Attaches the programs that are not where they should be; returns how many.
+    /// Reattaches missing programs; returns how many.
     pub(crate) async fn repair_attachments(&self) -> Result<u64, DataplaneError> {
         let mut repaired = 0;
         for (interface, program, direction) in attachments(&self.cfg) {
@@ -301,10 +310,10 @@ impl Kernel {
         }
         let devices = lock(&self.devices).clone();
         let mut programs = lock(&self.programs);
-        let deaf = programs.deaf(&devices);
-        if deaf > 0 {
-            *lock(&self.ways) = hear(&self.cfg, &mut programs, &devices)?;
-            repaired += u64::try_from(deaf).unwrap_or(u64::MAX);
+        let missing_xdp = programs.missing_xdp(&devices);
+        if missing_xdp > 0 {
+            *lock(&self.fast_ports) = attach_xdp_programs(&self.cfg, &mut programs, &devices)?;
+            repaired += u64::try_from(missing_xdp).unwrap_or(u64::MAX);
         }
         Ok(repaired)
     }
@@ -317,13 +326,13 @@ impl Kernel {
         Ports { shaper: self.cfg.shaper, access: &self.access, core: self.cfg.core.as_deref() }
     }
 
-    /// An entry with the outer tag that its port is set to, or that was heard there.
+    /// Applies the configured or learned outer TPID of the entry's port.
     fn tagged(&self, entry: SessionEntry) -> SessionEntry {
         let port = entry.attachment.port;
         let access = self.cfg.access.iter().find(|access| access.port == port);
-        // Only two tags begin with a service tag by themselves.
-        let heard = || lock(&self.service_tags).get(&port).copied().filter(|_| entry.s_tag);
-        let set = access.and_then(|access| access.service_tag).or_else(heard);
+        // The learned TPID applies only to QinQ sessions, which default to an S-tag.
+        let learned = || lock(&self.service_tags).get(&port).copied().filter(|_| entry.s_tag);
+        let set = access.and_then(|access| access.service_tag).or_else(learned);
         SessionEntry { s_tag: set.unwrap_or(entry.s_tag), ..entry }
     }
 
@@ -339,8 +348,8 @@ impl Kernel {
                 self.slot(entry.group)?;
             }
         }
-        let mut steps = self.place(&mut lock(&self.table), &changes)?;
-        // A renewed lease changes nothing here.
+        let mut steps = self.update_table(&mut lock(&self.table), &changes)?;
+        // Skip changes that do not affect forwarding, such as lease renewals.
         steps.retain(|step| step.before != step.after);
         self.remove_entries(&steps)?;
         let shaped = match self.htb {
@@ -355,13 +364,14 @@ impl Kernel {
         };
         let (old_routes, new_routes) = self.touched_routes(&steps);
         self.put_entries(&steps)?;
-        self.end_former_flows(&steps);
-        self.change_own_routes(&old_routes, &new_routes).await;
+        self.delete_stale_flows(&steps);
+        self.change_host_routes(&old_routes, &new_routes).await;
         shaped
     }
 
-    /// Changes the table. Whoever sees a new session in it finds counters that begin anew: its index had others before.
-    pub(crate) fn place(
+    /// Applies changes to the session table. Counters of new sessions are cleared while the table is locked, because
+    /// indexes are reused.
+    pub(crate) fn update_table(
         &self,
         table: &mut Table,
         changes: &[SessionChange],
@@ -372,25 +382,25 @@ impl Kernel {
         Ok(steps)
     }
 
-    /// To be called when the maps have what `steps` say.
-    pub(crate) fn end_former_flows(&self, steps: &[Step]) {
+    /// Schedules the conntrack cleanup for `steps`. Call it after the maps have been updated.
+    pub(crate) fn delete_stale_flows(&self, steps: &[Step]) {
         if self.is_tracked() {
-            self.former.note(steps);
+            self.conntrack_cleanup.note(steps);
         }
     }
 
     fn remove_entries(&self, steps: &[Step]) -> Result<(), DataplaneError> {
-        let mut maps = self.change();
-        prefixes::close(&mut maps, steps)?;
+        let mut maps = self.maps_mut();
+        prefixes::remove_released(&mut maps, steps)?;
         for Step { before, after } in steps {
             let Some(before) = before else { continue };
             let after = after.as_ref().map(|p| p.entry);
             let key = abi::up_key(&before.entry);
             if after.is_none_or(|e| abi::up_key(&e) != key) {
-                absent_is_fine(maps.up.remove(&key)).map_err(map_error("sessions_up"))?;
+                ignore_missing(maps.up.remove(&key)).map_err(map_error("sessions_up"))?;
             }
             if after.is_none_or(|e| e.address != before.entry.address) {
-                absent_is_fine(maps.down.remove(&before.entry.address.octets()))
+                ignore_missing(maps.down.remove(&before.entry.address.octets()))
                     .map_err(map_error("sessions_down"))?;
             }
         }
@@ -398,15 +408,15 @@ impl Kernel {
     }
 
     pub(crate) fn put_entries(&self, steps: &[Step]) -> Result<(), DataplaneError> {
-        let ways = lock(&self.ways).clone();
+        let fast_ports = lock(&self.fast_ports).clone();
         for step in steps {
             let Some(after) = step.after else { continue };
             let slot = self.slot(after.entry.group)?;
-            let r = abi::records(&after, slot, self.cfg.shaper, &ways);
-            let mut maps = self.change();
+            let r = abi::records(&after, slot, self.cfg.shaper, &fast_ports);
+            let mut maps = self.maps_mut();
             maps.down.insert(r.down_key, r.down, 0).map_err(map_error("sessions_down"))?;
             maps.up.insert(r.up_key, r.up, 0).map_err(map_error("sessions_up"))?;
-            prefixes::open(&mut maps, &after.entry)?;
+            prefixes::insert_all(&mut maps, &after.entry)?;
         }
         Ok(())
     }
@@ -440,7 +450,7 @@ impl Kernel {
         refused.filter(|(_, packets)| *packets > 0).collect()
     }
 
-    /// With operators' rules connection tracking knows all flows, else the entries of translation are all that there is.
+    /// Returns a page of flows. With firewall rules conntrack has all of them; without, NAT mappings are appended.
     pub(crate) async fn flows(
         &self,
         offset: usize,
@@ -449,15 +459,15 @@ impl Kernel {
         let mut flows = conntrack::flows(offset, limit).await?;
         for flow in &mut flows {
             if let Some((address, port)) = self.nat.outside_of(flow) {
-                flow.answers_to = (Some(address), port);
+                flow.reply_to = (Some(address), port);
             }
         }
         if self.is_tracked() || flows.len() == limit {
             return Ok(flows);
         }
         let tracked = conntrack_limits::tracked_flows().map_or(0, |(now, _)| now);
-        let passed = offset.saturating_sub(usize::try_from(tracked).unwrap_or(0));
-        flows.extend(self.nat.flows(passed, limit - flows.len())?);
+        let skipped = offset.saturating_sub(usize::try_from(tracked).unwrap_or(0));
+        flows.extend(self.nat.flows(skipped, limit - flows.len())?);
         Ok(flows)
     }
 
@@ -484,7 +494,7 @@ impl Kernel {
 
     pub(crate) async fn purge(self) -> Result<(), DataplaneError> {
         let groups: Vec<GroupConfig> = lock(&self.groups).values().cloned().collect();
-        let mut results = vec![self.remove_own_routes().await];
+        let mut results = vec![self.remove_host_routes().await];
         for group in &groups {
             let removed = async {
                 self.set_fence(group.id, Tick::ZERO)?;
@@ -512,72 +522,15 @@ impl Kernel {
     }
 }
 
-/// Returns the tc programs of a configuration: interface, program, direction.
-fn attachments(cfg: &Config) -> Vec<(&str, &'static str, TcAttachType)> {
-    let both = |interface, egress, ingress| {
-        [(interface, egress, TcAttachType::Egress), (interface, ingress, TcAttachType::Ingress)]
-    };
-    let access = cfg.access_interfaces().map(|name| both(name, "access_egress", "access_ingress"));
-    let core = cfg.core.iter().map(|c| both(&**c, "core_egress", "core_ingress"));
-    access.chain(core).flatten().collect()
-}
-
-/// Attaches the programs of tc to these interfaces and sets them up.
-pub(crate) fn hook(
-    cfg: &Config,
-    programs: &mut Programs,
-    links: &Links,
-    (there, devices): (&[Link], &Devices),
-    names: &BTreeSet<String>,
-) -> Result<(), DataplaneError> {
-    // The egress programs first: nothing of the kernel's own may leave an access port that is
-    // being prepared.
-    for (interface, program, direction) in attachments(cfg) {
-        if names.contains(interface) {
-            programs.attach_tc(interface, program, direction)?;
-        }
-    }
-    setup::prepare_host()?;
-    for interface in cfg.access_interfaces().filter(|name| names.contains(*name)) {
-        links.prepare_access(interface)?;
-    }
-    if let Some(core) = cfg.core.as_ref().filter(|core| names.contains(*core)) {
-        links.prepare_core(core)?;
-    }
-    links.prepare_below(devices, there);
-    Ok(())
-}
-
-/// Attaches the programs of XDP; returns which ports can do without the stack by that.
-pub(crate) fn hear(
-    cfg: &Config,
-    programs: &mut Programs,
-    devices: &Devices,
-) -> Result<Ways, DataplaneError> {
-    let core = cfg.core.as_deref().filter(|_| cfg.fast);
-    let attached = programs.hear(devices, core, cfg.xdp, takes_frames)?;
-    let ways = Ways::of(devices, core, attached, takes_frames);
-    tracing::info!(up = ?ways.up, down = ?ways.down.keys(), "ports whose plain packets pass the stack by");
-    Ok(ways)
-}
-
-pub(crate) async fn open_shaper(cfg: &Config) -> Result<Option<Htb>, DataplaneError> {
-    let interfaces: Vec<&str> = cfg.access_interfaces().chain(cfg.core.as_deref()).collect();
-    match cfg.shaper {
-        Shaper::Htb | Shaper::Cake(_) => Htb::open(&interfaces, cfg.shaper).await.map(Some),
-        Shaper::Policer => Htb::remove(&interfaces).await.map(|()| None),
-    }
-}
-
-/// Rebuilds the session table from the maps of a former process. Sessions of groups
-/// that no longer exist are left for the reconciler, which finds them in the maps.
+/// Rebuilds the session table from the maps of a previous process. Sessions of unknown groups are left in the maps for
+/// the reconciler.
 fn restore_table(maps: &Maps, slots: &BTreeMap<GroupId, u8>) -> Result<Table, DataplaneError> {
     let groups: BTreeMap<u8, GroupId> = slots.iter().map(|(&g, &s)| (s, g)).collect();
     let mut networks6: BTreeMap<[u8; 4], Vec<Ipv6Net>> = BTreeMap::new();
-    for (net, address) in prefixes::held(maps)? {
+    for (net, address) in prefixes::installed(maps)? {
         networks6.entry(address).or_default().push(net);
     }
-    let mut found: Vec<Placed> = Vec::new();
+    let mut found: Vec<IndexedSession> = Vec::new();
     for item in maps.down.iter() {
         let (address, down) = item.map_err(map_error("sessions_down"))?;
         let Some(&group) = groups.get(&down.slot) else { continue };

@@ -1,9 +1,8 @@
-//! EBPF programs and their control: maps, fences, tc classes, nftables, routes, reconciliation, and
-//! the packet sockets of the daemon.
+//! The Linux data plane: eBPF programs and maps, fences, shaping, nftables, routes, reconciliation and packet sockets.
 //!
-//! The kernel forwards for a group only while `CLOCK_BOOTTIME` is before the group's fence. That
-//! check, and the anti-spoofing of subscribers, happen per packet in `bpf/tandem.bpf.c`; the daemon
-//! only writes maps. Everything is pinned, so the daemon may stop and start without touching traffic.
+//! The kernel forwards for a group only while `CLOCK_BOOTTIME` is before the group's fence. The fence and anti-spoofing
+//! are checked per packet in `bpf/tandem.bpf.c`; the daemon only writes maps. Maps and programs are pinned, so the
+//! daemon can restart without interrupting traffic.
 
 mod config;
 mod diff;
@@ -23,31 +22,31 @@ mod sys;
 
 pub use config::overhead::{Encoding, Overhead};
 pub use config::{
-    AccessPort, Config, Counters, Door, Drift, GroupConfig, Ipv6Route, Networks6, PoolRoute,
-    Services, SessionChange, SessionEntry, Shaper, Strangers, XdpMode,
+    AccessPort, Config, Counters, Drift, GroupConfig, Ipv6Route, Networks6, PoolRoute,
+    RemoteSubscribers, Services, SessionChange, SessionEntry, Shaper, VpnEndpoint, XdpMode,
 };
 pub use ebpf::fence_view::FenceView;
 pub use error::DataplaneError;
 pub use interfaces::devices::check_interfaces;
 pub use interfaces::rps::spread_first_queue;
-pub use interfaces::settings::{Bond, Interfaces, InterfacesSet, Joins, Link};
+pub use interfaces::settings::{Bond, Interfaces, InterfacesReport, Link, MasterKind};
 pub use interfaces::wireguard;
 pub use kernel::fast_path::Forwarding;
-pub use kernel::hotplug::{LinkEvents, LinkNews};
+pub use kernel::hotplug::{LinkChange, LinkEvents};
 pub use kernel::policy::UnknownSource;
-pub use kernel::repair::Mended;
-pub use nat::{Mapping, MappingsAt};
+pub use kernel::repair::Repaired;
+pub use nat::{Mapping, MappingCursor};
 pub use netfilter::conntrack::Flow;
-pub use netfilter::conntrack::log::{PacketLog, Seen};
+pub use netfilter::conntrack::log::{LoggedPacket, PacketLog};
 pub use netfilter::conntrack_limits::tracked_flows;
 pub use netfilter::firewall::{FirewallText, Hits, RuleHits, firewall_text};
 pub use qos::Shaped;
-pub use routing::static_routes::{ELSEWHERE_TABLE, RoutesSet, StaticRoutes};
+pub use routing::static_routes::{INTERGROUP_TABLE, RoutesReport, StaticRoutes};
 pub use routing::uplinks;
 pub use sys::clock::boottime_now;
-pub use sys::monitor::{Monitor, Taken};
+pub use sys::monitor::{ExternalChanges, Monitor};
 pub use sys::ntp::clock_is_synchronised;
-pub use sys::packet::{Adverts, PacketSocket, Received};
+pub use sys::packet::{PacketSocket, Received, VrrpListener};
 pub use sys::priority::raise_thread_priority;
 pub use sys::rtnl::STATIC_ROUTE_PROTOCOL;
 pub use sys::tool::{Tool, VTYSH};
@@ -71,19 +70,19 @@ enum Inner {
 }
 
 impl Dataplane {
-    /// Loads the programs or takes over what a former process pinned, and attaches them.
+    /// Loads and attaches the programs, reusing any maps that a previous process pinned.
     ///
-    /// All fences of a fresh start are shut; after a restart they stand as they were. Must run in a
-    /// tokio runtime, in the network namespace of the interfaces.
+    /// Fences are shut after a fresh start and keep their deadlines after a restart. Must run in a tokio runtime, in
+    /// the network namespace of the interfaces.
     ///
     /// # Errors
-    /// [`DataplaneError`] names what is missing. What was attached by then stays, fences shut.
+    /// [`DataplaneError`] names what is missing. Programs attached so far stay attached, with fences shut.
     pub async fn open(cfg: Config) -> Result<Self, DataplaneError> {
         let kernel = Kernel::open(cfg).await?;
         Ok(Self { inner: Inner::Kernel(Box::new(kernel)) })
     }
 
-    /// Returns a data plane without a kernel, for development: it remembers and forwards nothing.
+    /// Returns an in-memory data plane for development. It keeps state but forwards nothing.
     #[must_use]
     pub fn simulated() -> Self {
         Self { inner: Inner::Simulated(Box::default()) }
@@ -101,7 +100,7 @@ impl Dataplane {
         Ok(())
     }
 
-    /// Shuts the fence of a group and removes its gateways and routes. Its sessions are the caller's.
+    /// Shuts the fence of a group and removes its gateways and routes. The caller removes its sessions.
     ///
     /// # Errors
     /// [`DataplaneError`]; the fence is shut in any case.
@@ -113,36 +112,36 @@ impl Dataplane {
         Ok(())
     }
 
-    /// Makes these all the groups that this node has a port for, and names the subscribers of others.
+    /// Replaces the set of groups that have a port on this node, and the subscriber networks of all other groups.
     ///
     /// # Errors
     /// As [`put_group`](Self::put_group).
     pub async fn set_groups(
         &self,
         groups: &[GroupConfig],
-        strangers: Strangers,
+        remote_subscribers: RemoteSubscribers,
     ) -> Result<(), DataplaneError> {
-        let there = match &self.inner {
+        let existing = match &self.inner {
             Inner::Kernel(k) => k.groups(),
             Inner::Simulated(s) => s.groups(),
         };
-        // Those that are gone first: another group may have their pools.
-        for id in there.into_iter().filter(|id| !groups.iter().any(|group| group.id == *id)) {
+        // Remove groups first: their pools may have moved to another group.
+        for id in existing.into_iter().filter(|id| !groups.iter().any(|group| group.id == *id)) {
             self.remove_group(id).await?;
         }
         for group in groups {
             self.put_group(group).await?;
         }
         match &self.inner {
-            Inner::Kernel(k) => k.set_strangers(strangers).await,
+            Inner::Kernel(k) => k.set_remote_subscribers(remote_subscribers).await,
             Inner::Simulated(_) => Ok(()),
         }
     }
 
-    /// Opens the fence of a group until a point of [`boottime_now`]: one map write.
+    /// Opens the fence of a group until a time on the [`boottime_now`] clock. Costs one map write.
     ///
     /// # Errors
-    /// [`DataplaneError::UnknownGroup`], or the map's refusal.
+    /// [`DataplaneError::UnknownGroup`] or [`DataplaneError::Map`].
     pub fn set_fence(&self, group: GroupId, until: Tick) -> Result<(), DataplaneError> {
         match &self.inner {
             Inner::Kernel(k) => k.set_fence(group, until),
@@ -158,7 +157,7 @@ impl Dataplane {
         self.set_fence(group, Tick::ZERO)
     }
 
-    /// Returns until when the kernel's fence is open; zero for an unknown group.
+    /// Returns the fence deadline in the kernel, or zero for an unknown group.
     #[must_use]
     pub fn fence(&self, group: GroupId) -> Tick {
         match &self.inner {
@@ -179,7 +178,7 @@ impl Dataplane {
         }
     }
 
-    /// Whether packets of a session pass: it is programmed.
+    /// Whether the session is programmed.
     #[must_use]
     pub fn is_open(&self, session: &Session) -> bool {
         let entry = SessionEntry::from(session);
@@ -189,10 +188,10 @@ impl Dataplane {
         }
     }
 
-    /// Compares the kernel with what is desired, repairs it, and returns what had to be repaired.
+    /// Compares the kernel with the desired state, repairs it, and returns the drift.
     ///
     /// # Errors
-    /// [`DataplaneError`] when the kernel cannot be read or repaired.
+    /// [`DataplaneError`] if the kernel state cannot be read or repaired.
     pub async fn reconcile(&self, desired: &[SessionEntry]) -> Result<Drift, DataplaneError> {
         match &self.inner {
             Inner::Kernel(k) => k.reconcile(desired).await,
@@ -200,10 +199,9 @@ impl Dataplane {
         }
     }
 
-    /// Makes these bans, and no others, those of the kernel; returns what had to be changed.
+    /// Replaces the bans in the kernel and returns the drift.
     ///
-    /// What is banned is dropped on access and core ports, packet by packet: a flow that was there
-    /// before ends too.
+    /// Bans apply to every packet on access and core ports, so they also cut established flows.
     ///
     /// # Errors
     /// [`DataplaneError`]; repeating the call completes what was left undone.
@@ -214,11 +212,11 @@ impl Dataplane {
         }
     }
 
-    /// Makes these operators' rules, and no others, those of the kernel, as they are in force at that time: in one
-    /// transaction, or not at all. What is the same already is left alone. Flows that have passed go on.
+    /// Atomically replaces the firewall with the rules that are in force at time `at`. Unchanged rules are not
+    /// rewritten, and established flows continue.
     ///
     /// # Errors
-    /// [`DataplaneError`]; the former rules stay then.
+    /// [`DataplaneError`]; the previous rules stay in place.
     pub async fn set_firewall(
         &self,
         firewall: &Firewall,
@@ -231,7 +229,7 @@ impl Dataplane {
         }
     }
 
-    /// Lets subscribers reach these ports of this node, and no others, at their gateways.
+    /// Replaces the services that are open to subscribers and VPN peers.
     ///
     /// # Errors
     /// [`DataplaneError`]; repeating the call completes what was left undone.
@@ -242,10 +240,10 @@ impl Dataplane {
         }
     }
 
-    /// Asks the kernel whether it would take these rules, whatever the hour; changes nothing.
+    /// Validates these rules in the kernel, regardless of their schedules, without applying them.
     ///
     /// # Errors
-    /// [`DataplaneError::Tool`] with the words of nftables.
+    /// [`DataplaneError::Tool`] with the message from `nft`.
     pub async fn check_firewall(
         &self,
         firewall: &Firewall,
@@ -257,10 +255,10 @@ impl Dataplane {
         }
     }
 
-    /// Asks the kernel what each rule of the operators has matched.
+    /// Reads the hit counters of the firewall and NAT rules.
     ///
     /// # Errors
-    /// [`DataplaneError::Tool`] with the words of nftables.
+    /// [`DataplaneError::Tool`] with the message from `nft`.
     pub async fn rule_hits(&self) -> Result<RuleHits, DataplaneError> {
         match &self.inner {
             Inner::Kernel(k) if k.is_tracked() => {
@@ -270,7 +268,7 @@ impl Dataplane {
         }
     }
 
-    /// Returns rules as this node writes them, and what stands beside them.
+    /// Renders the rules as this node would load them, together with the built-in rules.
     #[must_use]
     pub fn firewall_text(
         &self,
@@ -284,13 +282,13 @@ impl Dataplane {
         }
     }
 
-    /// Takes the sources of IPoE packets on the ports of a group that belong to no session where they
-    /// were heard: each once, however much it sends, and a bounded number of them.
+    /// Drains the IPoE sources seen on a group's ports that match no session. Each source appears once, and their
+    /// number is bounded.
     ///
-    /// They are noted while the fence of the group is open.
+    /// Sources are recorded only while the group's fence is open.
     ///
     /// # Errors
-    /// [`DataplaneError`] when the kernel refuses to let go of them.
+    /// [`DataplaneError`] if the map entries cannot be deleted.
     pub fn take_unknown(&self, group: GroupId) -> Result<Vec<UnknownSource>, DataplaneError> {
         match &self.inner {
             Inner::Kernel(k) => k.take_unknown(group),
@@ -298,7 +296,7 @@ impl Dataplane {
         }
     }
 
-    /// Returns the traffic of a session, base included; `None` when it is not programmed.
+    /// Returns the traffic of a session, including what other nodes carried, or `None` if it is not programmed.
     #[must_use]
     pub fn counters(&self, id: SessionId) -> Option<Counters> {
         match &self.inner {
@@ -316,19 +314,19 @@ impl Dataplane {
         }
     }
 
-    /// Returns a number that grows when a session is programmed that may have been so before: its counters begin anew.
+    /// Returns a number that increases whenever a session may have been reprogrammed, which resets its counters.
     #[must_use]
     pub fn counter_resets(&self) -> u64 {
         match &self.inner {
-            Inner::Kernel(k) => lock(&k.table).returns,
+            Inner::Kernel(k) => lock(&k.table).readded,
             Inner::Simulated(s) => s.counter_resets(),
         }
     }
 
-    /// Adds traffic of a session that other nodes carried; returns whether the session is programmed here.
+    /// Adds traffic that other nodes carried for a session; returns whether the session is programmed here.
     ///
-    /// Packets that are counted at the same time are not lost. What is added survives a restart of the
-    /// daemon, and adding it twice counts it twice: the caller has to know what it has added.
+    /// Concurrently counted packets are not lost. The addition survives a daemon restart and is not idempotent, so the
+    /// caller must track what it has added.
     #[must_use]
     pub fn raise_counters(&self, id: SessionId, by: Counters) -> bool {
         match &self.inner {
@@ -337,7 +335,7 @@ impl Dataplane {
         }
     }
 
-    /// Returns what holds a session to its rates; `None` for one that has none, or is not programmed.
+    /// Returns the rate enforcement of a session, or `None` if it is unlimited or not programmed.
     #[must_use]
     pub fn shaped(&self, id: SessionId) -> Option<Shaped> {
         match &self.inner {
@@ -355,7 +353,7 @@ impl Dataplane {
         }
     }
 
-    /// Returns how many packets of subscribers went from port to port past the IP stack, up and down.
+    /// Returns the fast path packet counts, upstream and downstream.
     #[must_use]
     pub fn fast_packets(&self) -> [u64; 2] {
         match &self.inner {
@@ -364,11 +362,11 @@ impl Dataplane {
         }
     }
 
-    /// Returns a page of the IPv4 flows of this network namespace, in the kernel's own order: those that it tracks, then the ends of
-    /// subscribers behind NAT that it does not, each with its latest far end. Passing over `offset` of them costs as much as reading them.
+    /// Returns a page of this network namespace's IPv4 flows in kernel order: conntrack entries, then untracked NAT
+    /// mappings with their latest remote endpoint. Skipping `offset` flows costs as much as reading them.
     ///
     /// # Errors
-    /// [`DataplaneError`] with what the kernel says.
+    /// [`DataplaneError`] if conntrack or the mappings cannot be read.
     pub async fn flows(&self, offset: usize, limit: usize) -> Result<Vec<Flow>, DataplaneError> {
         match &self.inner {
             Inner::Kernel(k) => k.flows(offset, limit).await,
@@ -376,7 +374,7 @@ impl Dataplane {
         }
     }
 
-    /// Returns how many ends of subscribers behind NAT have a port, as counted some seconds ago.
+    /// Returns the number of NAT mappings as of the last sweep, some seconds ago.
     #[must_use]
     pub fn mappings_count(&self) -> u64 {
         match &self.inner {
@@ -385,43 +383,42 @@ impl Dataplane {
         }
     }
 
-    /// Takes the mappings that began or changed since the last call, a bounded number of them: what the other nodes have to know before they
-    /// take over.
+    /// Drains a bounded batch of new or changed NAT mappings, for replication to the standby nodes.
     #[must_use]
     pub fn take_mappings(&self) -> Vec<Mapping> {
         match &self.inner {
-            Inner::Kernel(k) => k.nat.take_told(),
+            Inner::Kernel(k) => k.nat.take_events(),
             Inner::Simulated(_) => Vec::new(),
         }
     }
 
-    /// Returns a part of all mappings of a group, and from where to read on; `None` after the last part.
+    /// Returns a page of a group's NAT mappings and the cursor of the next page, or `None` after the last.
     ///
     /// # Errors
     /// [`DataplaneError::Map`].
     pub fn mappings(
         &self,
         group: GroupId,
-        from: MappingsAt,
-    ) -> Result<(Vec<Mapping>, Option<MappingsAt>), DataplaneError> {
+        from: MappingCursor,
+    ) -> Result<(Vec<Mapping>, Option<MappingCursor>), DataplaneError> {
         match &self.inner {
             Inner::Kernel(k) => k.nat.page(Some(group), from),
             Inner::Simulated(_) => Ok((Vec::new(), None)),
         }
     }
 
-    /// Puts mappings that another node has told.
+    /// Installs NAT mappings replicated from another node.
     ///
     /// # Errors
-    /// [`DataplaneError::Map`]; those before the refused one are there.
-    pub fn learn_mappings(&self, told: &[Mapping]) -> Result<(), DataplaneError> {
+    /// [`DataplaneError::Map`]; mappings before the failed one stay installed.
+    pub fn learn_mappings(&self, mappings: &[Mapping]) -> Result<(), DataplaneError> {
         match &self.inner {
-            Inner::Kernel(k) => k.nat.learn(told, |group| k.fence(group) > boottime_now()),
+            Inner::Kernel(k) => k.nat.learn(mappings, |group| k.fence(group) > boottime_now()),
             Inner::Simulated(_) => Ok(()),
         }
     }
 
-    /// Returns the sessions whose port block was full, with the packets that were dropped for it.
+    /// Returns the sessions that have exhausted their port block, with the number of packets dropped.
     #[must_use]
     pub fn refused_ports(&self) -> Vec<(SessionId, u64)> {
         match &self.inner {
@@ -430,7 +427,7 @@ impl Dataplane {
         }
     }
 
-    /// Returns what every access port carries, in octets; `None` when no port can be asked.
+    /// Returns the smallest MTU of the access ports in bytes, or `None` if none can be read.
     #[must_use]
     pub fn access_mtu(&self) -> Option<u16> {
         match &self.inner {
@@ -439,7 +436,7 @@ impl Dataplane {
         }
     }
 
-    /// Returns whether each configured interface is up with carrier; one that is gone has none.
+    /// Returns whether each configured interface is up with carrier. A missing interface counts as down.
     #[must_use]
     pub fn carrier(&self) -> Vec<(String, bool)> {
         match &self.inner {
@@ -448,19 +445,19 @@ impl Dataplane {
         }
     }
 
-    /// Returns whether interfaces were made anew, or bonds have changed, since the programs were attached.
+    /// Reports whether interfaces were recreated or bonds changed since the programs were attached.
     ///
     /// # Errors
-    /// [`DataplaneError`]: an interface is missing, or subscribers cannot be served through it any more.
-    pub async fn link_news(&self) -> Result<LinkNews, DataplaneError> {
+    /// [`DataplaneError`] if an interface is missing or has become unsuitable.
+    pub async fn link_change(&self) -> Result<LinkChange, DataplaneError> {
         match &self.inner {
-            Inner::Kernel(k) => k.link_news().await,
-            Inner::Simulated(_) => Ok(LinkNews::Nothing),
+            Inner::Kernel(k) => k.link_change().await,
+            Inner::Simulated(_) => Ok(LinkChange::Unchanged),
         }
     }
 
-    /// Attaches the programs to the interfaces as they are now. What led to those that were there before comes back with
-    /// [`set_groups`](Self::set_groups) and [`reconcile`](Self::reconcile).
+    /// Attaches the programs to the current interfaces. [`set_groups`](Self::set_groups) and
+    /// [`reconcile`](Self::reconcile) then restore their routes and classes.
     ///
     /// # Errors
     /// [`DataplaneError`]; repeating the call completes what was left undone.
@@ -471,28 +468,28 @@ impl Dataplane {
         }
     }
 
-    /// Says whether frames with two tags begin with a service tag at a port whose setting does not; true when that is new. Sessions that are
-    /// there follow at the next [`Dataplane::reconcile`].
+    /// Records whether QinQ frames use an outer S-tag on a port that does not configure it. Returns true if the value
+    /// changed. Existing sessions follow at the next [`Dataplane::reconcile`].
     pub fn set_service_tag(&self, port: PortId, is_service: bool) -> bool {
         matches!(&self.inner, Inner::Kernel(k) if k.set_service_tag(port, is_service))
     }
 
-    /// Hands what the first queues of the cards towards subscribers receive to all processors: PPPoE comes in no other.
-    pub fn spread_reception(&self) {
+    /// Enables receive packet steering (RPS) for the first queue of each access NIC, where all PPPoE traffic arrives.
+    pub fn enable_rps(&self) {
         if let Inner::Kernel(k) = &self.inner {
-            k.spread_reception();
+            k.enable_rps();
         }
     }
 
-    /// Lets go of the data plane and leaves it as it is in the kernel, for the next process.
+    /// Drops the handle and leaves the kernel state in place for the next process.
     pub async fn close(self) {
         drop(self);
     }
 
-    /// Takes out of the kernel all that [`open`](Self::open) and the other calls put there.
+    /// Removes everything that [`open`](Self::open) and later calls installed in the kernel.
     ///
     /// # Errors
-    /// The first failure, after everything was tried.
+    /// The first failure, after all steps were attempted.
     pub async fn purge(self) -> Result<(), DataplaneError> {
         match self.inner {
             Inner::Kernel(k) => k.purge().await,

@@ -1,5 +1,5 @@
-//! Which outside port the private end of a subscriber has. The programs decide it packet by packet (`bpf/nat.h`); here their entries are told to
-//! other nodes, learned from them, listed, and cleared away when they are over.
+//! CGNAT mappings. The eBPF programs create them (`bpf/nat.h`); this module exports them for replication, installs
+//! replicated ones, lists them and removes expired ones.
 
 #[expect(unsafe_code, reason = "one system call that no dependency wraps")]
 mod batch;
@@ -9,9 +9,9 @@ mod sweep;
 pub(crate) use forwards::Forwards;
 pub(crate) use sweep::Sweeper;
 
-use crate::ebpf::abi::{EndKey, M_HEARD, M_MOVED, MappingValue, ToldValue};
+use crate::ebpf::abi::{EndpointKey, M_MOVED, M_REPLICATED, MappingEvent, MappingValue};
 use crate::ebpf::loader::NatMaps;
-use crate::ebpf::map::absent_is_fine;
+use crate::ebpf::map::ignore_missing;
 use crate::ebpf::map::map_error;
 use crate::error::DataplaneError;
 use crate::netfilter::conntrack::Flow;
@@ -31,34 +31,34 @@ const UDP: u8 = 17;
 /// Time is counted in units of 2^30 ns, as the programs do.
 const TICK_SHIFT: u32 = 30;
 const NS_PER_S: u64 = 1_000_000_000;
-/// `FLOW_PARTLY` and `FLOW_OPEN` of `bpf/nat.h`.
-const PARTLY: u8 = 0;
+/// `FLOW_TRANSIENT` and `FLOW_OPEN` of `bpf/nat.h`.
+const TRANSIENT: u8 = 0;
 const OPEN: u8 = 1;
-/// Names of the states as lists of connections have them.
+/// State names as the connection list shows them.
 const TCP_STATES: [&str; 3] = ["syn_sent", "established", "fin_wait"];
-/// Entries read at a time: some tenths of a millisecond.
+/// Entries per batch lookup, which takes a few tenths of a millisecond.
 const SLICE: usize = 1024;
-/// Entries taken from the programs at a time.
-const TOLD_MAX: usize = 4096;
+/// Maximum events drained from the ring buffer per call.
+const EVENTS_MAX: usize = 4096;
 
-/// A private end, what it is outside, and what is known of its flows: enough for another node to go on with them.
+/// A NAT mapping from an inside to an outside endpoint, with enough flow state for another node to take over.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Mapping {
-    outside: EndKey,
+    outside: EndpointKey,
     value: MappingValue,
     /// Ticks since the latest packet.
     idle: u32,
 }
 
 impl Mapping {
-    /// Octets of one in a message.
+    /// Size of the wire encoding.
     pub const OCTETS: usize = 28;
 
-    /// Returns it as other nodes are told.
+    /// Encodes the mapping for replication.
     #[must_use]
     pub fn to_octets(&self) -> [u8; Self::OCTETS] {
         let (o, v) = (&self.outside, &self.value);
-        let mut octets = [0; Self::OCTETS];
+        let mut bytes = [0; Self::OCTETS];
         let idle = u16::try_from(self.idle).unwrap_or(u16::MAX).to_be_bytes();
         let session = v.session.to_be_bytes();
         let parts: [&[u8]; 11] = [
@@ -70,58 +70,59 @@ impl Mapping {
             &[v.state],
             &[v.flags],
             &session,
-            &v.far,
-            &v.far_port,
+            &v.remote,
+            &v.remote_port,
             &idle,
         ];
         let all = parts.into_iter().flatten();
-        octets.iter_mut().zip(all).for_each(|(to, from)| *to = *from);
-        octets
+        bytes.iter_mut().zip(all).for_each(|(to, from)| *to = *from);
+        bytes
     }
 
-    /// Reads one that another node has told.
+    /// Decodes a replicated mapping.
     #[must_use]
-    pub fn from_octets(octets: &[u8; Self::OCTETS]) -> Self {
-        fn part<const N: usize>(octets: &[u8], at: usize) -> [u8; N] {
-            octets.get(at..).and_then(<[u8]>::first_chunk).copied().unwrap_or([0; N])
+    pub fn from_octets(bytes: &[u8; Self::OCTETS]) -> Self {
+        fn part<const N: usize>(bytes: &[u8], at: usize) -> [u8; N] {
+            bytes.get(at..).and_then(<[u8]>::first_chunk).copied().unwrap_or([0; N])
         }
-        let [protocol] = part(octets, 6);
-        let [state, flags] = part(octets, 13);
-        let outside = EndKey { address: part(octets, 0), port: part(octets, 4), protocol, pad: 0 };
+        let [protocol] = part(bytes, 6);
+        let [state, flags] = part(bytes, 13);
+        let outside =
+            EndpointKey { address: part(bytes, 0), port: part(bytes, 4), protocol, pad: 0 };
         let value = MappingValue {
-            address: part(octets, 7),
-            port: part(octets, 11),
+            address: part(bytes, 7),
+            port: part(bytes, 11),
             state,
             flags,
-            session: u32::from_be_bytes(part(octets, 15)),
-            far: part(octets, 19),
-            far_port: part(octets, 23),
+            session: u32::from_be_bytes(part(bytes, 15)),
+            remote: part(bytes, 19),
+            remote_port: part(bytes, 23),
             ..MappingValue::default()
         };
-        Self { outside, value, idle: u16::from_be_bytes(part(octets, 25)).into() }
+        Self { outside, value, idle: u16::from_be_bytes(part(bytes, 25)).into() }
     }
 
-    /// Whether other nodes have to know it. The programs do not tell of flows that have only begun, or are one question and its answer.
+    /// Whether the mapping is worth replicating. Half-open connections and single request-response exchanges are not.
     #[must_use]
-    pub fn lasts(&self) -> bool {
-        self.value.state != PARTLY
+    pub fn needs_replication(&self) -> bool {
+        self.value.state != TRANSIENT
     }
 
-    fn inside(&self) -> EndKey {
-        EndKey { address: self.value.address, port: self.value.port, ..self.outside }
+    fn inside(&self) -> EndpointKey {
+        EndpointKey { address: self.value.address, port: self.value.port, ..self.outside }
     }
 
     fn flow(&self) -> Flow {
         let end =
             |address: [u8; 4], port| (Some(Ipv4Addr::from(address)), u16::from_be_bytes(port));
-        let EndKey { address: [.., a, b], port: [c, d], protocol, .. } = self.outside;
+        let EndpointKey { address: [.., a, b], port: [c, d], protocol, .. } = self.outside;
         let left = idle_max(protocol, self.value.state).saturating_sub(self.idle);
         Flow {
             id: u32::from_be_bytes([a, b, c, d]),
             protocol,
             source: end(self.value.address, self.value.port),
-            destination: end(self.value.far, self.value.far_port),
-            answers_to: end(self.outside.address, self.outside.port),
+            destination: end(self.value.remote, self.value.remote_port),
+            reply_to: end(self.outside.address, self.outside.port),
             tcp: TCP_STATES.get(usize::from(self.value.state)).copied().filter(|_| protocol == TCP),
             assured: self.value.state == OPEN,
             sent: None,
@@ -132,7 +133,7 @@ impl Mapping {
     }
 }
 
-/// After how many ticks without a packet an entry is over; `idle_max` of `bpf/nat.h`.
+/// Returns the idle timeout of a mapping in ticks. Mirrors `idle_max` in `bpf/nat.h`.
 fn idle_max(protocol: u8, state: u8) -> u32 {
     match (protocol, state) {
         (TCP, OPEN) => 6950,
@@ -143,11 +144,11 @@ fn idle_max(protocol: u8, state: u8) -> u32 {
     }
 }
 
-/// The same where there is no room: `IDLE_PRESSED` and `IDLE_PRESSED_LONG` of `bpf/nat.h`.
-const PRESSED: u32 = 10;
-const PRESSED_LONG: u32 = 280;
+/// Idle timeouts under pressure. Mirror `IDLE_PRESSURE` and `IDLE_PRESSURE_LONG` in `bpf/nat.h`.
+const IDLE_PRESSURE: u32 = 10;
+const IDLE_PRESSURE_LONG: u32 = 280;
 
-/// The programs' clock.
+/// Returns the current tick, as the eBPF programs compute it.
 fn tick() -> u32 {
     let now = clock_gettime(ClockId::CLOCK_MONOTONIC_COARSE);
     let ns = now.map_or(0, |now| {
@@ -157,29 +158,29 @@ fn tick() -> u32 {
     u32::try_from(ns >> TICK_SHIFT).unwrap_or(u32::MAX)
 }
 
-/// A place in the table of entries, to read on from.
+/// A cursor into the mapping table.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct MappingsAt(Option<u32>);
+pub struct MappingCursor(Option<u32>);
 
-/// The entries of one node.
+/// The NAT mapping table of one node.
 pub(crate) struct Nat {
-    mappings: Mutex<HashMap<MapData, EndKey, MappingValue>>,
+    mappings: Mutex<HashMap<MapData, EndpointKey, MappingValue>>,
     listed: MapData,
-    moved: Mutex<HashMap<MapData, EndKey, [u8; 4]>>,
-    told: Mutex<RingBuf<MapData>>,
+    moved: Mutex<HashMap<MapData, EndpointKey, [u8; 4]>>,
+    events: Mutex<RingBuf<MapData>>,
     table: Arc<Mutex<Table>>,
-    /// Entries that the last sweep has left.
+    /// Number of mappings after the last sweep.
     count: AtomicU64,
 }
 
 impl Nat {
     pub(crate) fn open(maps: NatMaps, table: Arc<Mutex<Table>>) -> Arc<Self> {
-        let NatMaps { mappings, listed, moved, told } = maps;
+        let NatMaps { mappings, listed, moved, events } = maps;
         Arc::new(Self {
             mappings: Mutex::new(mappings),
             listed,
             moved: Mutex::new(moved),
-            told: Mutex::new(told),
+            events: Mutex::new(events),
             table,
             count: AtomicU64::new(0),
         })
@@ -189,31 +190,31 @@ impl Nat {
         self.count.load(Ordering::Relaxed)
     }
 
-    /// Takes what other nodes have to hear of.
-    pub(crate) fn take_told(&self) -> Vec<Mapping> {
-        let mut told = lock(&self.told);
-        let mut taken: Vec<ToldValue> = Vec::new();
-        while taken.len() < TOLD_MAX {
-            let Some(item) = told.next() else { break };
-            taken.extend(batch::read::<ToldValue>(&item));
+    /// Drains the mapping events that are queued for replication.
+    pub(crate) fn take_events(&self) -> Vec<Mapping> {
+        let mut events = lock(&self.events);
+        let mut taken: Vec<MappingEvent> = Vec::new();
+        while taken.len() < EVENTS_MAX {
+            let Some(item) = events.next() else { break };
+            taken.extend(batch::read::<MappingEvent>(&item));
         }
-        drop(told);
+        drop(events);
         let (table, now) = (lock(&self.table), tick());
-        let of_its_session = |ToldValue { outside, mapping }| {
+        let if_current = |MappingEvent { outside, mapping }| {
             let holder = table.at(Ipv4Addr::from(mapping.address))?;
-            let is_its = low_half(holder.entry.id.0) == mapping.session;
+            let is_current = low_half(holder.entry.id.0) == mapping.session;
             let idle = now.saturating_sub(mapping.seen);
-            is_its.then_some(Mapping { outside, value: mapping, idle })
+            is_current.then_some(Mapping { outside, value: mapping, idle })
         };
-        taken.into_iter().filter_map(of_its_session).collect()
+        taken.into_iter().filter_map(if_current).collect()
     }
 
-    /// Returns a part of all entries of a group, and where the next part begins.
+    /// Returns a page of live mappings, optionally of one group, and the next cursor.
     pub(crate) fn page(
         &self,
         group: Option<GroupId>,
-        MappingsAt(at): MappingsAt,
-    ) -> Result<(Vec<Mapping>, Option<MappingsAt>), DataplaneError> {
+        MappingCursor(at): MappingCursor,
+    ) -> Result<(Vec<Mapping>, Option<MappingCursor>), DataplaneError> {
         let (slice, next) = self.slice(at)?;
         let (table, now) = (lock(&self.table), tick());
         let wanted = |mapping: &Mapping| {
@@ -228,7 +229,7 @@ impl Nat {
             Mapping { outside, value, idle }
         };
         let page = slice.into_iter().map(of).filter(wanted).collect();
-        Ok((page, next.map(|at| MappingsAt(Some(at)))))
+        Ok((page, next.map(|at| MappingCursor(Some(at)))))
     }
 
     fn slice(&self, at: Option<u32>) -> Result<(Vec<batch::Entry>, Option<u32>), DataplaneError> {
@@ -236,35 +237,35 @@ impl Nat {
             .map_err(|e| DataplaneError::Map { map: "mappings", detail: e.to_string() })
     }
 
-    /// Puts entries that another node has told, unless somebody else has their port here, in a group that this node serves. Where it does not, what it
-    /// remembers is of an earlier time.
+    /// Installs replicated mappings. A live local mapping on the same port wins if this node is active for its group;
+    /// on a standby the local one is outdated and is replaced.
     pub(crate) fn learn(
         &self,
-        told: &[Mapping],
-        serves: impl Fn(GroupId) -> bool,
+        replicated: &[Mapping],
+        is_active: impl Fn(GroupId) -> bool,
     ) -> Result<(), DataplaneError> {
         let now = tick();
         let mut mappings = lock(&self.mappings);
-        for mapping in told {
+        for mapping in replicated {
             let Mapping { outside, value, idle } = mapping;
-            if let Ok(there) = mappings.get(outside, 0) {
-                let same = (there.address, there.port, there.session)
+            if let Ok(local) = mappings.get(outside, 0) {
+                let same = (local.address, local.port, local.session)
                     == (value.address, value.port, value.session);
-                let age = now.saturating_sub(there.seen);
-                let is_over = age > idle_max(outside.protocol, there.state);
-                if !same && !is_over && self.group_of(&there).is_some_and(&serves) {
+                let age = now.saturating_sub(local.seen);
+                let is_expired = age > idle_max(outside.protocol, local.state);
+                if !same && !is_expired && self.group_of(&local).is_some_and(&is_active) {
                     continue;
                 }
-                if !same && there.flags & M_MOVED != 0 {
+                if !same && local.flags & M_MOVED != 0 {
                     let inside =
-                        EndKey { address: there.address, port: there.port, ..mapping.outside };
-                    absent_is_fine(lock(&self.moved).remove(&inside))
+                        EndpointKey { address: local.address, port: local.port, ..mapping.outside };
+                    ignore_missing(lock(&self.moved).remove(&inside))
                         .map_err(map_error("moved"))?;
                 }
             }
             let seen = now.saturating_sub(*idle);
-            let told = u16::try_from(now & 0xffff).unwrap_or_default();
-            let value = MappingValue { seen, told, flags: value.flags | M_HEARD, ..*value };
+            let synced = u16::try_from(now & 0xffff).unwrap_or_default();
+            let value = MappingValue { seen, synced, flags: value.flags | M_REPLICATED, ..*value };
             mappings.insert(outside, value, 0).map_err(map_error("mappings"))?;
             if value.flags & M_MOVED != 0 {
                 let [a, b] = outside.port;
@@ -276,56 +277,56 @@ impl Nat {
         Ok(())
     }
 
-    /// The group of an entry whose session still has its address.
+    /// Returns the group of a mapping, if its session still has the inside address.
     fn group_of(&self, value: &MappingValue) -> Option<GroupId> {
         let table = lock(&self.table);
         let holder = table.at(Ipv4Addr::from(value.address))?;
         (low_half(holder.entry.id.0) == value.session).then_some(holder.entry.group)
     }
 
-    fn forget(&self, outside: &EndKey, value: &MappingValue) -> Result<(), DataplaneError> {
-        absent_is_fine(lock(&self.mappings).remove(outside)).map_err(map_error("mappings"))?;
+    fn remove(&self, outside: &EndpointKey, value: &MappingValue) -> Result<(), DataplaneError> {
+        ignore_missing(lock(&self.mappings).remove(outside)).map_err(map_error("mappings"))?;
         if value.flags & M_MOVED != 0 {
-            let inside = EndKey { address: value.address, port: value.port, ..*outside };
-            absent_is_fine(lock(&self.moved).remove(&inside)).map_err(map_error("moved"))?;
+            let inside = EndpointKey { address: value.address, port: value.port, ..*outside };
+            ignore_missing(lock(&self.moved).remove(&inside)).map_err(map_error("moved"))?;
         }
         Ok(())
     }
 
-    /// Returns a page of them as flows. Passing over `offset` costs as much as reading.
+    /// Returns a page of mappings as flows. Skipping `offset` entries costs as much as reading them.
     pub(crate) fn flows(&self, offset: usize, limit: usize) -> Result<Vec<Flow>, DataplaneError> {
         let (mut flows, mut skip) = (Vec::new(), offset);
-        let mut at = Some(MappingsAt::default());
+        let mut at = Some(MappingCursor::default());
         while let Some(from) = at.filter(|_| flows.len() < limit) {
             let (page, next) = self.page(None, from)?;
-            let passed = skip.min(page.len());
-            skip -= passed;
+            let skipped = skip.min(page.len());
+            skip -= skipped;
             let room = limit - flows.len();
-            flows.extend(page.iter().skip(passed).take(room).map(Mapping::flow));
+            flows.extend(page.iter().skip(skipped).take(room).map(Mapping::flow));
             at = next;
         }
         Ok(flows)
     }
 
-    /// The outside end of a private one, for lists of what connection tracking sees inside.
+    /// Returns the outside endpoint of a conntrack flow, since conntrack sees only inside addresses.
     pub(crate) fn outside_of(&self, flow: &Flow) -> Option<(Ipv4Addr, u16)> {
         let (Some(address), port) = flow.source else { return None };
         let block = lock(&self.table).at(address)?.entry.nat?;
         let size = block.last_port - block.first_port + 1;
-        let own = block.first_port + port.wrapping_sub(block.first_port) % size;
-        let inside = EndKey {
+        let preferred = block.first_port + port.wrapping_sub(block.first_port) % size;
+        let inside = EndpointKey {
             address: address.octets(),
             port: port.to_be_bytes(),
             protocol: if [TCP, UDP].contains(&flow.protocol) { flow.protocol } else { ICMP },
             pad: 0,
         };
         let moved = lock(&self.moved).get(&inside, 0).ok();
-        let port = moved.map_or(own, |[a, b, ..]| u16::from_be_bytes([a, b]));
+        let port = moved.map_or(preferred, |[a, b, ..]| u16::from_be_bytes([a, b]));
         Some((block.public, port))
     }
 }
 
-/// What entries keep of the number of a session.
+/// Returns the low 32 bits of a session ID, which is what a mapping stores.
 fn low_half(session: u64) -> u32 {
     u32::try_from(session & u64::from(u32::MAX)).unwrap_or_default()
 }
@@ -335,16 +336,17 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_entry_comes_out_of_a_message_as_it_went_in() {
-        let outside = EndKey { address: [203, 0, 113, 5], port: [8, 1], protocol: UDP, pad: 0 };
+    fn a_mapping_round_trips_through_its_encoding() {
+        let outside =
+            EndpointKey { address: [203, 0, 113, 5], port: [8, 1], protocol: UDP, pad: 0 };
         let value = MappingValue {
             address: [100, 64, 0, 9],
             port: [15, 160],
             state: OPEN,
             flags: M_MOVED,
             session: 0x0102_0304,
-            far: [198, 51, 100, 7],
-            far_port: [0, 53],
+            remote: [198, 51, 100, 7],
+            remote_port: [0, 53],
             ..MappingValue::default()
         };
         let mapping = Mapping { outside, value, idle: 77 };
@@ -353,9 +355,11 @@ mod tests {
         assert_eq!(Mapping::from_octets(&late.to_octets()).idle, 0xffff);
         let flow = mapping.flow();
         assert_eq!(flow.source, (Some(Ipv4Addr::new(100, 64, 0, 9)), 4000));
-        assert_eq!(flow.answers_to, (Some(Ipv4Addr::new(203, 0, 113, 5)), 2049));
+        assert_eq!(flow.reply_to, (Some(Ipv4Addr::new(203, 0, 113, 5)), 2049));
         assert_eq!((flow.assured, flow.tcp, flow.expires_s), (true, None, 217));
-        let brief = MappingValue { state: PARTLY, ..value };
-        assert!(mapping.lasts() && !Mapping { value: brief, ..mapping }.lasts());
+        let brief = MappingValue { state: TRANSIENT, ..value };
+        assert!(
+            mapping.needs_replication() && !Mapping { value: brief, ..mapping }.needs_replication()
+        );
     }
 }

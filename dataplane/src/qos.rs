@@ -1,3 +1,5 @@
+//! Per-session traffic shaping with HTB classes, programmed through `tc`.
+
 mod class;
 mod leaf;
 mod shaped;
@@ -9,21 +11,21 @@ use crate::config::Shaper;
 use crate::config::overhead::Overhead;
 use crate::ebpf::abi::has_class;
 use crate::error::DataplaneError;
-use crate::session_table::{Placed, Step};
+use crate::session_table::{IndexedSession, Step};
 use crate::sys::tool::TC;
 use aya::programs::TcAttachType;
 use leaf::{Leaf, Leaves};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
 
-/// Packets in the queue of traffic without a class.
+/// Queue length for unclassified traffic.
 const DIRECT_QUEUE_PACKETS: u32 = 1000;
-/// How `tc` shows our root.
+/// Start of the `tc qdisc show` line for our root.
 const ROOT: &str = "qdisc htb 1: ";
 /// Minor number of the class that [`Htb::probe`] makes and removes.
 const PROBE_MINOR: u32 = 0xfffe;
 
-/// The HTB trees of one node: class `1:index` on the access port shapes down, on the core port up.
+/// The HTB trees of one node. Class `1:index` shapes downstream on the access port and upstream on the core port.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Htb {
     leaves: Leaves,
@@ -45,7 +47,7 @@ pub(crate) async fn is_attached(
     }
 }
 
-/// Where a class is.
+/// The interface and minor number of a class.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct ClassKey {
     pub(crate) interface: String,
@@ -53,7 +55,7 @@ pub(crate) struct ClassKey {
 }
 
 impl Htb {
-    /// Puts an HTB root on each interface that has none of ours, and finds out which queues the kernel has.
+    /// Installs missing HTB roots and probes which leaf qdiscs the kernel has.
     pub(crate) async fn open(interfaces: &[&str], shaper: Shaper) -> Result<Self, DataplaneError> {
         Self::put_roots(interfaces).await?;
         let (wanted, line): (&[Leaf], _) = match shaper {
@@ -64,12 +66,12 @@ impl Htb {
             Some(interface) => Self::probe(interface, wanted).await?,
             None => Vec::new(),
         };
-        let leaves = Leaves::of(&has, leaf::memory_octets());
-        leaves.tell(wanted);
+        let leaves = Leaves::of(&has, leaf::memory_bytes());
+        leaves.log_choice(wanted);
         Ok(Self { leaves, line })
     }
 
-    /// Puts an HTB root on each interface that has none of ours; returns how many had none.
+    /// Installs our HTB root on each interface that lacks it; returns how many did.
     pub(crate) async fn put_roots(interfaces: &[&str]) -> Result<u64, DataplaneError> {
         let mut missing = 0;
         for interface in interfaces {
@@ -86,7 +88,7 @@ impl Htb {
         Ok(missing)
     }
 
-    /// Removes the roots that a former process with this shaper left.
+    /// Removes the HTB roots that a previous process left.
     pub(crate) async fn remove(interfaces: &[&str]) -> Result<(), DataplaneError> {
         let mut script = String::new();
         for interface in BTreeSet::from_iter(interfaces) {
@@ -98,7 +100,7 @@ impl Htb {
         Self::run(&script).await
     }
 
-    /// Tries these queues below a class of its own, and returns those that the kernel has.
+    /// Tries these qdiscs under a temporary class and returns those that the kernel supports.
     async fn probe(interface: &str, wanted: &[Leaf]) -> Result<Vec<Leaf>, DataplaneError> {
         let class = format!("dev {interface} classid 1:{PROBE_MINOR:x}");
         let make = format!("class replace {class} parent 1: htb rate 1mbit\n");
@@ -116,7 +118,11 @@ impl Htb {
     }
 
     /// Returns the classes that a session has.
-    pub(crate) fn classes(self, placed: &Placed, ports: &Ports<'_>) -> BTreeMap<ClassKey, Class> {
+    pub(crate) fn classes(
+        self,
+        placed: &IndexedSession,
+        ports: &Ports<'_>,
+    ) -> BTreeMap<ClassKey, Class> {
         let leaf = self.leaves.leaf(placed.index);
         let rates = ports.rates(placed);
         rates.map(|(key, rate_bps)| (key, Class::of(leaf, self.line, rate_bps))).collect()
@@ -124,7 +130,7 @@ impl Htb {
 
     /// Writes the commands that bring the classes of one session from `before` to `after`.
     pub(crate) fn step(self, step: &Step, ports: &Ports<'_>, script: &mut String) {
-        let classes = |placed: &Option<Placed>| {
+        let classes = |placed: &Option<IndexedSession>| {
             placed.as_ref().map(|placed| self.classes(placed, ports)).unwrap_or_default()
         };
         let (before, after) = (classes(&step.before), classes(&step.after));
@@ -146,30 +152,29 @@ impl Htb {
 }
 
 impl ClassKey {
-    /// Writes the commands that make a class, or change what is there. Packets that wait go on waiting, unless their queue becomes one of
-    /// another kind.
-    pub(crate) fn put(&self, there: Option<&Class>, class: &Class, script: &mut String) {
+    /// Writes the commands that create or update a class. Queued packets are kept unless the qdisc kind changes.
+    pub(crate) fn put(&self, current: Option<&Class>, class: &Class, script: &mut String) {
         let Self { interface, index } = self;
         let queue = format!("dev {interface} parent 1:{index:x} handle {:x}:", index + 1);
-        let leaf = class.leaf_words().unwrap_or_default();
+        let leaf = class.leaf_tc_args().unwrap_or_default();
         let mut write = |line: String| {
             script.push_str(&line);
             script.push('\n');
         };
-        let Some(old) = there else {
-            write(format!("class replace {}", class.words(self)));
+        let Some(old) = current else {
+            write(format!("class replace {}", class.tc_args(self)));
             return write(format!("qdisc replace {queue} {leaf}"));
         };
         if !old.is_sized_like(class) {
-            write(format!("class change {}", class.words(self)));
+            write(format!("class change {}", class.tc_args(self)));
         }
         if old.leaf != class.leaf {
-            // Under one handle the kernel takes no other kind.
+            // The kernel cannot change the kind of a qdisc under the same handle.
             if old.leaf.is_some() {
                 write(format!("qdisc del dev {interface} parent 1:{index:x}"));
             }
             write(format!("qdisc replace {queue} {leaf}"));
-        } else if old.leaf_words().as_ref() != Some(&leaf) {
+        } else if old.leaf_tc_args().as_ref() != Some(&leaf) {
             write(format!("qdisc change {queue} {leaf}"));
         }
     }
@@ -191,9 +196,9 @@ pub(crate) struct Ports<'a> {
 }
 
 impl Ports<'_> {
-    /// Returns where a session has classes, with its rates in bits per second.
-    fn rates(&self, placed: &Placed) -> impl Iterator<Item = (ClassKey, u64)> {
-        let Placed { entry, index } = *placed;
+    /// Returns a session's classes with their rates in bits per second.
+    fn rates(&self, placed: &IndexedSession) -> impl Iterator<Item = (ClassKey, u64)> {
+        let IndexedSession { entry, index } = *placed;
         let access = self.access.get(&entry.attachment.port.0).map(String::as_str);
         [(access, entry.rate.down_bps), (self.core, entry.rate.up_bps)]
             .into_iter()
@@ -210,7 +215,7 @@ mod tests {
     use crate::config::SessionEntry;
     use model::{Attachment, GroupId, MacAddr, PortId, Rate, SessionId, Vlans};
 
-    pub(super) fn placed(down_bps: u64, up_bps: u64) -> Placed {
+    pub(super) fn placed(down_bps: u64, up_bps: u64) -> IndexedSession {
         let attachment =
             Attachment { port: PortId(1), vlans: Vlans::NONE, mac: MacAddr([2, 0, 0, 0, 0, 1]) };
         let entry = SessionEntry {
@@ -226,11 +231,11 @@ mod tests {
             nat: None,
             allowed: true,
         };
-        Placed { entry, index: 0x1a }
+        IndexedSession { entry, index: 0x1a }
     }
 
     #[test]
-    fn steps_make_change_and_remove_classes() {
+    fn steps_create_change_and_remove_classes() {
         let access = BTreeMap::from([(1, "acc0".to_owned())]);
         let ports = Ports { shaper: Shaper::Htb, access: &access, core: Some("core0") };
         let htb = Htb { leaves: Leaves::of(&[], 0), line: Overhead::RAW };
@@ -255,7 +260,7 @@ mod tests {
     }
 
     #[test]
-    fn the_line_counts_in_the_class_and_cake_is_below_it() {
+    fn the_class_accounts_for_overhead_and_cake_is_its_leaf() {
         let access = BTreeMap::from([(1, "acc0".to_owned())]);
         let ports = Ports { shaper: Shaper::Cake(Overhead::RAW), access: &access, core: None };
         let rows = [

@@ -1,3 +1,5 @@
+//! The table of programmed sessions, and allocation of their kernel indexes.
+
 use crate::config::{Drift, SessionChange, SessionEntry};
 use crate::error::DataplaneError;
 use model::SessionId;
@@ -6,39 +8,40 @@ use std::net::Ipv4Addr;
 
 /// Sessions per node; the size of the kernel's session maps.
 pub(crate) const SESSIONS_MAX: u32 = 131_072;
-/// A freed index rests until this many are free: packets that carry it in their mark are long gone then.
-const INDEX_REST: usize = 256;
+/// Freed indexes are reused only when more than this many are free, so that no packet in flight still carries one in
+/// its mark.
+const INDEX_QUARANTINE: usize = 256;
 
-/// A session and its index in the kernel's arrays; also the minor number of its HTB classes.
+/// A session and its index in the kernel's arrays, which is also the minor number of its HTB classes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Placed {
+pub(crate) struct IndexedSession {
     pub(crate) entry: SessionEntry,
     pub(crate) index: u32,
 }
 
-/// What a change did to one session.
+/// The state of one session before and after a change.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Step {
-    pub(crate) before: Option<Placed>,
-    pub(crate) after: Option<Placed>,
+    pub(crate) before: Option<IndexedSession>,
+    pub(crate) after: Option<IndexedSession>,
 }
 
 /// The sessions that this node has programmed.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Table {
-    sessions: BTreeMap<SessionId, Placed>,
+    sessions: BTreeMap<SessionId, IndexedSession>,
     by_address: BTreeMap<Ipv4Addr, SessionId>,
     free: VecDeque<u32>,
     last_index: u32,
-    /// The highest id that it has had.
+    /// The highest session ID seen so far.
     newest: Option<SessionId>,
-    /// How often a session came that may have been there before.
-    pub(crate) returns: u64,
+    /// Number of batches that added a session which may have been in the table before.
+    pub(crate) readded: u64,
 }
 
 impl Table {
-    /// Rebuilds the table from what a former process programmed.
-    pub(crate) fn restore(found: impl IntoIterator<Item = Placed>) -> Self {
+    /// Rebuilds the table from the sessions that a previous process programmed.
+    pub(crate) fn restore(found: impl IntoIterator<Item = IndexedSession>) -> Self {
         let mut table = Self::default();
         let mut used = BTreeSet::new();
         for placed in found {
@@ -53,16 +56,16 @@ impl Table {
         table
     }
 
-    pub(crate) fn get(&self, id: SessionId) -> Option<&Placed> {
+    pub(crate) fn get(&self, id: SessionId) -> Option<&IndexedSession> {
         self.sessions.get(&id)
     }
 
     /// Returns the session that has an address.
-    pub(crate) fn at(&self, address: Ipv4Addr) -> Option<&Placed> {
+    pub(crate) fn at(&self, address: Ipv4Addr) -> Option<&IndexedSession> {
         self.get(*self.by_address.get(&address)?)
     }
 
-    pub(crate) fn iter(&self) -> impl Iterator<Item = &Placed> {
+    pub(crate) fn iter(&self) -> impl Iterator<Item = &IndexedSession> {
         self.sessions.values()
     }
 
@@ -70,13 +73,13 @@ impl Table {
         self.sessions.len()
     }
 
-    /// Applies changes in order and returns, for each session touched, what it was and is.
+    /// Applies changes in order and returns the old and new state of each affected session.
     ///
     /// # Errors
     /// [`DataplaneError::TooManySessions`]; the table is then unchanged.
     pub(crate) fn apply(&mut self, changes: &[SessionChange]) -> Result<Vec<Step>, DataplaneError> {
         self.check_room(changes)?;
-        let mut before: BTreeMap<SessionId, Option<Placed>> = BTreeMap::new();
+        let mut before: BTreeMap<SessionId, Option<IndexedSession>> = BTreeMap::new();
         for change in changes {
             let entry = match change {
                 SessionChange::Put(entry) | SessionChange::Remove(entry) => entry,
@@ -95,7 +98,7 @@ impl Table {
         let new = before.iter().filter(|(_, was)| was.is_none()).map(|(id, _)| Some(*id));
         let mut new = new.filter(|id| id.is_some_and(|id| self.sessions.contains_key(&id)));
         if let Some(first) = new.next() {
-            self.returns += u64::from(first <= self.newest);
+            self.readded += u64::from(first <= self.newest);
             self.newest = self.newest.max(new.next_back().unwrap_or(first));
         }
         Ok(before
@@ -106,15 +109,15 @@ impl Table {
     }
 
     fn check_room(&self, changes: &[SessionChange]) -> Result<(), DataplaneError> {
-        let fresh = usize::try_from(SESSIONS_MAX - 1 - self.last_index).unwrap_or(0);
-        let mut room = self.free.len() + fresh;
-        let mut there: BTreeMap<SessionId, bool> = BTreeMap::new();
+        let unused = usize::try_from(SESSIONS_MAX - 1 - self.last_index).unwrap_or(0);
+        let mut room = self.free.len() + unused;
+        let mut present: BTreeMap<SessionId, bool> = BTreeMap::new();
         for change in changes {
             let (id, stays) = match change {
                 SessionChange::Put(entry) => (entry.id, true),
                 SessionChange::Remove(entry) => (entry.id, false),
             };
-            let was = there.insert(id, stays).unwrap_or_else(|| self.sessions.contains_key(&id));
+            let was = present.insert(id, stays).unwrap_or_else(|| self.sessions.contains_key(&id));
             match (was, stays) {
                 (false, true) => room = room.checked_sub(1).ok_or_else(|| Self::full(id))?,
                 (true, false) => room += 1,
@@ -128,7 +131,7 @@ impl Table {
         DataplaneError::TooManySessions { session, max: SESSIONS_MAX - 1 }
     }
 
-    /// Another session that has the address of `entry` and must give way.
+    /// Returns another session that has the address of `entry` and must be evicted.
     fn holder_of(&self, entry: &SessionEntry) -> Option<SessionId> {
         self.by_address.get(&entry.address).copied().filter(|&id| id != entry.id)
     }
@@ -142,7 +145,7 @@ impl Table {
             None => self.allocate().ok_or_else(|| Self::full(entry.id))?,
         };
         self.by_address.insert(entry.address, entry.id);
-        self.sessions.insert(entry.id, Placed { entry, index });
+        self.sessions.insert(entry.id, IndexedSession { entry, index });
         Ok(())
     }
 
@@ -155,7 +158,7 @@ impl Table {
 
     /// Index 0 means "no session", so the first is 1.
     fn allocate(&mut self) -> Option<u32> {
-        if self.free.len() <= INDEX_REST && self.last_index + 1 < SESSIONS_MAX {
+        if self.free.len() <= INDEX_QUARANTINE && self.last_index + 1 < SESSIONS_MAX {
             self.last_index += 1;
             return Some(self.last_index);
         }
@@ -171,7 +174,7 @@ pub(crate) struct Changes {
 }
 
 impl Changes {
-    pub(crate) fn towards(table: &Table, desired: &[SessionEntry]) -> Self {
+    pub(crate) fn diff_to(table: &Table, desired: &[SessionEntry]) -> Self {
         let wanted: BTreeMap<SessionId, &SessionEntry> =
             desired.iter().map(|e| (e.id, e)).collect();
         let mut drift = Drift::default();

@@ -1,13 +1,15 @@
+//! The simulated backend, for development without root.
+
 use crate::config::{Counters, Drift, GroupConfig, SessionChange, SessionEntry};
 use crate::error::DataplaneError;
 use crate::kernel::policy::{self, BanTable};
 use crate::session_table::Changes;
-use crate::session_table::{Placed, Table};
+use crate::session_table::{IndexedSession, Table};
 use model::{Ban, GroupId, SessionId, Tick};
 use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
-/// A data plane without a kernel: it remembers what it is told and forwards nothing.
+/// An in-memory data plane that keeps state but forwards nothing.
 #[derive(Debug, Default)]
 pub(crate) struct Simulated {
     state: Mutex<State>,
@@ -69,7 +71,7 @@ impl Simulated {
 
     pub(crate) fn reconcile(&self, desired: &[SessionEntry]) -> Result<Drift, DataplaneError> {
         let mut state = self.lock();
-        let plan = Changes::towards(&state.table, desired);
+        let plan = Changes::diff_to(&state.table, desired);
         for step in state.table.apply(&plan.changes)? {
             if let (Some(before), None) = (step.before, step.after) {
                 state.counts.remove(&before.entry.id);
@@ -86,7 +88,7 @@ impl Simulated {
         drift
     }
 
-    pub(crate) fn placed(&self, id: SessionId) -> Option<Placed> {
+    pub(crate) fn placed(&self, id: SessionId) -> Option<IndexedSession> {
         self.lock().table.get(id).copied()
     }
 
@@ -103,7 +105,7 @@ impl Simulated {
     }
 
     pub(crate) fn counter_resets(&self) -> u64 {
-        self.lock().table.returns
+        self.lock().table.readded
     }
 
     pub(crate) fn raise_counters(&self, id: SessionId, by: Counters) -> bool {

@@ -1,31 +1,31 @@
-//! What lines to subscribers carry more than IP packets.
+//! Link-layer overhead of access lines, for shaping.
 
-/// A kind of line, under the name that `tc-cake` or AthenaBNG has for it.
+/// Overhead of one line type, named as in `tc-cake` or AthenaBNG.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Overhead {
-    /// Its name.
+    /// Name of the line type.
     pub name: &'static str,
-    /// Octets that each packet counts more than its IP length.
-    pub octets: u16,
-    /// Octets that a packet counts at least.
+    /// Bytes added to the IP length of each packet.
+    pub bytes: u16,
+    /// Minimum packet unit: the smallest size that a packet counts as, in bytes.
     pub mpu: u16,
-    /// How the line encodes frames.
+    /// Frame encoding on the line.
     pub encoding: Encoding,
 }
 
-/// How a line encodes frames.
+/// Frame encoding on an access line.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Encoding {
-    /// As they are.
+    /// No cell or block encoding.
     Plain,
-    /// In cells of 53 octets with 48 of a frame, ITU-T I.361.
+    /// ATM: 53-byte cells with 48 bytes of payload, ITU-T I.361.
     Atm,
-    /// 65 octets for 64 of a frame, IEEE 802.3 §61.3.
+    /// PTM: 64/65-byte encoding, IEEE 802.3 §61.3.
     Ptm,
 }
 
 impl Encoding {
-    /// Its name; `None` of frames as they are.
+    /// Returns the name, or `None` for [`Encoding::Plain`].
     #[must_use]
     pub fn label(self) -> Option<&'static str> {
         match self {
@@ -36,8 +36,8 @@ impl Encoding {
     }
 }
 
-const fn line(name: &'static str, octets: u16, mpu: u16, encoding: Encoding) -> Overhead {
-    Overhead { name, octets, mpu, encoding }
+const fn line(name: &'static str, bytes: u16, mpu: u16, encoding: Encoding) -> Overhead {
+    Overhead { name, bytes, mpu, encoding }
 }
 
 impl Overhead {
@@ -45,7 +45,7 @@ impl Overhead {
     pub const IP: Self = line("ip", 0, 0, Encoding::Plain);
     /// Packets with their Ethernet header, as HTB counts them.
     pub const RAW: Self = line("raw", 14, 0, Encoding::Plain);
-    /// The lines that a queue can count for.
+    /// The line types that the shaper supports.
     pub const LINES: [Self; 17] = [
         Self::RAW,
         line("ethernet", 38, 84, Encoding::Plain),
@@ -70,13 +70,13 @@ impl Overhead {
 impl std::str::FromStr for Overhead {
     type Err = String;
 
-    /// Takes `-` and `_`, and large and small letters, for the same.
+    /// Ignores case and treats `-` and `_` as equal.
     fn from_str(name: &str) -> Result<Self, String> {
-        let plain = |name: &str| name.trim().to_ascii_lowercase().replace('_', "-");
-        let found = Self::LINES.into_iter().find(|line| plain(line.name) == plain(name));
+        let normalize = |name: &str| name.trim().to_ascii_lowercase().replace('_', "-");
+        let found = Self::LINES.into_iter().find(|line| normalize(line.name) == normalize(name));
         found.ok_or_else(|| {
             let names = Self::LINES.map(|line| line.name).join(", ");
-            format!("{name:?} is no kind of line: write one of {names}")
+            format!("{name:?} is not a known line type; use one of {names}")
         })
     }
 }
@@ -86,9 +86,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_line_is_found_however_it_is_written() {
+    fn line_type_names_ignore_case_and_separators() {
         for name in ["pppoe-ptm", "PPPoE_PTM", " pppoe-ptm "] {
-            assert_eq!(name.parse::<Overhead>().unwrap().octets, 30, "{name}");
+            assert_eq!(name.parse::<Overhead>().unwrap().bytes, 30, "{name}");
         }
         for line in Overhead::LINES {
             assert_eq!(line.name.parse(), Ok(line));

@@ -1,22 +1,22 @@
-//! The map layouts of `bpf/common.h`, octet by octet, and their conversion from and to our types.
+//! Rust mirrors of the map layouts in `bpf/common.h`, and conversions to and from session types.
 
 use crate::config::{Networks6, PoolRoute, SessionEntry, Shaper};
-use crate::fast_path::ports::Ways;
-use crate::session_table::Placed;
+use crate::fast_path::ports::FastPathPorts;
+use crate::session_table::IndexedSession;
 use aya::Pod;
 use model::{Attachment, MacAddr, NatBlock, PortId, Rate, SessionId, Vlans};
 use std::mem::size_of;
 use std::net::Ipv4Addr;
 
-/// Groups per node; the size of the fence array and of the slot in a packet mark.
+/// Maximum groups per node: the size of the fence array, and the range of the slot field in a packet mark.
 pub(crate) const GROUPS_MAX: usize = 64;
-/// A policer lets this much time of traffic through at once, before the rate binds.
+/// Policer burst size, as time at the full rate.
 const POLICER_BURST_NS: u64 = 100_000_000;
-/// At slow rates the burst is at least this many octets, else TCP could not send a window.
-const POLICER_BURST_OCTETS_MIN: u64 = 10 * 1514;
-/// Largest packet where there is no PPPoE, in octets.
+/// Minimum burst size, so that TCP can send a window at low rates.
+const POLICER_BURST_BYTES_MIN: u64 = 10 * 1514;
+/// MTU of an IPoE session, in bytes.
 const MTU_IPOE: u16 = 1500;
-/// Largest minor number of an HTB class, below the reserved 0xffff and the probe.
+/// Largest minor number of a session's HTB class. 0xfffe is the probe class and 0xffff is reserved.
 pub(crate) const CLASS_INDEX_MAX: u32 = 0xfffd;
 
 pub(crate) const F_POLICE: u8 = 0x01;
@@ -25,25 +25,25 @@ pub(crate) const F_S_TAG: u8 = 0x04;
 pub(crate) const F_BLOCK: u8 = 0x08;
 pub(crate) const F_FAST: u8 = 0x10;
 
-// Flags of the core.
+// Flags of `struct core`.
 pub(crate) const BY_SOURCE: u32 = 0x01;
-pub(crate) const BEHIND_RULES: u32 = 0x02;
+pub(crate) const FIREWALLED: u32 = 0x02;
 
-// Marks of packets: two bits of sign over slot, class flag and index of a session.
+// Packet mark layout: a two-bit signature, then group slot, class flag and session index.
 pub(crate) const MARK_SIGN_MASK: u32 = 0xc000_0000;
 pub(crate) const MARK_SIGN: u32 = 0x4000_0000;
 pub(crate) const MARK_SLOT_SHIFT: u32 = 24;
-/// Of packets from the core that were translated.
+/// Signature of inbound packets that CGNAT has translated.
 pub(crate) const MARK_SIGN_FLOW: u32 = 0x8000_0000;
-/// Of those whose flow began at another node.
-pub(crate) const MARK_HEARD: u32 = 0x0080_0000;
-/// Of fragments from the core, until they are in order.
-pub(crate) const MARK_PIECES: u32 = MARK_SIGN_FLOW;
+/// Set on translated packets whose flow began on another node.
+pub(crate) const MARK_REPLICATED: u32 = 0x0080_0000;
+/// Mark of inbound fragments that await reassembly.
+pub(crate) const MARK_FRAGMENT: u32 = MARK_SIGN_FLOW;
 
-/// An entry is not at its own place.
+/// Mapping flag: the preferred port was taken, so the mapping uses another one.
 pub(crate) const M_MOVED: u8 = 0x01;
-/// Its flows began at another node.
-pub(crate) const M_HEARD: u8 = 0x04;
+/// Mapping flag: replicated from another node.
+pub(crate) const M_REPLICATED: u8 = 0x04;
 
 /// Names of `enum drop_reason`, in its order. Dashboards depend on them: add, never rename.
 pub(crate) const DROP_REASONS: [&str; 18] = [
@@ -74,8 +74,8 @@ macro_rules! layout {
         #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
         pub(crate) struct $name { $(pub(crate) $field: $ty),* }
         const _: () = assert!(size_of::<$name>() == $size);
-        // SAFETY: repr(C), only integers and arrays of them, and by the assertion against the sum of
-        // the field sizes below without padding: every octet is initialized.
+        // SAFETY: repr(C) with only integers and integer arrays. The assertion below compares the size with the sum of
+        // the field sizes, so there is no padding and every byte is initialized.
         unsafe impl Pod for $name {}
         const _: () = assert!(0 $(+ size_of::<$ty>())* == $size);
     };
@@ -125,21 +125,21 @@ layout!(
 );
 layout!(
     /// `struct outside` and `struct inside`: an address and a port in network order.
-    EndKey, 8, { address: [u8; 4], port: [u8; 2], protocol: u8, pad: u8 }
+    EndpointKey, 8, { address: [u8; 4], port: [u8; 2], protocol: u8, pad: u8 }
 );
 layout!(
     /// `struct mapping`.
     MappingValue, 24, {
         address: [u8; 4], port: [u8; 2], state: u8, flags: u8, session: u32, seen: u32,
-        far: [u8; 4], far_port: [u8; 2], told: u16,
+        remote: [u8; 4], remote_port: [u8; 2], synced: u16,
     }
 );
 layout!(
-    /// `struct told`.
-    ToldValue, 32, { outside: EndKey, mapping: MappingValue }
+    /// `struct mapping_event`.
+    MappingEvent, 32, { outside: EndpointKey, mapping: MappingValue }
 );
 
-/// The entries of one session in both directions.
+/// The upstream and downstream map entries of one session.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct SessionRecords {
     pub(crate) up_key: UpKey,
@@ -167,11 +167,11 @@ fn rate_flags(shaper: Shaper, index: u32, rate_bps: u64) -> u8 {
 fn burst_ns(rate_bps: u64) -> u64 {
     match rate_bps {
         0 => 0,
-        bps => POLICER_BURST_NS.max(POLICER_BURST_OCTETS_MIN * 8 * 1_000_000_000 / bps),
+        bps => POLICER_BURST_NS.max(POLICER_BURST_BYTES_MIN * 8 * 1_000_000_000 / bps),
     }
 }
 
-/// Returns the key under which frames of `entry` are found.
+/// Returns the `sessions_up` key that matches frames of `entry`.
 pub(crate) fn up_key(entry: &SessionEntry) -> UpKey {
     let Attachment { port, vlans, mac } = entry.attachment;
     UpKey {
@@ -186,8 +186,13 @@ pub(crate) fn up_key(entry: &SessionEntry) -> UpKey {
 }
 
 /// Returns the map entries of a session of the group in `slot`.
-pub(crate) fn records(placed: &Placed, slot: u8, shaper: Shaper, ways: &Ways) -> SessionRecords {
-    let Placed { entry, index } = *placed;
+pub(crate) fn records(
+    placed: &IndexedSession,
+    slot: u8,
+    shaper: Shaper,
+    fast_ports: &FastPathPorts,
+) -> SessionRecords {
+    let IndexedSession { entry, index } = *placed;
     let Attachment { port, vlans, mac } = entry.attachment;
     let s_tag = if entry.s_tag { F_S_TAG } else { 0 };
     let block = if entry.allowed { 0 } else { F_BLOCK };
@@ -195,9 +200,10 @@ pub(crate) fn records(placed: &Placed, slot: u8, shaper: Shaper, ways: &Ways) ->
     let (nat_public, nat_first, nat_size) = nat.unwrap_or_default();
     let [up_flags, down_flags] =
         [entry.rate.up_bps, entry.rate.down_bps].map(|bps| rate_flags(shaper, index, bps));
-    // A class queues packets in the stack.
-    let fast = if up_flags != F_CLASS && ways.up.contains(&port.0) { F_FAST } else { 0 };
-    let device = ways.down.get(&port.0).filter(|_| down_flags != F_CLASS).copied().unwrap_or(0);
+    // Shaped traffic must pass through the stack to reach its HTB class.
+    let fast = if up_flags != F_CLASS && fast_ports.up.contains(&port.0) { F_FAST } else { 0 };
+    let device =
+        fast_ports.down.get(&port.0).filter(|_| down_flags != F_CLASS).copied().unwrap_or(0);
     let mtu = if entry.pppoe_sid.is_some() { PoolRoute::MTU_PPPOE } else { MTU_IPOE };
     SessionRecords {
         up_key: up_key(&entry),
@@ -238,14 +244,14 @@ pub(crate) fn records(placed: &Placed, slot: u8, shaper: Shaper, ways: &Ways) ->
     }
 }
 
-/// How many ports a block has.
+/// Returns the number of ports in a block.
 fn ports(block: &NatBlock) -> u16 {
     block.last_port.saturating_sub(block.first_port).saturating_add(1)
 }
 
-/// Returns the session that a former process programmed, from its downward entry; the upward rate, IPv6
-/// and the MTU are in other places and left empty.
-pub(crate) fn placed(address: [u8; 4], down: &DownValue, group: model::GroupId) -> Placed {
+/// Rebuilds a session from the `sessions_down` entry that a previous process wrote. The upstream rate, IPv6 prefixes
+/// and MTU are stored elsewhere and left empty.
+pub(crate) fn placed(address: [u8; 4], down: &DownValue, group: model::GroupId) -> IndexedSession {
     let entry = SessionEntry {
         id: SessionId(down.session),
         group,
@@ -267,7 +273,7 @@ pub(crate) fn placed(address: [u8; 4], down: &DownValue, group: model::GroupId) 
         }),
         allowed: down.flags & F_BLOCK == 0,
     };
-    Placed { entry, index: down.index }
+    IndexedSession { entry, index: down.index }
 }
 
 #[cfg(test)]
@@ -296,14 +302,15 @@ mod tests {
     }
 
     #[test]
-    fn a_session_returns_from_its_downward_entry() {
+    fn a_session_is_rebuilt_from_its_downstream_entry() {
         for allowed in [true, false] {
             let public = Ipv4Addr::new(203, 0, 113, 5);
             let block = NatBlock { public, first_port: 1024, last_port: 65_535 };
             let nat = allowed.then_some(block);
-            let wanted = Placed { entry: SessionEntry { allowed, nat, ..entry() }, index: 12 };
+            let wanted =
+                IndexedSession { entry: SessionEntry { allowed, nat, ..entry() }, index: 12 };
             for shaper in [Shaper::Policer, Shaper::Htb] {
-                let r = records(&wanted, 5, shaper, &Ways::default());
+                let r = records(&wanted, 5, shaper, &FastPathPorts::default());
                 assert_eq!(placed(r.down_key, &r.down, GroupId(3)), wanted, "{shaper:?}");
                 for flags in [r.up.flags, r.down.flags] {
                     assert_eq!(flags & F_BLOCK == 0, allowed, "{shaper:?}");
@@ -313,7 +320,7 @@ mod tests {
     }
 
     #[test]
-    fn the_key_names_the_address_for_ipoe_and_the_session_id_for_pppoe() {
+    fn the_key_holds_the_address_for_ipoe_and_the_session_id_for_pppoe() {
         assert_eq!(up_key(&entry()).address, [0; 4]);
         assert_eq!(up_key(&entry()).sid, 513);
         let ipoe = SessionEntry { pppoe_sid: None, ..entry() };
@@ -322,7 +329,7 @@ mod tests {
     }
 
     #[test]
-    fn a_rate_is_enforced_once() {
+    fn a_session_is_either_policed_or_shaped() {
         // shaper, index, rate_bps, flags
         let rows = [
             (Shaper::Policer, 1, 0, 0),

@@ -1,7 +1,7 @@
-//! What sessions have carried, read in the memory where the programs count.
+//! Per-session traffic counters, read from a memory-mapped eBPF array.
 //!
-//! One system call per session would take tenths of a second for 100,000 of them, and all are read when a group changes
-//! its owner: just then others need the processor.
+//! One system call per session would take tenths of a second for 100,000 sessions. All counters are read during a
+//! takeover, when CPU time is scarce.
 
 use crate::config::Counters;
 use crate::error::DataplaneError;
@@ -21,7 +21,7 @@ struct Flow {
     dropped: AtomicU64,
     tat_ns: AtomicU64,
     refused: AtomicU64,
-    /// When the port block was full, and which part of it is searched next, for three protocols.
+    /// Port search state for TCP, UDP and ICMP: the tick when the block was full, and the part to search next.
     search: [AtomicU32; 6],
 }
 
@@ -34,38 +34,38 @@ struct Flows {
 
 const _: () = assert!(size_of::<Flows>() == 128);
 const ENTRIES: usize = SESSIONS_MAX as usize;
-const OCTETS: NonZeroUsize = NonZeroUsize::new(ENTRIES * size_of::<Flows>()).unwrap();
+const MAP_BYTES: NonZeroUsize = NonZeroUsize::new(ENTRIES * size_of::<Flows>()).unwrap();
 
-/// The map `session_flows`, by the index of a session.
-pub(crate) struct Counts {
+/// The `session_flows` map, indexed by session index.
+pub(crate) struct CounterMap {
     at: NonNull<c_void>,
-    /// Keeps the map, which may have no other name.
+    /// Keeps the map alive in case it is not pinned.
     _map: MapData,
 }
 
 // SAFETY: the memory belongs to this value alone, and everything in it that changes is an atomic.
-unsafe impl Send for Counts {}
+unsafe impl Send for CounterMap {}
 // SAFETY: as above.
-unsafe impl Sync for Counts {}
+unsafe impl Sync for CounterMap {}
 
-impl Counts {
-    /// Takes the map that the programs count in.
+impl CounterMap {
+    /// Maps the counter array into this process.
     ///
     /// # Errors
-    /// [`DataplaneError::Map`] when the kernel does not share it.
+    /// [`DataplaneError::Map`] if the map is not an array or `mmap` fails.
     pub(crate) fn open(map: Map) -> Result<Self, DataplaneError> {
         let refused = |detail| DataplaneError::Map { map: "session_flows", detail };
-        let Map::Array(map) = map else { return Err(refused("it is no array".to_owned())) };
+        let Map::Array(map) = map else { return Err(refused("not an array".to_owned())) };
         let access = ProtFlags::PROT_READ | ProtFlags::PROT_WRITE;
-        // SAFETY: the kernel chooses a place where nothing is.
-        let at = unsafe { mmap(None, OCTETS, access, MapFlags::MAP_SHARED, map.fd(), 0) }
-            .map_err(|e| refused(format!("its memory is not shared: {e}")))?;
+        // SAFETY: no address is given, so the kernel picks an unused range.
+        let at = unsafe { mmap(None, MAP_BYTES, access, MapFlags::MAP_SHARED, map.fd(), 0) }
+            .map_err(|e| refused(format!("mmap failed: {e}")))?;
         Ok(Self { at, _map: map })
     }
 
     fn flows(&self) -> &[Flows] {
-        // SAFETY: `open` has mapped this much, page-aligned, until the value is dropped; any octets are valid for
-        // integers.
+        // SAFETY: `open` mapped this many entries, page-aligned, and they stay mapped until drop. Any bit pattern is a
+        // valid integer.
         unsafe { std::slice::from_raw_parts(self.at.cast().as_ptr(), ENTRIES) }
     }
 
@@ -73,7 +73,7 @@ impl Counts {
         self.flows().get(usize::try_from(index).ok()?)
     }
 
-    /// What the session of this index has carried.
+    /// Returns the counters of the session at this index.
     pub(crate) fn get(&self, index: u32) -> Counters {
         let Some(Flows { up, down }) = self.at(index) else { return Counters::default() };
         Counters {
@@ -86,12 +86,12 @@ impl Counts {
         }
     }
 
-    /// Packets of the session of this index for which its port block had no port.
+    /// Returns how many of the session's packets were dropped because its port block was full.
     pub(crate) fn refused(&self, index: u32) -> u64 {
         self.at(index).map_or(0, |flows| flows.up.refused.load(Ordering::Relaxed))
     }
 
-    /// Adds what others have counted. Packets that are counted at the same time are not lost.
+    /// Adds traffic counted on other nodes. Concurrent updates by the eBPF programs are not lost.
     pub(crate) fn add(&self, index: u32, by: Counters) {
         let Some(Flows { up, down }) = self.at(index) else { return };
         up.bytes.fetch_add(by.bytes_up, Ordering::Relaxed);
@@ -102,7 +102,7 @@ impl Counts {
         down.dropped.fetch_add(by.dropped_down, Ordering::Relaxed);
     }
 
-    /// Begins anew for a session that takes this index.
+    /// Resets the counters for a new session at this index.
     pub(crate) fn clear(&self, index: u32) {
         let Some(Flows { up, down }) = self.at(index) else { return };
         for flow in [up, down] {
@@ -113,11 +113,11 @@ impl Counts {
     }
 }
 
-impl Drop for Counts {
+impl Drop for CounterMap {
     fn drop(&mut self) {
         // SAFETY: mapped by `open`, and no reference into it outlives `self`.
-        if let Err(error) = unsafe { munmap(self.at, OCTETS.get()) } {
-            tracing::warn!(%error, "the memory of the counters stays mapped");
+        if let Err(error) = unsafe { munmap(self.at, MAP_BYTES.get()) } {
+            tracing::warn!(%error, "cannot unmap the session counters");
         }
     }
 }

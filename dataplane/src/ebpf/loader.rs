@@ -1,13 +1,15 @@
+//! Loads the eBPF object, pins its maps and attaches its XDP and tc programs.
+
 use crate::config::XdpMode;
 use crate::ebpf::abi::{
-    CoreValue, DROP_REASONS, DownValue, EndKey, GroupValue, MappingValue, PortValue, PortVlanKey,
-    UpKey, UpValue, VmacKey,
+    CoreValue, DROP_REASONS, DownValue, EndpointKey, GroupValue, MappingValue, PortValue,
+    PortVlanKey, UpKey, UpValue, VmacKey,
 };
-use crate::ebpf::counters::Counts;
+use crate::ebpf::counters::CounterMap;
 use crate::ebpf::map::map_error;
 use crate::error::{DataplaneError, chain};
 use crate::fast_path::ports::Attached;
-use crate::interfaces::devices::{Devices, Heard};
+use crate::interfaces::devices::{Devices, IngressDevice};
 use crate::interfaces::settings::Link;
 use aya::maps::lpm_trie::LpmTrie;
 use aya::maps::{Array, HashMap, Map, MapData, MapError, PerCpuArray, RingBuf};
@@ -22,35 +24,35 @@ use std::io;
 use std::path::{Path, PathBuf};
 use tracing::info;
 
-/// Grows when the layout of a map or the meaning of a field changes: maps of another layout are not
-/// taken over but made anew, with the fences shut.
+/// Version of the map layouts. Increment it when a layout or the meaning of a field changes: maps of another version
+/// are recreated instead of reused, with all fences shut.
 const LAYOUT: u32 = 7;
-/// Preference of our filters in clsact; away from the low numbers that others pick.
+/// Priority of our clsact filters, chosen to avoid the low numbers that other software uses.
 pub(crate) const FILTER_PRIORITY: u16 = 182;
 const FILTER_HANDLE: u16 = 1;
 /// `BPF_FS_MAGIC` of `linux/magic.h`.
 const BPF_FS_MAGIC: u32 = 0xcafe_4a11;
 const BPF_FS: &str = "/sys/fs/bpf";
 
-/// The modes of XDP, as pins name them.
+/// XDP modes as they appear in pin names.
 const XDP_MODES: [&str; 2] = [NATIVE, "generic"];
 const NATIVE: &str = "native";
 const ACCESS_XDP: &str = "access_xdp";
 const CORE_XDP: &str = "core_xdp";
 const TC_PROGRAMS: [&str; 4] = ["access_ingress", "access_egress", "core_ingress", "core_egress"];
 
-/// Flows of one direction that are noted (`bpf/known.h`), and the least and the most of one processor.
+/// Flow cache entries per direction (`bpf/flow_cache.h`): the total, and the minimum and maximum per CPU.
 const FLOWS_MAX: u32 = 1 << 17;
-const FLOWS_OF_ONE: (u32, u32) = (1 << 12, 1 << 16);
+const FLOWS_PER_CPU: (u32, u32) = (1 << 12, 1 << 16);
 
 static OBJECT: &[u8] = include_bytes_aligned!(concat!(env!("OUT_DIR"), "/tandem.bpf.o"));
 
-/// The maps, taken over from a former process or new.
+/// The eBPF maps, either reused from a previous process or new.
 pub(crate) struct Maps {
     pub(crate) groups: Array<MapData, GroupValue>,
     pub(crate) vmacs: HashMap<MapData, VmacKey, u32>,
     pub(crate) ports: HashMap<MapData, u32, PortValue>,
-    /// By outer VLAN, where ports share an interface.
+    /// Access port by outer VLAN, where ports share an interface.
     pub(crate) port_vlans: HashMap<MapData, PortVlanKey, PortValue>,
     /// Access port number to interface index.
     pub(crate) port_devices: HashMap<MapData, u32, u32>,
@@ -59,31 +61,31 @@ pub(crate) struct Maps {
     /// IPv6 prefixes, with the IPv4 address of their session.
     pub(crate) networks6: LpmTrie<MapData, [u8; 16], [u8; 4]>,
     pub(crate) drops: PerCpuArray<MapData, u64>,
-    /// Packets that went past the stack, up and down.
+    /// Fast path packet counters, upstream and downstream.
     pub(crate) fast: PerCpuArray<MapData, u64>,
-    /// The core's interface while they may.
+    /// Core ifindex and flags; the ifindex is 0 while the fast path is off.
     pub(crate) core_device: Array<MapData, CoreValue>,
-    /// Networks whose addresses must be translated; the value means nothing.
+    /// Private networks that must be translated. The value is unused.
     pub(crate) nat_networks: LpmTrie<MapData, [u8; 4], u32>,
-    /// Networks of the addresses that they are translated to, with the slot of their group.
+    /// Public CGNAT networks, with the slot of their group.
     pub(crate) nat_public: LpmTrie<MapData, [u8; 4], u32>,
-    /// Networks behind tunnels of IPsec; the value means nothing.
+    /// Networks behind IPsec tunnels. The value is unused.
     pub(crate) protected: LpmTrie<MapData, [u8; 4], u32>,
-    /// Outside ends that operators' rules translate.
-    pub(crate) forwards: HashMap<MapData, EndKey, u32>,
+    /// Public addresses and ports reserved by the operator's NAT rules.
+    pub(crate) forwards: HashMap<MapData, EndpointKey, u32>,
     pub(crate) has_nat_rules: Array<MapData, u32>,
     pub(crate) bans: LpmTrie<MapData, [u8; 4], u32>,
     pub(crate) has_bans: Array<MapData, u32>,
-    /// How often something changed that decides about packets.
+    /// Generation counter. Incrementing it invalidates the flow cache.
     changes: Array<MapData, u32>,
-    /// Sources that are nobody's, with when they were noted.
+    /// Sources without a session, with the time they were first seen.
     pub(crate) unknown: HashMap<MapData, UpKey, u64>,
 }
 
-/// Slot to end of the quorum lease, in ns of `CLOCK_BOOTTIME`.
+/// Group slot to quorum lease expiry, in ns of `CLOCK_BOOTTIME`.
 pub(crate) type Fences = Array<MapData, u64>;
 
-/// The loaded object and where its pins are.
+/// The loaded eBPF object and its pin directory.
 #[derive(Debug)]
 pub(crate) struct Programs {
     ebpf: Ebpf,
@@ -99,36 +101,36 @@ fn load_error(e: &(dyn std::error::Error + 'static)) -> DataplaneError {
     DataplaneError::Load { detail }
 }
 
-/// The maps of `bpf/nat.h` that change with the packets.
+/// The CGNAT maps that the eBPF programs write (`bpf/nat.h`).
 pub(crate) struct NatMaps {
-    pub(crate) mappings: HashMap<MapData, EndKey, MappingValue>,
-    /// The same map, to read many entries at once.
+    pub(crate) mappings: HashMap<MapData, EndpointKey, MappingValue>,
+    /// A second handle to `mappings`, for batch lookups.
     pub(crate) listed: MapData,
-    /// Inside ends whose entry is not at its own place, with the outside port in network order.
-    pub(crate) moved: HashMap<MapData, EndKey, [u8; 4]>,
-    pub(crate) told: RingBuf<MapData>,
+    /// Inside endpoints that did not get their preferred port, with their public port in network order.
+    pub(crate) moved: HashMap<MapData, EndpointKey, [u8; 4]>,
+    pub(crate) events: RingBuf<MapData>,
 }
 
-/// All that was loaded, or taken over from a former process.
+/// The result of [`load`]: programs and maps.
 pub(crate) struct Loaded {
     pub(crate) programs: Programs,
     pub(crate) maps: Maps,
     pub(crate) fences: Fences,
-    pub(crate) counts: Counts,
+    pub(crate) counts: CounterMap,
     pub(crate) nat: NatMaps,
     pub(crate) route_changes: Array<MapData, u32>,
 }
 
-/// Loads programs and maps, the latter from their pins in `pin_dir` if they are there.
+/// Loads the programs and maps. Reuses maps that are pinned in `pin_dir`.
 pub(crate) fn load(pin_dir: &Path) -> Result<Loaded, DataplaneError> {
     let pins = prepare_pins(pin_dir)?;
-    let (processors, places) = flow_places();
-    let all_places = processors * places;
+    let (cpus, entries) = flow_cache_size();
+    let total_entries = cpus * entries;
     let mut ebpf = EbpfLoader::new()
         .default_map_pin_directory(&pins)
-        .map_max_entries("flows_up", all_places)
-        .map_max_entries("flows_down", all_places)
-        .override_global("known_places", &places, true)
+        .map_max_entries("flows_up", total_entries)
+        .map_max_entries("flows_down", total_entries)
+        .override_global("known_places", &entries, true)
         .load(OBJECT)
         .map_err(|e| load_error(&e))?;
     for name in [ACCESS_XDP, CORE_XDP] {
@@ -162,25 +164,26 @@ pub(crate) fn load(pin_dir: &Path) -> Result<Loaded, DataplaneError> {
         unknown: take(&mut ebpf, "unknown_sources")?,
     };
     let fences = take(&mut ebpf, "fences")?;
-    let counts = Counts::open(take_map(&mut ebpf, "session_flows")?)?;
+    let counts = CounterMap::open(take_map(&mut ebpf, "session_flows")?)?;
     let nat = NatMaps {
         mappings: take(&mut ebpf, "mappings")?,
         listed: MapData::from_pin(pins.join("mappings")).map_err(map_error("mappings"))?,
         moved: take(&mut ebpf, "moved")?,
-        told: take(&mut ebpf, "told")?,
+        events: take(&mut ebpf, "told")?,
     };
     let route_changes = take(&mut ebpf, "route_changes")?;
     let programs = Programs { ebpf, pins, attached: Attached::default() };
     Ok(Loaded { programs, maps, fences, counts, nat, route_changes })
 }
 
-/// How many processors there can be, and for how many flows of a direction each has places: 32 MB for all of them on most machines.
-fn flow_places() -> (u32, u32) {
-    let processors = aya::util::nr_cpus().ok().and_then(|n| u32::try_from(n).ok());
-    let processors = processors.unwrap_or(1).max(1);
-    let places = (FLOWS_MAX / processors).clamp(FLOWS_OF_ONE.0, FLOWS_OF_ONE.1);
-    // In pairs.
-    (processors, places & !1)
+/// Returns the number of possible CPUs and the flow cache entries per CPU and direction. The cache takes 32 MB on most
+/// hosts.
+fn flow_cache_size() -> (u32, u32) {
+    let cpus = aya::util::nr_cpus().ok().and_then(|n| u32::try_from(n).ok());
+    let cpus = cpus.unwrap_or(1).max(1);
+    let entries = (FLOWS_MAX / cpus).clamp(FLOWS_PER_CPU.0, FLOWS_PER_CPU.1);
+    // The cache is two-way associative, so the count must be even.
+    (cpus, entries & !1)
 }
 
 /// Opens the fences that another process pinned.
@@ -190,7 +193,7 @@ pub(crate) fn pinned_fences(pin_dir: &Path) -> Result<Fences, DataplaneError> {
     Fences::try_from(Map::Array(map)).map_err(map_error("fences"))
 }
 
-/// Returns a program of the object as the kind that it is.
+/// Returns a program of the object, converted to its program type.
 fn program<'a, P>(ebpf: &'a mut Ebpf, name: &str) -> Result<P, DataplaneError>
 where
     P: TryFrom<&'a mut Program, Error = ProgramError>,
@@ -211,7 +214,7 @@ fn take_map(ebpf: &mut Ebpf, name: &str) -> Result<Map, DataplaneError> {
     ebpf.take_map(name).ok_or_else(missing)
 }
 
-/// Makes the pin directory of this layout, and drops those of others.
+/// Creates the pin directory for this layout version and removes those of other versions.
 fn prepare_pins(pin_dir: &Path) -> Result<PathBuf, DataplaneError> {
     let failed = |source| DataplaneError::BpfFs { path: pin_dir.to_owned(), source };
     if pin_dir.starts_with(BPF_FS) && !is_bpf_fs(Path::new(BPF_FS)) {
@@ -236,7 +239,7 @@ fn is_bpf_fs(path: &Path) -> bool {
         .is_ok_and(|s| s.filesystem_type() == nix::sys::statfs::FsType(BPF_FS_MAGIC.into()))
 }
 
-/// Removes a directory of pins; absent is fine.
+/// Removes a pin directory, if it exists.
 pub(crate) fn remove_pins(path: &Path) -> io::Result<()> {
     match fs::remove_dir_all(path) {
         Err(e) if e.kind() != io::ErrorKind::NotFound => Err(e),
@@ -244,28 +247,29 @@ pub(crate) fn remove_pins(path: &Path) -> io::Result<()> {
     }
 }
 
-/// Takes the tc program off an interface; returns whether there was one.
+/// Detaches our tc program from an interface; returns whether one was attached.
 pub(crate) fn detach_tc(interface: &str, direction: TcAttachType) -> bool {
     let handle = TcHandle::new(0, FILTER_HANDLE);
     SchedClassifierLink::attached(interface, direction, FILTER_PRIORITY, handle, None)
         .is_ok_and(|link| aya::programs::links::Link::detach(link).is_ok())
 }
 
-/// Takes the programs of tc off all that is no port now and was one before: frames for what stands above it, such as a bond or a
-/// VLAN device, would not pass, and neither would LACP.
-pub(crate) fn free_others(devices: &Devices, there: &[Link]) {
+/// Detaches the tc programs from interfaces that are not ports. Left in place, they would drop LACP and the frames of
+/// upper devices such as bonds and VLAN devices.
+pub(crate) fn detach_from_non_ports(devices: &Devices, links: &[Link]) {
     let own: BTreeSet<u32> = devices.interfaces.values().copied().collect();
-    for Link { name, .. } in there.iter().filter(|link| !own.contains(&link.index)) {
-        let had = [TcAttachType::Egress, TcAttachType::Ingress].map(|way| detach_tc(name, way));
+    for Link { name, .. } in links.iter().filter(|link| !own.contains(&link.index)) {
+        let had = [TcAttachType::Egress, TcAttachType::Ingress]
+            .map(|direction| detach_tc(name, direction));
         if had.contains(&true) {
-            info!(interface = name, "is no port any more");
+            info!(interface = name, "detached tc programs from an interface that is not a port");
         }
     }
 }
 
 impl Programs {
-    /// Attaches a tc program, or replaces the one of a former process without a gap. It stays when the
-    /// process ends.
+    /// Attaches a tc program, or atomically replaces the one from a previous process. It stays attached after the
+    /// process exits.
     pub(crate) fn attach_tc(
         &mut self,
         interface: &str,
@@ -296,7 +300,7 @@ impl Programs {
                     None,
                 )
                 .map_err(|e| failed(e.to_string()))?;
-                // Not there either: the first error says why.
+                // There was no filter to replace, so report the original error.
                 classifier.attach_to_link(old).map_err(|_| failed(chain(&first)))?
             }
         };
@@ -306,8 +310,8 @@ impl Programs {
         Ok(())
     }
 
-    /// Attaches XDP, or replaces the program of a former process without a gap; returns the mode. The
-    /// link is pinned, so that it outlives the process.
+    /// Attaches an XDP program, or atomically replaces the one from a previous process, and returns the mode. The link
+    /// is pinned so that it outlives the process.
     fn attach_xdp(
         &mut self,
         program: &str,
@@ -328,7 +332,7 @@ impl Programs {
             }
         }
         for name in XDP_MODES {
-            // Unpinning detaches: a link of another mode, or of an interface that is gone.
+            // Unpinning detaches a link of another mode, or one left by a deleted interface.
             let _ = fs::remove_file(pin_path(&pins, name, index));
         }
         let mut failed = None;
@@ -350,43 +354,43 @@ impl Programs {
         Err(failed.expect("at least one mode was tried"))
     }
 
-    /// Attaches XDP to the devices that hear subscribers, to the core if it is given, and to no others.
-    pub(crate) fn hear(
+    /// Attaches XDP to the ingress devices and to the core interface, if given, and detaches it from all others.
+    pub(crate) fn attach_xdp_programs(
         &mut self,
         devices: &Devices,
         core: Option<&str>,
         mode: XdpMode,
-        takes_frames: fn(u32) -> bool,
+        supports_redirect: fn(u32) -> bool,
     ) -> Result<&Attached, DataplaneError> {
         let core = core.and_then(|name| Some((name, *devices.interfaces.get(name)?)));
-        let wanted = devices.heard.keys().copied().chain(core.map(|(_, index)| index)).collect();
-        // Before the others: the kernel refuses a program below an interface that has one.
+        let wanted = devices.ingress.keys().copied().chain(core.map(|(_, index)| index)).collect();
+        // Detach first: the kernel rejects XDP on a device whose upper device has it.
         self.keep_xdp(&wanted)
             .map_err(|source| DataplaneError::BpfFs { path: self.pins.clone(), source })?;
         let mut attached = Attached::default();
-        // In the stack, XDP hands frames to any interface, and that is worth more than an early look at them.
-        let unless = |can_hand_on: bool| {
-            if mode == XdpMode::Auto && !can_hand_on { XdpMode::Generic } else { mode }
+        // Generic XDP can redirect to any interface, which gains more than native XDP without redirect.
+        let effective_mode = |can_redirect: bool| {
+            if mode == XdpMode::Auto && !can_redirect { XdpMode::Generic } else { mode }
         };
-        let from_access = unless(core.is_none_or(|(_, index)| takes_frames(index)));
-        for (index, Heard { name, port }) in &devices.heard {
+        let from_access = effective_mode(core.is_none_or(|(_, index)| supports_redirect(index)));
+        for (index, IngressDevice { name, port }) in &devices.ingress {
             let mode = self.attach_xdp(ACCESS_XDP, name, *index, from_access)?;
             tracing::info!(interface = name, port, mode, "access port attached");
             attached.add(*index, mode == NATIVE);
         }
         if let Some((name, index)) = core {
-            // Subscribers are served without it.
+            // Core XDP is an optimization, so it may fall back or fail.
             let from_core = match mode {
                 XdpMode::Native => XdpMode::Auto,
                 XdpMode::Auto | XdpMode::Generic => {
-                    unless(devices.ports.values().all(|index| takes_frames(*index)))
+                    effective_mode(devices.ports.values().all(|index| supports_redirect(*index)))
                 }
             };
             match self.attach_xdp(CORE_XDP, name, index, from_core) {
                 Ok(mode) => attached.add(index, mode == NATIVE),
                 Err(error) => tracing::warn!(
                     interface = name, %error,
-                    "packets to subscribers cost more than they have to; `ip link show {name}` says whose program is there"
+                    "cannot attach XDP, downstream fast path is off; check `ip link show {name}` for another program"
                 ),
             }
         }
@@ -407,21 +411,21 @@ impl Programs {
         Ok(())
     }
 
-    /// How many devices that should have XDP have none by these pins.
-    pub(crate) fn deaf(&self, devices: &Devices) -> usize {
+    /// Returns how many devices should have XDP but have no pinned link.
+    pub(crate) fn missing_xdp(&self, devices: &Devices) -> usize {
         let has_xdp =
             |index: u32| XDP_MODES.iter().any(|mode| pin_path(&self.pins, mode, index).exists());
-        let wanted = devices.heard.keys().chain(self.attached.devices());
+        let wanted = devices.ingress.keys().chain(self.attached.devices());
         wanted.collect::<BTreeSet<_>>().into_iter().filter(|index| !has_xdp(**index)).count()
     }
 
-    /// Where the pins are.
+    /// Returns the pin directory.
     pub(crate) fn pins(&self) -> &Path {
         &self.pins
     }
 }
 
-/// Names a link by interface index: names may have dots, which the BPF file system refuses.
+/// Returns the pin path of an XDP link. Uses the ifindex because bpffs rejects the dots in interface names.
 fn pin_path(pins: &Path, mode: &str, index: u32) -> PathBuf {
     pins.join(format!("xdp_{mode}_{index}"))
 }
@@ -431,7 +435,7 @@ fn replace_xdp(xdp: &mut Xdp, path: &Path) -> bool {
     let link: FdLink = pinned.into();
     let Ok(link) = XdpLink::try_from(link) else { return false };
     match xdp.attach_to_link(link) {
-        // The pin keeps it; our handle may be dropped.
+        // The pin keeps the link attached, so the handle may be dropped.
         Ok(id) => xdp.take_link(id).is_ok(),
         Err(_) => false,
     }
@@ -452,15 +456,16 @@ fn pin_xdp(
 }
 
 impl Maps {
-    /// Has the programs look up anew what they have noted of flows. Without it they would within a second.
-    pub(crate) fn forget_flows(&mut self) {
+    /// Invalidates the flow cache. Entries would otherwise expire within about a second.
+    pub(crate) fn invalidate_flow_cache(&mut self) {
         let count = self.changes.get(&0, 0).unwrap_or_default();
         let _ = self.changes.set(0, count.wrapping_add(1), 0);
     }
 
-    /// Returns how many packets went past the stack, up and down.
+    /// Returns the fast path packet counts, upstream and downstream.
     pub(crate) fn fast(&self) -> [u64; 2] {
-        [0, 1].map(|way| self.fast.get(&way, 0).map_or(0, |per_cpu| per_cpu.iter().sum()))
+        [0, 1]
+            .map(|direction| self.fast.get(&direction, 0).map_or(0, |per_cpu| per_cpu.iter().sum()))
     }
 
     /// Returns the drops of all CPUs, by reason.

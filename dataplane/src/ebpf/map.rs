@@ -1,15 +1,15 @@
-//! What an operation on a map of the programs comes to.
+//! Error handling for eBPF map operations.
 
 use crate::error::{DataplaneError, chain};
 use aya::maps::MapError;
 
-/// Returns the error of an operation on a map.
+/// Returns a converter from [`MapError`] to an error that names the map.
 pub(crate) fn map_error(map: &'static str) -> impl FnOnce(MapError) -> DataplaneError {
     move |e| DataplaneError::Map { map, detail: chain(&e) }
 }
 
 /// Turns "no such entry" into success.
-pub(crate) fn absent_is_fine(result: Result<(), MapError>) -> Result<(), MapError> {
+pub(crate) fn ignore_missing(result: Result<(), MapError>) -> Result<(), MapError> {
     match result {
         Err(MapError::KeyNotFound) => Ok(()),
         Err(MapError::SyscallError(e)) if e.io_error.raw_os_error() == Some(libc::ENOENT) => Ok(()),

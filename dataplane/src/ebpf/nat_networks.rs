@@ -1,8 +1,8 @@
-//! The networks that translation knows: private ones, whose addresses must not leave towards the core, and those of the addresses that they
-//! are translated to. The programs ask for both, so that it holds whatever becomes of the nftables rules.
+//! Private and public CGNAT networks in the eBPF maps. The programs check both, so private addresses cannot leak to the
+//! core even if the nftables rules are flushed.
 
 use crate::config::GroupConfig;
-use crate::ebpf::map::absent_is_fine;
+use crate::ebpf::map::ignore_missing;
 use crate::ebpf::map::map_error;
 use crate::error::DataplaneError;
 use aya::maps::MapData;
@@ -14,18 +14,18 @@ use std::net::Ipv4Addr;
 
 /// Prefix length and network address.
 pub(crate) type Network = (u8, Ipv4Addr);
-/// Networks with what the programs know of each.
+/// Networks with their map values.
 pub(crate) type Networks = BTreeMap<Network, u32>;
 
-const MAP: &str = "networks of translation";
+const MAP: &str = "NAT networks";
 
-/// Returns the networks of the pools with NAT of some groups; the value means nothing.
+/// Returns the private networks of the groups' NAT pools. The value is unused.
 pub(crate) fn private<'a>(groups: impl IntoIterator<Item = &'a GroupConfig>) -> Networks {
     let pools = groups.into_iter().flat_map(|g| &g.pools);
     pools.filter(|p| p.nat.is_some()).map(|p| ((p.prefix_len, p.network), 1)).collect()
 }
 
-/// Returns the networks that the addresses of their port blocks make up, with the slot of each group.
+/// Returns the public NAT ranges as networks, each with the slot of its group.
 pub(crate) fn public<'a>(
     groups: impl IntoIterator<Item = &'a GroupConfig>,
     slots: &BTreeMap<GroupId, u8>,
@@ -40,18 +40,18 @@ pub(crate) fn public<'a>(
     groups.into_iter().flat_map(of).collect()
 }
 
-/// Reads the networks that the kernel holds.
-pub(crate) fn held(map: &LpmTrie<MapData, [u8; 4], u32>) -> Result<Networks, DataplaneError> {
-    let mut held = Networks::new();
+/// Reads the networks from a map.
+pub(crate) fn installed(map: &LpmTrie<MapData, [u8; 4], u32>) -> Result<Networks, DataplaneError> {
+    let mut installed = Networks::new();
     for item in map.iter() {
         let (key, value) = item.map_err(map_error(MAP))?;
         let len = u8::try_from(key.prefix_len()).unwrap_or(u8::MAX);
-        held.insert((len, Ipv4Addr::from(key.data())), value);
+        installed.insert((len, Ipv4Addr::from(key.data())), value);
     }
-    Ok(held)
+    Ok(installed)
 }
 
-/// Brings the kernel from `old` to `new`; what is added is added first.
+/// Updates a map from `old` to `new`, adding before removing.
 pub(crate) fn change(
     map: &mut LpmTrie<MapData, [u8; 4], u32>,
     old: &Networks,
@@ -62,7 +62,7 @@ pub(crate) fn change(
         map.insert(&key(network), value, 0).map_err(map_error(MAP))?;
     }
     for network in old.keys().filter(|network| !new.contains_key(network)) {
-        absent_is_fine(map.remove(&key(network))).map_err(map_error(MAP))?;
+        ignore_missing(map.remove(&key(network))).map_err(map_error(MAP))?;
     }
     Ok(())
 }
@@ -74,7 +74,7 @@ mod tests {
     use model::{MacAddr, NatPool, PortId};
 
     #[test]
-    fn the_addresses_of_blocks_are_known_by_their_networks() {
+    fn public_ranges_are_split_into_networks() {
         let pool = |n, public: Option<&str>| PoolRoute {
             network: Ipv4Addr::new(100, n, 0, 0),
             prefix_len: 16,

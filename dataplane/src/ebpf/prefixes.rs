@@ -1,8 +1,8 @@
-//! IPv6 prefixes of sessions in the kernel. Each leads to the IPv4 address of its session, which has all else.
+//! The `networks6` map: resolves a session's prefixes to its IPv4 address, the key for all other session state.
 
 use crate::config::SessionEntry;
 use crate::ebpf::loader::Maps;
-use crate::ebpf::map::absent_is_fine;
+use crate::ebpf::map::ignore_missing;
 use crate::ebpf::map::map_error;
 use crate::error::DataplaneError;
 use crate::session_table::Step;
@@ -13,7 +13,7 @@ use std::collections::BTreeMap;
 const MAP: &str = "networks6";
 
 /// Prefixes with the IPv4 address of the session that has them.
-pub(crate) type Holders = BTreeMap<Ipv6Net, [u8; 4]>;
+pub(crate) type PrefixMap = BTreeMap<Ipv6Net, [u8; 4]>;
 
 fn key(net: Ipv6Net) -> Key<[u8; 16]> {
     Key::new(net.prefix_len().into(), net.address().octets())
@@ -25,8 +25,8 @@ pub(crate) fn of(entry: &SessionEntry) -> impl Iterator<Item = (Ipv6Net, [u8; 4]
     entry.networks6.iter().map(move |net| (net, address))
 }
 
-/// Removes the prefixes that sessions no longer have.
-pub(crate) fn close(maps: &mut Maps, steps: &[Step]) -> Result<(), DataplaneError> {
+/// Removes the prefixes that these steps take away from sessions.
+pub(crate) fn remove_released(maps: &mut Maps, steps: &[Step]) -> Result<(), DataplaneError> {
     for Step { before, after } in steps {
         let kept = after.map(|after| after.entry.networks6).unwrap_or_default();
         let before = before.iter().flat_map(|before| before.entry.networks6.iter());
@@ -38,7 +38,7 @@ pub(crate) fn close(maps: &mut Maps, steps: &[Step]) -> Result<(), DataplaneErro
 }
 
 /// Writes the prefixes of a session.
-pub(crate) fn open(maps: &mut Maps, entry: &SessionEntry) -> Result<(), DataplaneError> {
+pub(crate) fn insert_all(maps: &mut Maps, entry: &SessionEntry) -> Result<(), DataplaneError> {
     of(entry).try_for_each(|(net, address)| insert(maps, net, address))
 }
 
@@ -51,16 +51,16 @@ pub(crate) fn insert(
 }
 
 pub(crate) fn remove(maps: &mut Maps, net: Ipv6Net) -> Result<(), DataplaneError> {
-    absent_is_fine(maps.networks6.remove(&key(net))).map_err(map_error(MAP))
+    ignore_missing(maps.networks6.remove(&key(net))).map_err(map_error(MAP))
 }
 
-/// Reads what the kernel holds.
-pub(crate) fn held(maps: &Maps) -> Result<Holders, DataplaneError> {
-    let mut held = Holders::new();
+/// Reads the map.
+pub(crate) fn installed(maps: &Maps) -> Result<PrefixMap, DataplaneError> {
+    let mut installed = PrefixMap::new();
     for item in maps.networks6.iter() {
         let (key, address) = item.map_err(map_error(MAP))?;
         let len = u8::try_from(key.prefix_len()).unwrap_or(u8::MAX);
-        held.extend(Ipv6Net::around(key.data().into(), len).map(|net| (net, address)));
+        installed.extend(Ipv6Net::around(key.data().into(), len).map(|net| (net, address)));
     }
-    Ok(held)
+    Ok(installed)
 }

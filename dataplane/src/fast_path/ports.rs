@@ -1,4 +1,4 @@
-//! Between which ports frames can go past the IP stack: where XDP is, and whose driver takes frames.
+//! Determines which access ports are eligible for the fast path, from XDP modes and driver support for redirect.
 
 use crate::interfaces::devices::Devices;
 use crate::sys::netlink::{attribute, find};
@@ -6,7 +6,7 @@ use rtnetlink::sys::{Socket, SocketAddr};
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 
-/// Devices that have XDP, and whether in their driver.
+/// Devices with XDP attached, and whether it runs in native mode.
 #[derive(Debug, Default)]
 pub(crate) struct Attached(BTreeMap<u32, bool>);
 
@@ -34,44 +34,43 @@ impl FromIterator<(u32, bool)> for Attached {
     }
 }
 
-/// The access ports whose plain packets can be sent on at once, by direction.
+/// The access ports that are eligible for the fast path, by direction.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Ways {
+pub(crate) struct FastPathPorts {
     pub(crate) up: BTreeSet<u16>,
-    /// With the interface that they leave by.
+    /// Downstream ports, with their egress ifindex.
     pub(crate) down: BTreeMap<u16, u32>,
 }
 
-impl Ways {
-    /// Finds the ports between which frames can go. In the driver, XDP can only hand them to a driver that takes them; in the stack,
-    /// to any interface.
+impl FastPathPorts {
+    /// Finds the eligible ports. Native XDP can redirect only to drivers that support it; generic XDP to any interface.
     pub(crate) fn of(
         devices: &Devices,
         core: Option<&str>,
         attached: &Attached,
-        takes_frames: impl Fn(u32) -> bool,
+        supports_redirect: impl Fn(u32) -> bool,
     ) -> Self {
         let Some(core) = core.and_then(|name| devices.interfaces.get(name)) else {
             return Self::default();
         };
-        let mut ways = Self::default();
+        let mut fast_ports = Self::default();
         for (port, device) in &devices.ports {
-            let mut heard = devices.of_port(*port).filter(|i| devices.heard.contains_key(i));
-            if heard.all(|index| attached.is_generic(index)) || takes_frames(*core) {
-                ways.up.insert(*port);
+            let mut ingress = devices.of_port(*port).filter(|i| devices.ingress.contains_key(i));
+            if ingress.all(|index| attached.is_generic(index)) || supports_redirect(*core) {
+                fast_ports.up.insert(*port);
             }
-            if attached.is_generic(*core) || attached.has(*core) && takes_frames(*device) {
-                ways.down.insert(*port, *device);
+            if attached.is_generic(*core) || attached.has(*core) && supports_redirect(*device) {
+                fast_ports.down.insert(*port, *device);
             }
         }
-        ways
+        fast_ports
     }
 }
 
 const NETLINK_GENERIC: isize = 16;
-/// Octets of `nlmsghdr` and of `genlmsghdr`.
-const HEADERS_OCTETS: usize = 16 + 4;
-const ANSWER_OCTETS: usize = 8192;
+/// Combined size of `nlmsghdr` and `genlmsghdr`.
+const HEADERS_BYTES: usize = 16 + 4;
+const ANSWER_BYTES: usize = 8192;
 const NLM_F_REQUEST: u16 = 1;
 // `linux/genetlink.h`
 const GENL_ID_CTRL: u16 = 0x10;
@@ -84,8 +83,9 @@ const NETDEV_A_DEV_IFINDEX: u16 = 1;
 const NETDEV_A_DEV_XDP_FEATURES: u16 = 3;
 const NETDEV_XDP_ACT_NDO_XMIT: u64 = 4;
 
-/// Whether the driver of an interface sends frames that XDP hands to it. No before Linux 6.3, which does not say.
-pub(crate) fn takes_frames(device: u32) -> bool {
+/// Whether an interface's driver can transmit frames redirected by XDP. Always false before Linux 6.3, which does not
+/// report it.
+pub(crate) fn supports_redirect(device: u32) -> bool {
     features(device).is_ok_and(|features| features & NETDEV_XDP_ACT_NDO_XMIT != 0)
 }
 
@@ -94,62 +94,67 @@ fn features(device: u32) -> io::Result<u64> {
     socket.bind_auto()?;
     socket.connect(&SocketAddr::new(0, 0))?;
     let name = attribute(CTRL_ATTR_FAMILY_NAME, b"netdev\0");
-    let family = ask(&socket, GENL_ID_CTRL, CTRL_CMD_GETFAMILY, &name)?;
+    let family = query(&socket, GENL_ID_CTRL, CTRL_CMD_GETFAMILY, &name)?;
     let id = find(&family, CTRL_ATTR_FAMILY_ID).and_then(|id| id.first_chunk());
     let id = u16::from_ne_bytes(*id.ok_or(io::ErrorKind::InvalidData)?);
-    let which = attribute(NETDEV_A_DEV_IFINDEX, &device.to_ne_bytes());
-    let answer = ask(&socket, id, NETDEV_CMD_DEV_GET, &which)?;
-    let features = find(&answer, NETDEV_A_DEV_XDP_FEATURES).and_then(|octets| octets.first_chunk());
+    let ifindex = attribute(NETDEV_A_DEV_IFINDEX, &device.to_ne_bytes());
+    let reply = query(&socket, id, NETDEV_CMD_DEV_GET, &ifindex)?;
+    let features = find(&reply, NETDEV_A_DEV_XDP_FEATURES).and_then(|bytes| bytes.first_chunk());
     Ok(u64::from_ne_bytes(*features.ok_or(io::ErrorKind::InvalidData)?))
 }
 
-/// Sends a request and returns the attributes of its answer, which is there when the request has been sent.
-fn ask(socket: &Socket, family: u16, command: u8, attributes: &[u8]) -> io::Result<Vec<u8>> {
-    let octets = u32::try_from(HEADERS_OCTETS + attributes.len()).map_err(io::Error::other)?;
-    let mut request = octets.to_ne_bytes().to_vec();
+/// Sends a generic netlink request and returns the attributes of the reply. The kernel replies synchronously.
+fn query(socket: &Socket, family: u16, command: u8, attributes: &[u8]) -> io::Result<Vec<u8>> {
+    let bytes = u32::try_from(HEADERS_BYTES + attributes.len()).map_err(io::Error::other)?;
+    let mut request = bytes.to_ne_bytes().to_vec();
     request.extend(family.to_ne_bytes());
     request.extend(NLM_F_REQUEST.to_ne_bytes());
     request.extend([0; 8]); // sequence, and the port that the kernel fills in
     request.extend([command, 1, 0, 0]);
     request.extend(attributes);
     socket.send(&request, 0)?;
-    let mut answer = Vec::with_capacity(ANSWER_OCTETS);
-    socket.recv(&mut answer, libc::MSG_DONTWAIT)?;
-    let kind = answer.get(4..6).and_then(|octets| octets.first_chunk());
+    let mut reply = Vec::with_capacity(ANSWER_BYTES);
+    socket.recv(&mut reply, libc::MSG_DONTWAIT)?;
+    let kind = reply.get(4..6).and_then(|bytes| bytes.first_chunk());
     if kind.is_none_or(|kind| u16::from_ne_bytes(*kind) != family) {
         return Err(io::ErrorKind::Unsupported.into());
     }
-    Ok(answer.split_off(HEADERS_OCTETS.min(answer.len())))
+    Ok(reply.split_off(HEADERS_BYTES.min(reply.len())))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::interfaces::devices::Heard;
+    use crate::interfaces::devices::IngressDevice;
 
     #[test]
-    fn frames_go_where_a_driver_takes_them() {
-        let heard = |port| Heard { name: String::new(), port };
+    fn native_xdp_needs_redirect_support_on_the_egress_device() {
+        let ingress = |port| IngressDevice { name: String::new(), port };
         let devices = Devices {
             interfaces: [("core".to_owned(), 9)].into(),
-            // The third has VLANs of the first.
+            // Port 3 shares the interface of port 1.
             ports: [(1, 1), (2, 5), (3, 1)].into(),
-            // The second port is a bond of two.
-            heard: [(1, heard(1)), (6, heard(2)), (7, heard(2))].into(),
+            // Port 2 is a bond with two members.
+            ingress: [(1, ingress(1)), (6, ingress(2)), (7, ingress(2))].into(),
             ..Devices::default()
         };
-        let of = |generic: &[u32], native: &[u32], takes: &[u32]| {
+        let of = |generic: &[u32], native: &[u32], redirect_targets: &[u32]| {
             let attached = Attached::from_iter(
                 generic.iter().map(|i| (*i, false)).chain(native.iter().map(|i| (*i, true))),
             );
-            let Ways { up, down } =
-                Ways::of(&devices, Some("core"), &attached, |index| takes.contains(&index));
+            let FastPathPorts { up, down } =
+                FastPathPorts::of(&devices, Some("core"), &attached, |index| {
+                    redirect_targets.contains(&index)
+                });
             (Vec::from_iter(up), Vec::from_iter(down.into_keys()))
         };
         assert_eq!(of(&[1, 6, 7, 9], &[], &[]), (vec![1, 2, 3], vec![1, 2, 3]));
         assert_eq!(of(&[1, 6], &[7, 9], &[]), (vec![1, 3], vec![]));
         assert_eq!(of(&[], &[1, 6, 7, 9], &[9, 5]), (vec![1, 2, 3], vec![2]));
         assert_eq!(of(&[1, 6, 7], &[], &[1, 5]), (vec![1, 2, 3], vec![]));
-        assert_eq!(Ways::of(&devices, None, &Attached::default(), |_| true), Ways::default());
+        assert_eq!(
+            FastPathPorts::of(&devices, None, &Attached::default(), |_| true),
+            FastPathPorts::default()
+        );
     }
 }

@@ -1,4 +1,5 @@
-//! Has the short way (`bpf/fast.h`) ask the kernel's routes anew when they have changed. Without it, it would within a second.
+//! Invalidates the fast path's route cache (`bpf/fast_path.h`) when routes, rules, links or neighbours change. Entries
+//! would otherwise expire within about a second.
 
 use crate::error::DataplaneError;
 use crate::sys::monitor::subscribe;
@@ -13,42 +14,42 @@ use tokio::task::JoinHandle;
 
 /// Groups of rtnetlink: `RTNLGRP_LINK`, `_NEIGH`, `_IPV4_ROUTE`, `_IPV4_RULE`, `_IPV6_ROUTE`, `_IPV6_RULE`, `_NEXTHOP`.
 const GROUPS: [u32; 7] = [1, 3, 7, 8, 11, 19, 32];
-/// Changes within this time count as one: routing daemons make them by the thousand.
+/// Changes within this interval are coalesced, since routing daemons make thousands at once.
 const BURST: Duration = Duration::from_millis(50);
-/// Messages that are thrown away at a time; a socket has room for fewer.
+/// Messages discarded per round; more than the socket can hold.
 const MESSAGES_MAX: usize = 1024;
 
-/// Follows until it is dropped.
+/// Background task that watches rtnetlink until dropped.
 #[derive(Debug)]
-pub(crate) struct RouteNews(JoinHandle<()>);
+pub(crate) struct RouteWatcher(JoinHandle<()>);
 
-impl Drop for RouteNews {
+impl Drop for RouteWatcher {
     fn drop(&mut self) {
         self.0.abort();
     }
 }
 
-impl RouteNews {
+impl RouteWatcher {
     pub(crate) fn follow(mut changes: Array<MapData, u32>) -> Result<Self, DataplaneError> {
         let socket = subscribe(SockProtocol::NetlinkRoute, &GROUPS, |_| Ok(()))
             .and_then(syscall::register)
-            .map_err(|e| failed("follow changes of routes".to_owned(), &e))?;
+            .map_err(|e| failed("subscribe to route changes".to_owned(), &e))?;
         let mut count = 0_u32;
-        let mut tell = move || {
+        let mut invalidate = move || {
             count = count.wrapping_add(1);
             let _ = changes.set(0, count, 0);
         };
         Ok(Self(tokio::spawn(async move {
             while let Ok(mut ready) = socket.readable().await {
-                // What they say does not matter, nor that some were lost.
+                // Only the fact of a change matters, not its content or lost messages.
                 let read = |_| recv(socket.as_raw_fd(), &mut [0], MsgFlags::MSG_DONTWAIT);
                 if (0..MESSAGES_MAX).map(read).any(|read| read == Err(Errno::EAGAIN)) {
                     ready.clear_ready();
                 }
-                tell();
+                invalidate();
                 tokio::time::sleep(BURST).await;
-                // The kernel tells of a removal before it is done.
-                tell();
+                // Invalidate again: the kernel announces a deletion before it takes effect.
+                invalidate();
             }
         })))
     }

@@ -6,18 +6,18 @@ use futures::TryStreamExt as _;
 use netlink_packet_route::rule::{RuleAttribute, RuleMessage};
 use rtnetlink::{Handle, IpVersion};
 
-/// What the kernel's rules for the choice of a routing table look at besides interface and destination.
+/// The most demanding selector in the policy routing rules, apart from interface and destination.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Choice {
+pub(crate) enum RuleSelector {
     Nothing,
     Source,
-    /// What only the stack can follow.
+    /// Protocol or ports, which the fast path cannot evaluate.
     Ports,
 }
 
-impl Choice {
+impl RuleSelector {
     fn of(rule: &RuleMessage) -> Self {
-        let looks_at_ports = |attribute: &RuleAttribute| {
+        let selects_ports = |attribute: &RuleAttribute| {
             matches!(
                 attribute,
                 RuleAttribute::IpProtocol(_)
@@ -26,12 +26,12 @@ impl Choice {
             )
         };
         let has = |attribute| rule.attributes.contains(&attribute);
-        // Among several uplinks the kernel chooses by the source, too.
+        // Multi-WAN load balancing also hashes on the source address.
         let is_uplinks = has(RuleAttribute::Protocol(crate::routing::uplinks::PROTOCOL));
         if has(RuleAttribute::Iifname("lo".to_owned())) {
-            // It is about the machine's own packets.
+            // The rule matches only locally generated packets.
             Self::Nothing
-        } else if rule.attributes.iter().any(looks_at_ports) {
+        } else if rule.attributes.iter().any(selects_ports) {
             Self::Ports
         } else if rule.header.src_len > 0 || rule.header.tos > 0 || is_uplinks {
             Self::Source
@@ -41,14 +41,14 @@ impl Choice {
     }
 
     pub(crate) async fn of_all(handle: &Handle) -> Result<Self, DataplaneError> {
-        let mut choice = Self::Nothing;
+        let mut selector = Self::Nothing;
         for family in [IpVersion::V4, IpVersion::V6] {
             let mut rules = handle.rule().get(family).execute();
-            let failed = |e| failed("list the rules for routing tables".to_owned(), &e);
+            let failed = |e| failed("list policy routing rules".to_owned(), &e);
             while let Some(rule) = rules.try_next().await.map_err(failed)? {
-                choice = choice.max(Self::of(&rule));
+                selector = selector.max(Self::of(&rule));
             }
         }
-        Ok(choice)
+        Ok(selector)
     }
 }

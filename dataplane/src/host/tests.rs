@@ -38,7 +38,7 @@ fn an_interface_is_read_with_its_addresses_and_traffic() {
 }
 
 #[test]
-fn a_vlan_device_names_its_tag_and_what_is_below_it() {
+fn a_vlan_device_is_read_with_its_tag_and_parent() {
     let json = r#"[{"ifindex":3,"link":"eth0","ifname":"eth0.7","linkinfo":{"info_kind":"vlan",
         "info_data":{"protocol":"802.1Q","id":7,"flags":["REORDER_HDR"]}},
         "addr_info":[{"family":"inet","local":"192.0.2.9","prefixlen":24,"dynamic":true}]},
@@ -49,7 +49,7 @@ fn a_vlan_device_names_its_tag_and_what_is_below_it() {
 }
 
 #[test]
-fn routes_are_read_without_those_of_the_kernel_for_broadcast() {
+fn broadcast_routes_are_omitted() {
     let json = r#"[{"dst":"default","gateway":"192.0.2.1","dev":"eth0","flags":[]},
         {"type":"blackhole","dst":"100.64.0.0/16","protocol":"static","metric":10,"flags":[]},
         {"dst":"198.51.100.0/24","via":{"family":"inet6","host":"fe80::1"},"dev":"eth1","table":"100"},
@@ -57,14 +57,14 @@ fn routes_are_read_without_those_of_the_kernel_for_broadcast() {
     let routes = parse_routes(json).unwrap();
     let seen: Vec<_> = routes
         .iter()
-        .map(|r| (r.destination.as_str(), r.kind.as_str(), r.gateway.as_deref(), r.table.as_str()))
+        .map(|r| (r.destination.as_str(), r.kind.as_str(), r.gateway, r.table.as_str()))
         .collect();
     assert_eq!(
         seen,
         [
-            ("default", "unicast", Some("192.0.2.1"), "main"),
+            ("default", "unicast", Some("192.0.2.1".parse().unwrap()), "main"),
             ("100.64.0.0/16", "blackhole", None, "main"),
-            ("198.51.100.0/24", "unicast", Some("fe80::1"), "100"),
+            ("198.51.100.0/24", "unicast", Some("fe80::1".parse().unwrap()), "100"),
         ]
     );
     assert_eq!(parse_routes("\n").unwrap(), []);
@@ -73,7 +73,7 @@ fn routes_are_read_without_those_of_the_kernel_for_broadcast() {
 }
 
 #[test]
-fn a_summary_of_frr_is_read_and_so_is_one_without_bgp() {
+fn the_bgp_summary_is_parsed_even_when_empty() {
     let json = r#"{"routerId":"10.0.0.1","as":65001,"vrfId":0,"peerCount":1,"peers":{"10.0.0.2":{
         "remoteAs":65002,"localAs":65001,"version":4,"msgRcvd":9,"msgSent":11,"peerUptime":"00:01:30",
         "peerUptimeMsec":90000,"pfxRcd":3,"pfxSnt":7,"state":"Established","peerState":"OK"}}}"#;
@@ -88,7 +88,7 @@ fn a_summary_of_frr_is_read_and_so_is_one_without_bgp() {
     assert_eq!(parse_bgp("{}").unwrap(), BgpSummary::default());
 }
 
-/// As FRR 8.4 and FRR 10.3 print it for one neighbour by interface and one by address, the latter with `as-notation dot`.
+/// Output of FRR 8.4 and FRR 10.3 (the latter with `as-notation dot`) for one unnumbered and one numbered neighbour.
 const BY_INTERFACE: [&str; 2] = [
     r#"{"routerId": "10.9.0.1", "as": 65546, "vrfId": 0, "peers": {"eth7": {"remoteAs": 131092,
         "localAs": 65546, "peerUptimeMsec": 4000, "pfxRcd": 0, "pfxSnt": 0, "state":
@@ -103,7 +103,7 @@ const BY_INTERFACE: [&str; 2] = [
 ];
 
 #[test]
-fn neighbours_by_interface_and_as_numbers_with_a_dot_are_read() {
+fn unnumbered_neighbours_and_asdot_numbers_are_parsed() {
     for json in BY_INTERFACE {
         let summary = parse_bgp(json).unwrap();
         assert_eq!(summary.local_as, Some(65_546), "{json}");

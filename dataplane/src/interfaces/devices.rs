@@ -1,164 +1,170 @@
-//! Which devices of the kernel carry the interfaces of the configuration.
+//! Resolves the configured interfaces to kernel devices and checks that they can serve subscribers.
 //!
-//! Subscribers are heard where their frames still have all tags: at the interface itself, and for a bond at each of its
-//! links, since the kernel has taken the outer tag off when a frame gets to the bond.
+//! XDP must see frames with all their VLAN tags. It is attached to the interface itself, or for a bond to each member,
+//! because the kernel strips the outer tag before a frame reaches the bond.
 
 use crate::config::AccessPort;
 use crate::error::DataplaneError;
-use crate::interfaces::settings::{Interfaces, Joins, Link};
+use crate::interfaces::settings::{Interfaces, Link, MasterKind};
 use std::collections::BTreeMap;
 
-/// What the programs are attached to, or are to be.
+/// The kernel devices that the eBPF programs attach to.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Devices {
-    /// The number of each interface.
+    /// Interface name to ifindex.
     pub(crate) interfaces: BTreeMap<String, u32>,
-    /// The number of the interface of each access port.
+    /// Access port to the ifindex of its interface.
     pub(crate) ports: BTreeMap<u16, u32>,
-    /// The devices that hear subscribers, by number.
-    pub(crate) heard: BTreeMap<u32, Heard>,
-    /// The link that a bond sends by, where it is always one. Switches have to hear of another.
+    /// The devices that receive subscriber frames, by ifindex.
+    pub(crate) ingress: BTreeMap<u32, IngressDevice>,
+    /// Active member of each active-backup bond. When it changes, switches must relearn our MAC addresses.
     pub(crate) active: BTreeMap<String, u32>,
 }
 
-/// A device that hears subscribers.
+/// A device that receives subscriber frames: an access interface or a member of an access bond.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Heard {
+pub(crate) struct IngressDevice {
     pub(crate) name: String,
     /// The first access port of its interface.
     pub(crate) port: u16,
 }
 
 impl Devices {
-    /// Finds the devices of a configuration among those that are there.
+    /// Resolves the configured interfaces among the kernel's links.
     ///
     /// # Errors
-    /// [`DataplaneError::InterfaceMissing`], or [`DataplaneError::InterfaceUnfit`] with what to do instead.
+    /// [`DataplaneError::InterfaceMissing`], or [`DataplaneError::InterfaceUnsuitable`] with a remedy.
     pub(crate) fn of(
         access: &[AccessPort],
         core: Option<&str>,
-        there: &[Link],
+        links: &[Link],
     ) -> Result<Self, DataplaneError> {
         let mut devices = Self::default();
         let all: Vec<&str> =
             access.iter().map(|port| port.interface.as_str()).chain(core).collect();
         for AccessPort { interface, port, .. } in access {
-            let link = devices.add(interface, there)?;
-            check_access(link, &all, there)?;
+            let link = devices.add(interface, links)?;
+            check_access(link, &all, links)?;
             devices.ports.insert(port.0, link.index);
-            let mut heard = |link: &Link| {
-                let of = || Heard { name: link.name.clone(), port: port.0 };
-                devices.heard.entry(link.index).or_insert_with(of);
+            let mut ingress = |link: &Link| {
+                let of = || IngressDevice { name: link.name.clone(), port: port.0 };
+                devices.ingress.entry(link.index).or_insert_with(of);
             };
-            match link.joins {
-                Some(Joins::Bond(_)) => links_of(link, there).for_each(heard),
-                Some(Joins::Bridge) | None => heard(link),
+            match link.master_kind {
+                Some(MasterKind::Bond(_)) => bond_members(link, links).for_each(ingress),
+                Some(MasterKind::Bridge) | None => ingress(link),
             }
         }
         if let Some(core) = core {
-            devices.add(core, there)?;
+            devices.add(core, links)?;
         }
         Ok(devices)
     }
 
-    fn add<'a>(&mut self, name: &str, there: &'a [Link]) -> Result<&'a Link, DataplaneError> {
+    fn add<'a>(&mut self, name: &str, links: &'a [Link]) -> Result<&'a Link, DataplaneError> {
         let missing = || DataplaneError::InterfaceMissing { name: name.to_owned() };
-        let link = there.iter().find(|link| link.name == name).ok_or_else(missing)?;
-        check(link, there)?;
+        let link = links.iter().find(|link| link.name == name).ok_or_else(missing)?;
+        check(link, links)?;
         self.interfaces.insert(name.to_owned(), link.index);
-        for below in link.with_those_below(there) {
-            if let Some(Joins::Bond(bond)) = below.joins {
+        for below in link.with_lower_devices(links) {
+            if let Some(MasterKind::Bond(bond)) = below.master_kind {
                 self.active.extend(bond.active.map(|active| (below.name.clone(), active)));
             }
         }
         Ok(link)
     }
 
-    /// The devices that belong to an access port: its interface, and where that hears subscribers.
+    /// Returns the devices of an access port: its interface and its ingress devices.
     pub(crate) fn of_port(&self, port: u16) -> impl Iterator<Item = u32> {
         let own = self.ports.get(&port);
-        let heard = self.heard.iter().filter(move |(_, heard)| self.ports.get(&heard.port) == own);
-        own.into_iter().chain(heard.map(|(index, _)| index)).copied()
+        let ingress =
+            self.ingress.iter().filter(move |(_, ingress)| self.ports.get(&ingress.port) == own);
+        own.into_iter().chain(ingress.map(|(index, _)| index)).copied()
     }
 }
 
-/// Looks whether subscribers can be served through these interfaces, and changes nothing. Returns those that this machine
-/// does not have. Must run in a tokio runtime.
+/// Checks that these interfaces can serve subscribers, without changing them. Returns the names that do not exist on
+/// this host. Must run in a tokio runtime.
 ///
 /// # Errors
-/// [`DataplaneError::InterfaceUnfit`] with what to do instead.
+/// [`DataplaneError::InterfaceUnsuitable`] with a remedy.
 pub async fn check_interfaces(
     access: &[AccessPort],
     core: Option<&str>,
 ) -> Result<Vec<String>, DataplaneError> {
-    let there = Interfaces::open()?.there().await?;
-    let is_there = |name: &str| there.iter().any(|link| link.name == name);
+    let links = Interfaces::open()?.list().await?;
+    let exists = |name: &str| links.iter().any(|link| link.name == name);
     let (access, missing): (Vec<_>, Vec<_>) =
-        access.iter().cloned().partition(|port| is_there(&port.interface));
+        access.iter().cloned().partition(|port| exists(&port.interface));
     let mut missing: Vec<String> = missing.into_iter().map(|port| port.interface).collect();
-    // Several ports may have one interface.
+    // Several ports may share one interface.
     missing.sort_unstable();
     missing.dedup();
-    missing.extend(core.filter(|core| !is_there(core)).map(str::to_owned));
-    Devices::of(&access, core.filter(|core| is_there(core)), &there)?;
+    missing.extend(core.filter(|core| !exists(core)).map(str::to_owned));
+    Devices::of(&access, core.filter(|core| exists(core)), &links)?;
     Ok(missing)
 }
 
-fn links_of<'a>(bond: &Link, there: &'a [Link]) -> impl Iterator<Item = &'a Link> {
+fn bond_members<'a>(bond: &Link, links: &'a [Link]) -> impl Iterator<Item = &'a Link> {
     let index = bond.index;
-    there.iter().filter(move |link| link.master == Some(index))
+    links.iter().filter(move |link| link.master == Some(index))
 }
 
-fn unfit(link: &Link, why: impl Into<String>, instead: impl Into<String>) -> DataplaneError {
-    let (why, instead) = (why.into(), instead.into());
-    DataplaneError::InterfaceUnfit { name: link.name.clone(), why, instead }
+fn unsuitable(link: &Link, why: impl Into<String>, remedy: impl Into<String>) -> DataplaneError {
+    let (why, remedy) = (why.into(), remedy.into());
+    DataplaneError::InterfaceUnsuitable { name: link.name.clone(), why, remedy }
 }
 
-/// What no interface of the configuration may be.
-fn check(link: &Link, there: &[Link]) -> Result<(), DataplaneError> {
-    let master = there.iter().find(|master| link.master == Some(master.index));
-    match master.and_then(|master| Some((&master.name, master.joins?))) {
-        Some((bond, Joins::Bond(_))) => {
-            return Err(unfit(link, format!("is a link of {bond}"), format!("name {bond}")));
+/// Checks the restrictions that apply to both access and core interfaces.
+fn check(link: &Link, links: &[Link]) -> Result<(), DataplaneError> {
+    let master = links.iter().find(|master| link.master == Some(master.index));
+    match master.and_then(|master| Some((&master.name, master.master_kind?))) {
+        Some((bond, MasterKind::Bond(_))) => {
+            return Err(unsuitable(
+                link,
+                format!("is a member of {bond}"),
+                format!("configure {bond} instead"),
+            ));
         }
-        Some((bridge, Joins::Bridge)) => {
-            let instead = format!("take it out with `ip link set {} nomaster`", link.name);
-            return Err(unfit(link, format!("is a port of the bridge {bridge}"), instead));
+        Some((bridge, MasterKind::Bridge)) => {
+            let remedy = format!("remove it with `ip link set {} nomaster`", link.name);
+            return Err(unsuitable(link, format!("is a port of the bridge {bridge}"), remedy));
         }
         None => {}
     }
-    for below in link.with_those_below(there) {
-        if let Some(Joins::Bond(bond)) = below.joins
-            && let Some(why) = bond.spoils
+    for below in link.with_lower_devices(links) {
+        if let Some(MasterKind::Bond(bond)) = below.master_kind
+            && let Some(why) = bond.unsupported_mode
         {
-            let why = format!("needs {}, a bond that {why}", below.name);
-            return Err(unfit(link, why, "set its mode to 802.3ad or active-backup"));
+            let why = format!("depends on {}, a bond that {why}", below.name);
+            return Err(unsuitable(link, why, "set its mode to 802.3ad or active-backup"));
         }
     }
     Ok(())
 }
 
-fn check_access(link: &Link, all: &[&str], there: &[Link]) -> Result<(), DataplaneError> {
-    if link.joins == Some(Joins::Bridge) {
-        let instead = "make each of its ports an access port of the group, or join them in a bond";
-        return Err(unfit(link, "is a bridge, which hides the tags of subscribers", instead));
+fn check_access(link: &Link, all: &[&str], links: &[Link]) -> Result<(), DataplaneError> {
+    if link.master_kind == Some(MasterKind::Bridge) {
+        let remedy = "make each of its ports an access port of the group, or join them in a bond";
+        return Err(unsuitable(link, "is a bridge, which hides subscriber VLAN tags", remedy));
     }
-    for below in link.with_those_below(there) {
-        if let Some(Joins::Bond(bond)) = below.joins
-            && bond.asks_by_arp
+    for below in link.with_lower_devices(links) {
+        if let Some(MasterKind::Bond(bond)) = below.master_kind
+            && bond.arp_monitoring
         {
-            let why = format!("needs {}, a bond that asks by ARP whether links work", below.name);
-            return Err(unfit(link, why, "set its miimon to 100 and its arp_interval to 0"));
+            let why = format!("depends on {}, a bond that uses ARP monitoring", below.name);
+            return Err(unsuitable(link, why, "set its miimon to 100 and its arp_interval to 0"));
         }
     }
-    for other in there.iter().filter(|other| other.index != link.index) {
+    for other in links.iter().filter(|other| other.index != link.index) {
         if !all.contains(&other.name.as_str()) {
             continue;
         }
-        let is_below = |lower: &Link, upper: &Link| upper.with_those_below(there).contains(&lower);
+        let is_below =
+            |lower: &Link, upper: &Link| upper.with_lower_devices(links).contains(&lower);
         if is_below(link, other) || is_below(other, link) {
-            let why = format!("would take the same frames as {}", other.name);
-            return Err(unfit(link, why, "give each of them a VLAN device of its own"));
+            let why = format!("would receive the same frames as {}", other.name);
+            return Err(unsuitable(link, why, "give each of them its own VLAN device"));
         }
     }
     Ok(())

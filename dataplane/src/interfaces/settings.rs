@@ -1,11 +1,11 @@
-//! Interfaces as the operator sets them in this machine's kernel: VLAN devices, addresses, MTU, up and down.
+//! Applies the operator's interface settings: VLAN devices, addresses, MTU and administrative state.
 //!
-//! What is made here carries a mark that the kernel keeps, so that a daemon that starts anew knows it, and nobody
-//! else's device or address is ever removed.
+//! Devices and addresses created here are tagged in the kernel, so a restarted daemon recognizes its own and never
+//! removes those of other software.
 
 use crate::config::Drift;
 use crate::error::{DataplaneError, chain};
-use crate::sys::rtnl::{STATIC_ROUTE_PROTOCOL, absent_is_fine, connect, failed};
+use crate::sys::rtnl::{STATIC_ROUTE_PROTOCOL, connect, failed, ignore_missing};
 use futures::TryStreamExt as _;
 use ipnet::IpNet;
 use model::{LinkSettings, VlanLink};
@@ -18,54 +18,54 @@ use rtnetlink::{AddressMessageBuilder, Handle, LinkUnspec, LinkVlan};
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
-/// Marks devices by their group (`ip link show group 7627885`), which the kernel sets while it makes them. No number
-/// that people would choose.
+/// Link group that tags our devices (`ip link show group 7627885`), set atomically at creation. The number is unlikely
+/// to be chosen by hand.
 const INTERFACE_MARK: u32 = 0x74_64_6d;
 /// Marks addresses (`IFA_PROTO`), as [`STATIC_ROUTE_PROTOCOL`] marks routes.
 const ADDRESS_PROTOCOL: AddressProtocol = AddressProtocol::Other(STATIC_ROUTE_PROTOCOL);
-/// The first Linux that keeps a mark on addresses.
+/// The first Linux version that supports `IFA_PROTO`.
 const MARKS_ADDRESSES: (u32, u32) = (5, 18);
 
-/// An interface of the kernel.
+/// A kernel network interface.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Link {
-    /// Number in the kernel.
+    /// Kernel ifindex.
     pub index: u32,
-    /// Linux name.
+    /// Interface name.
     pub name: String,
-    /// Largest packet, in octets.
+    /// MTU in bytes.
     pub mtu: u32,
-    /// Switched on.
+    /// Administratively up.
     pub up: bool,
-    /// For a VLAN device, the number of the interface below it, and its tag.
+    /// For a VLAN device, the parent's ifindex and the VLAN ID.
     pub vlan: Option<(u32, u16)>,
-    /// For a port of a bridge or a bond, the number of that one.
+    /// For a bridge port or bond member, the master's ifindex.
     pub master: Option<u32>,
-    /// What it joins others to, if it does.
-    pub joins: Option<Joins>,
-    /// It was made here.
+    /// Set if this interface is a bridge or a bond.
+    pub master_kind: Option<MasterKind>,
+    /// Whether Tandem created it.
     pub ours: bool,
-    /// Addresses with their prefix length, and whether they were set here.
+    /// Addresses with their prefix length, and whether Tandem added them.
     pub addresses: BTreeMap<IpNet, bool>,
 }
 
-/// What an interface makes of its ports.
+/// The kind of a master device.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Joins {
-    /// A switch between them.
+pub enum MasterKind {
+    /// A bridge.
     Bridge,
-    /// One link of several.
+    /// A bond.
     Bond(Bond),
 }
 
-/// Settings of a bond that matter to subscribers.
+/// Bond settings that affect subscriber traffic.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Bond {
-    /// Why its mode does not carry frames as they are.
-    pub spoils: Option<&'static str>,
-    /// Its links count as up only while ARP requests are answered there.
-    pub asks_by_arp: bool,
-    /// The number of the port that all frames leave by, where it is always one.
+    /// The reason why its mode is unsupported, if it is.
+    pub unsupported_mode: Option<&'static str>,
+    /// Whether it monitors its members with ARP.
+    pub arp_monitoring: bool,
+    /// The ifindex of the active member, in modes that have one.
     pub active: Option<u32>,
 }
 
@@ -74,15 +74,16 @@ impl Bond {
         let mut bond = Self::default();
         for setting in settings {
             if let InfoBond::Mode(mode) = setting {
-                bond.spoils = if matches!(mode, BondMode::BalanceTlb | BondMode::BalanceAlb) {
-                    Some("puts addresses of its own on frames")
-                } else if matches!(mode, BondMode::Broadcast) {
-                    Some("sends every frame by all its links")
-                } else {
-                    None
-                };
+                bond.unsupported_mode =
+                    if matches!(mode, BondMode::BalanceTlb | BondMode::BalanceAlb) {
+                        Some("rewrites source MAC addresses")
+                    } else if matches!(mode, BondMode::Broadcast) {
+                        Some("sends every frame on all members")
+                    } else {
+                        None
+                    };
             } else if let InfoBond::ArpInterval(interval) = setting {
-                bond.asks_by_arp = *interval > 0;
+                bond.arp_monitoring = *interval > 0;
             } else if let InfoBond::ActivePort(index) = setting {
                 bond.active = Some(*index);
             }
@@ -92,16 +93,16 @@ impl Bond {
 }
 
 impl Link {
-    /// This interface and all that it consists of: the card of a VLAN device, the ports of a bridge or bond.
+    /// Returns this interface and all its lower devices: a VLAN device's parent, bridge ports and bond members.
     #[must_use]
-    pub fn with_those_below<'a>(&'a self, links: &'a [Self]) -> Vec<&'a Self> {
+    pub fn with_lower_devices<'a>(&'a self, links: &'a [Self]) -> Vec<&'a Self> {
         let mut all = vec![self];
         let mut next = 0;
         while let Some(&upper) = all.get(next) {
             let parent = upper.vlan.map(|(parent, _)| parent);
             for link in links {
                 let is_below = link.master == Some(upper.index) || parent == Some(link.index);
-                // The number of a parent may be one of another network namespace: the way down could be a circle.
+                // A parent's ifindex may belong to another network namespace, so guard against cycles.
                 if is_below && !all.iter().any(|seen| seen.index == link.index) {
                     all.push(link);
                 }
@@ -112,7 +113,7 @@ impl Link {
     }
 }
 
-/// Sets interfaces of the network namespace that it was opened in.
+/// Configures the interfaces of the network namespace where it was opened.
 #[derive(Debug)]
 pub struct Interfaces {
     handle: Handle,
@@ -125,17 +126,17 @@ impl Drop for Interfaces {
     }
 }
 
-/// What [`Interfaces::set`] found.
+/// The outcome of [`Interfaces::set`].
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct InterfacesSet {
-    /// What had to be changed.
+pub struct InterfacesReport {
+    /// The changes that were needed.
     pub drift: Drift,
-    /// What cannot be set, by interface, with the reason.
+    /// Settings that failed, as interface name and reason.
     pub refused: BTreeSet<(String, String)>,
 }
 
-impl InterfacesSet {
-    /// Notes what became of one change; returns whether it was done.
+impl InterfacesReport {
+    /// Records a failed change; returns whether the change succeeded.
     fn note(&mut self, link: &str, what: &str, done: Result<(), rtnetlink::Error>) -> bool {
         match done {
             Ok(()) => true,
@@ -157,19 +158,19 @@ impl Interfaces {
         Ok(Self { handle, task })
     }
 
-    /// Makes these settings those of the operator, and takes back what was set before and is not among them. What
-    /// is refused keeps nothing else out; repeating the call tries it again.
+    /// Applies these settings and removes earlier ones that are not among them. A rejected setting does not block the
+    /// others, and the next call retries it.
     ///
     /// # Errors
-    /// [`DataplaneError::Netlink`] when the kernel's interfaces cannot be read.
-    pub async fn set(&self, wanted: &[LinkSettings]) -> Result<InterfacesSet, DataplaneError> {
-        let mut done = InterfacesSet::default();
-        self.set_devices(&self.there().await?, wanted, &mut done).await;
-        // Unless `promote_secondaries` is on, an IPv4 address that goes takes the others of its network along: the
-        // second look puts them back.
+    /// [`DataplaneError::Netlink`] if the interfaces cannot be listed.
+    pub async fn set(&self, wanted: &[LinkSettings]) -> Result<InterfacesReport, DataplaneError> {
+        let mut done = InterfacesReport::default();
+        self.set_devices(&self.list().await?, wanted, &mut done).await;
+        // Without `promote_secondaries`, deleting a primary IPv4 address also deletes its secondaries. The second pass
+        // restores them.
         for _ in 0..2 {
             let stale = done.drift.stale;
-            self.set_links(&self.there().await?, wanted, &mut done).await;
+            self.set_links(&self.list().await?, wanted, &mut done).await;
             if done.drift.stale == stale {
                 break;
             }
@@ -177,41 +178,51 @@ impl Interfaces {
         Ok(done)
     }
 
-    /// Removes and makes VLAN devices.
-    async fn set_devices(&self, links: &[Link], wanted: &[LinkSettings], done: &mut InterfacesSet) {
+    /// Deletes and creates VLAN devices.
+    async fn set_devices(
+        &self,
+        links: &[Link],
+        wanted: &[LinkSettings],
+        done: &mut InterfacesReport,
+    ) {
         let index = |name: &str| links.iter().find(|link| link.name == name).map(|link| link.index);
         let as_vlan = |vlan: &VlanLink| Some((index(&vlan.parent)?, vlan.id));
         for link in links.iter().filter(|link| link.ours) {
             let settings = wanted.iter().find(|settings| settings.name == link.name);
             let vlan = settings.and_then(|settings| settings.vlan.as_ref());
             if vlan.and_then(as_vlan) != link.vlan {
-                let deleted = absent_is_fine(self.handle.link().del(link.index).execute().await);
+                let deleted = ignore_missing(self.handle.link().del(link.index).execute().await);
                 done.drift.stale += u64::from(done.note(&link.name, "cannot be removed", deleted));
             }
         }
         for settings in wanted {
             let Some(vlan) = &settings.vlan else { continue };
-            let there = links.iter().find(|link| link.name == settings.name);
+            let existing = links.iter().find(|link| link.name == settings.name);
             let Some((parent, id)) = as_vlan(vlan) else {
-                let why = format!("there is no interface {} for it", vlan.parent);
+                let why = format!("parent interface {} does not exist", vlan.parent);
                 done.refused.insert((settings.name.clone(), why));
                 continue;
             };
-            if there.is_some_and(|link| link.ours && link.vlan == Some((parent, id))) {
+            if existing.is_some_and(|link| link.ours && link.vlan == Some((parent, id))) {
                 continue;
             }
             let device = LinkVlan::new(&settings.name, parent, id)
                 .append_extra_attribute(LinkAttribute::Group(INTERFACE_MARK));
             let made = self.handle.link().add(device.build()).execute().await;
-            done.drift.missing += u64::from(done.note(&settings.name, "cannot be made", made));
+            done.drift.missing += u64::from(done.note(&settings.name, "cannot be created", made));
         }
     }
 
-    async fn set_links(&self, links: &[Link], wanted: &[LinkSettings], done: &mut InterfacesSet) {
+    async fn set_links(
+        &self,
+        links: &[Link],
+        wanted: &[LinkSettings],
+        done: &mut InterfacesReport,
+    ) {
         let nothing = LinkSettings::default();
         for link in links {
             let settings = wanted.iter().find(|settings| settings.name == link.name);
-            // Somebody else's device may have the name of one that is to be made.
+            // Skip a foreign device that has the name of one of our VLAN devices.
             let settings = settings.filter(|settings| settings.vlan.is_none() || link.ours);
             self.set_link(link, settings.unwrap_or(&nothing), done).await;
         }
@@ -222,7 +233,7 @@ impl Interfaces {
         }
     }
 
-    async fn set_link(&self, link: &Link, wanted: &LinkSettings, done: &mut InterfacesSet) {
+    async fn set_link(&self, link: &Link, wanted: &LinkSettings, done: &mut InterfacesReport) {
         let by_index = || LinkUnspec::new_with_index(link.index);
         if let Some(mtu) = wanted.mtu.filter(|mtu| *mtu != link.mtu) {
             let set = self.handle.link().set(by_index().mtu(mtu).build()).execute().await;
@@ -231,13 +242,13 @@ impl Interfaces {
         if let Some(up) = wanted.up.filter(|up| *up != link.up) {
             let message = if up { by_index().up() } else { by_index().down() };
             let set = self.handle.link().set(message.build()).execute().await;
-            let what = if up { "cannot be switched on" } else { "cannot be switched off" };
+            let what = if up { "cannot be enabled" } else { "cannot be disabled" };
             done.drift.changed += u64::from(done.note(&link.name, what, set));
         }
         let ours = link.addresses.iter().filter(|(_, ours)| **ours).map(|(address, _)| address);
         for address in ours.filter(|address| !wanted.addresses.contains(address)) {
             let message = address_message(link.index, *address);
-            let deleted = absent_is_fine(self.handle.address().del(message).execute().await);
+            let deleted = ignore_missing(self.handle.address().del(message).execute().await);
             let what = format!("{address} cannot be removed");
             done.drift.stale += u64::from(done.note(&link.name, &what, deleted));
         }
@@ -260,11 +271,11 @@ impl Interfaces {
         }
     }
 
-    /// The interfaces that the kernel has, by number.
+    /// Returns the kernel's interfaces, ordered by ifindex.
     ///
     /// # Errors
     /// [`DataplaneError::Netlink`].
-    pub async fn there(&self) -> Result<Vec<Link>, DataplaneError> {
+    pub async fn list(&self) -> Result<Vec<Link>, DataplaneError> {
         let mut links = BTreeMap::new();
         let mut messages = self.handle.link().get().execute();
         while let Some(message) =
@@ -284,7 +295,7 @@ impl Interfaces {
     }
 }
 
-/// Whether the kernel would know later which addresses were set here.
+/// Whether the kernel can tag addresses as ours.
 fn marks_addresses() -> bool {
     let release = std::fs::read_to_string("/proc/sys/kernel/osrelease").unwrap_or_default();
     version_of(&release) >= MARKS_ADDRESSES
@@ -300,7 +311,7 @@ fn link_of(message: &LinkMessage) -> Link {
     let header = &message.header;
     let up = header.flags.contains(LinkFlags::Up);
     let mut link = Link { index: header.index, up, ..Link::default() };
-    let (mut below, mut tag) = (None, None);
+    let (mut parent, mut tag) = (None, None);
     for attribute in &message.attributes {
         if let LinkAttribute::IfName(name) = attribute {
             link.name.clone_from(name);
@@ -309,24 +320,24 @@ fn link_of(message: &LinkMessage) -> Link {
         } else if let LinkAttribute::Group(group) = attribute {
             link.ours = *group == INTERFACE_MARK;
         } else if let LinkAttribute::Link(index) = attribute {
-            below = Some(*index);
+            parent = Some(*index);
         } else if let LinkAttribute::Controller(index) = attribute {
             link.master = Some(*index);
         } else if let LinkAttribute::LinkInfo(infos) = attribute {
             tag = infos.iter().find_map(tag_of);
-            link.joins = infos.iter().find_map(joins_of);
+            link.master_kind = infos.iter().find_map(master_kind_of);
         }
     }
-    link.vlan = below.zip(tag);
+    link.vlan = parent.zip(tag);
     link
 }
 
-/// The kind comes before the data, which may be missing.
-fn joins_of(info: &LinkInfo) -> Option<Joins> {
+/// Classifies a link info attribute: bonds by their data, bridges by their kind.
+fn master_kind_of(info: &LinkInfo) -> Option<MasterKind> {
     if let LinkInfo::Data(InfoData::Bond(settings)) = info {
-        return Some(Joins::Bond(Bond::of(settings)));
+        return Some(MasterKind::Bond(Bond::of(settings)));
     }
-    matches!(info, LinkInfo::Kind(InfoKind::Bridge)).then_some(Joins::Bridge)
+    matches!(info, LinkInfo::Kind(InfoKind::Bridge)).then_some(MasterKind::Bridge)
 }
 
 fn tag_of(info: &LinkInfo) -> Option<u16> {
@@ -334,14 +345,14 @@ fn tag_of(info: &LinkInfo) -> Option<u16> {
     all.iter().find_map(|one| if let InfoVlan::Id(id) = one { Some(*id) } else { None })
 }
 
-/// The address, and whether it was set here.
+/// Returns the address, and whether Tandem added it.
 fn address_of(message: &AddressMessage) -> Option<(IpNet, bool)> {
     let (mut address, mut ours) = (None, false);
     for attribute in &message.attributes {
         if let AddressAttribute::Local(local) = attribute {
             address = Some(*local);
         } else if let AddressAttribute::Address(other) = attribute {
-            // On a line between two, this is the other end's.
+            // On a point-to-point link this is the peer's address, so `Local` takes precedence.
             address = address.or(Some(*other));
         } else if let AddressAttribute::Protocol(protocol) = attribute {
             ours = *protocol == ADDRESS_PROTOCOL;

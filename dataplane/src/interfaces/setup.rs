@@ -1,3 +1,5 @@
+//! Prepares access and core interfaces: flags, MTU, offloads and sysctls.
+
 use crate::config::{AccessPort, Config};
 use crate::error::DataplaneError;
 use crate::interfaces::devices::Devices;
@@ -8,14 +10,14 @@ use std::fs;
 use std::io;
 use std::os::fd::OwnedFd;
 
-/// MTU that an access link should have, in octets: 1500 for the subscriber, 8 for PPPoE (RFC 2516 §4)
-/// with the customer tag in the same room. The outer tag is beyond the MTU.
-const ACCESS_LINK_MTU_OCTETS: i32 = 1508;
+/// Target MTU of an access interface: 1500 bytes for the subscriber plus 8 for PPPoE (RFC 2516 §4) or the inner VLAN
+/// tag. The outer tag does not count towards the MTU.
+const ACCESS_LINK_MTU_BYTES: i32 = 1508;
 const SYSCTLS: &str = "/proc/sys";
 /// Longest interface name, without the terminating zero of `IFNAMSIZ`.
-const INTERFACE_NAME_OCTETS_MAX: usize = 15;
+const INTERFACE_NAME_BYTES_MAX: usize = 15;
 
-/// Settings of interfaces, through a socket of the network namespace that the data plane was opened in.
+/// Configures interfaces through a control socket in the data plane's network namespace.
 #[derive(Debug)]
 pub(crate) struct Links {
     control: OwnedFd,
@@ -39,20 +41,20 @@ impl Links {
 
     /// Checks names, and that each interface exists and has one role.
     pub(crate) fn check(cfg: &Config) -> Result<(), DataplaneError> {
-        let is_same = |one: &AccessPort, other: &AccessPort| {
+        let overlaps = |one: &AccessPort, other: &AccessPort| {
             one.interface == other.interface
                 && (one.vlans == other.vlans || !one.vlans.common(&other.vlans).is_empty())
         };
         let mut ports = cfg.access.iter().enumerate();
         if let Some((_, port)) =
-            ports.find(|(i, port)| cfg.access[..*i].iter().any(|other| is_same(port, other)))
+            ports.find(|(i, port)| cfg.access[..*i].iter().any(|other| overlaps(port, other)))
         {
             return Err(DataplaneError::InterfaceTwice { name: port.interface.clone() });
         }
         for name in cfg.access_interfaces().chain(cfg.core.as_deref()) {
             let plain = |b: u8| b.is_ascii_alphanumeric() || b"._-@".contains(&b);
             if name.is_empty()
-                || name.len() > INTERFACE_NAME_OCTETS_MAX
+                || name.len() > INTERFACE_NAME_BYTES_MAX
                 || !name.bytes().all(plain)
                 || name.starts_with('.')
             {
@@ -66,55 +68,55 @@ impl Links {
         }
     }
 
-    /// Prepares an access interface: no ARP and no IPv6 of the kernel's own, all frames, room for headers.
+    /// Prepares an access interface: promiscuous, no kernel ARP or IPv6, and an MTU with room for encapsulation.
     pub(crate) fn prepare_access(&self, name: &str) -> Result<(), DataplaneError> {
         self.prepare(name, libc::IFF_UP | libc::IFF_NOARP | libc::IFF_PROMISC)?;
-        if let Err(e) = syscall::disable_unfinished(&self.control, name) {
+        if let Err(e) = syscall::disable_tx_offloads(&self.control, name) {
             tracing::warn!(
                 interface = name, error = %e,
-                "answers of this node may not reach PPPoE subscribers; run `ethtool -K {name} tx off tso off gso off`"
+                "cannot disable transmit offloads, so packets from this node may not reach PPPoE subscribers; run `ethtool -K {name} tx off tso off gso off`"
             );
         }
-        // Once a pool has IPv6 it stays on, over restarts too: the routes would go with it.
-        if !is_ipv6_open(name) {
+        // Once a pool has enabled IPv6 it stays enabled across restarts, because disabling it deletes the routes.
+        if !is_ipv6_enabled(name) {
             sysctl_if_present(&format!("net/ipv6/conf/{name}/disable_ipv6"), "1")?;
         }
         let mtu = syscall::interface_mtu(&self.control, name)
             .map_err(|source| interface_error(name, "read the MTU", source))?;
-        if mtu < ACCESS_LINK_MTU_OCTETS
-            && let Err(e) = syscall::set_interface_mtu(&self.control, name, ACCESS_LINK_MTU_OCTETS)
+        if mtu < ACCESS_LINK_MTU_BYTES
+            && let Err(e) = syscall::set_interface_mtu(&self.control, name, ACCESS_LINK_MTU_BYTES)
         {
             tracing::warn!(
-                interface = name, mtu, wanted = ACCESS_LINK_MTU_OCTETS, error = %e,
-                "the MTU cannot be raised; full-size packets of double-tagged PPPoE may not fit"
+                interface = name, mtu, wanted = ACCESS_LINK_MTU_BYTES, error = %e,
+                "cannot raise the MTU; full-size PPPoE packets over QinQ may not fit"
             );
         }
         Ok(())
     }
 
-    /// Stops the cards below VLAN devices and bonds from merging packets: what is merged there cannot be sent to a PPPoE or
-    /// tagged subscriber, and would be lost. The links of a bond also have to leave tags where they are.
-    pub(crate) fn prepare_below(&self, devices: &Devices, there: &[Link]) {
-        let ours = there.iter().filter(|link| devices.interfaces.contains_key(&link.name));
-        for link in ours.flat_map(|link| link.with_those_below(there).into_iter().skip(1)) {
+    /// Disables GRO and LRO on the NICs below VLAN devices and bonds: merged packets cannot be sent to PPPoE or tagged
+    /// subscribers. Also disables VLAN stripping on bond members.
+    pub(crate) fn prepare_lower_devices(&self, devices: &Devices, links: &[Link]) {
+        let ours = links.iter().filter(|link| devices.interfaces.contains_key(&link.name));
+        for link in ours.flat_map(|link| link.with_lower_devices(links).into_iter().skip(1)) {
             let name = &link.name;
-            let mut done = syscall::disable_merging(&self.control, name);
-            if devices.heard.contains_key(&link.index) {
+            let mut done = syscall::disable_rx_coalescing(&self.control, name);
+            if devices.ingress.contains_key(&link.index) {
                 done = done.and_then(|()| syscall::disable_vlan_stripping(&self.control, name));
             }
             if let Err(e) = done {
                 tracing::warn!(
                     interface = name, error = %e,
-                    "packets are merged there, and subscribers lose them; run `ethtool -K {name} gro off lro off rx-gro-hw off rxvlan off`"
+                    "cannot disable receive offloads, so subscribers will lose packets; run `ethtool -K {name} gro off lro off rx-gro-hw off rxvlan off`"
                 );
             }
         }
     }
 
-    /// Prepares the core interface: all frames, and no ARP answers for addresses of other interfaces.
+    /// Prepares the core interface: promiscuous, and no ARP replies for addresses of other interfaces.
     pub(crate) fn prepare_core(&self, name: &str) -> Result<(), DataplaneError> {
         self.prepare(name, libc::IFF_UP | libc::IFF_PROMISC)?;
-        // Gateways are addresses of this host on standbys too, which must not answer for them.
+        // Standby nodes also have the gateway addresses and must not answer ARP for them.
         sysctl(&format!("net/ipv4/conf/{name}/arp_ignore"), "1")?;
         sysctl(&format!("net/ipv4/conf/{name}/arp_announce"), "2")
     }
@@ -122,12 +124,12 @@ impl Links {
     fn prepare(&self, name: &str, flags: i32) -> Result<(), DataplaneError> {
         syscall::add_interface_flags(&self.control, name, flags)
             .map_err(|source| interface_error(name, "set flags", source))?;
-        let done = syscall::disable_merging(&self.control, name)
+        let done = syscall::disable_rx_coalescing(&self.control, name)
             .and_then(|()| syscall::disable_vlan_stripping(&self.control, name));
         if let Err(e) = done {
             tracing::warn!(
                 interface = name, error = %e,
-                "receive offloads cannot be switched off; run `ethtool -K {name} gro off lro off rxvlan off`"
+                "cannot disable receive offloads; run `ethtool -K {name} gro off lro off rxvlan off`"
             );
         }
         for setting in ["rp_filter", "send_redirects", "accept_redirects"] {
@@ -136,22 +138,22 @@ impl Links {
         sysctl(&format!("net/ipv4/conf/{name}/forwarding"), "1")
     }
 
-    /// Returns an access or core interface to its ordinary flags.
+    /// Clears the flags that were set on an access or core interface.
     pub(crate) fn restore(&self, name: &str) -> Result<(), DataplaneError> {
         syscall::clear_interface_flags(&self.control, name, libc::IFF_NOARP | libc::IFF_PROMISC)
             .map_err(|source| interface_error(name, "clear flags", source))
     }
 
-    /// Returns the hardware address.
+    /// Returns the MAC address.
     pub(crate) fn mac(&self, name: &str) -> Result<[u8; 6], DataplaneError> {
         syscall::interface_mac(&self.control, name)
             .map_err(|source| interface_error(name, "read the address", source))
     }
 
-    /// Returns the MTU in octets; more than 16 bits count as the most that they hold.
+    /// Returns the MTU in bytes, saturating at `u16::MAX`.
     pub(crate) fn mtu(&self, name: &str) -> Option<u16> {
-        let octets = syscall::interface_mtu(&self.control, name).ok()?;
-        Some(u16::try_from(octets.max(0)).unwrap_or(u16::MAX))
+        let bytes = syscall::interface_mtu(&self.control, name).ok()?;
+        Some(u16::try_from(bytes.max(0)).unwrap_or(u16::MAX))
     }
 
     /// Whether the interface is up with carrier.
@@ -161,25 +163,25 @@ impl Links {
     }
 }
 
-/// Sets what concerns all interfaces.
+/// Sets the host-wide sysctls.
 pub(crate) fn prepare_host() -> Result<(), DataplaneError> {
     sysctl("net/ipv4/ip_forward", "1")?;
-    // The stricter of `all` and the interface wins.
+    // The kernel uses the stricter of the `all` and the per-interface value.
     sysctl("net/ipv4/conf/all/rp_filter", "0")?;
     sysctl("net/ipv4/conf/all/send_redirects", "0")
 }
 
-/// A generation mode that makes no link-local address: then the kernel says nothing of its own on the interface.
+/// `addr_gen_mode` without a link-local address, which keeps the kernel from sending on the interface.
 const NO_ADDRESS: &str = "1";
 
-fn is_ipv6_open(name: &str) -> bool {
+fn is_ipv6_enabled(name: &str) -> bool {
     let mode = fs::read_to_string(format!("{SYSCTLS}/net/ipv6/conf/{name}/addr_gen_mode"));
     mode.is_ok_and(|mode| mode.trim() == NO_ADDRESS)
 }
 
-/// Lets IPv6 packets pass the access interfaces, and makes this machine a router of IPv6.
-pub(crate) fn open_ipv6<'a>(access: impl Iterator<Item = &'a str>) -> Result<(), DataplaneError> {
-    // The routers' addresses stand here.
+/// Enables IPv6 on the access interfaces and turns on IPv6 forwarding.
+pub(crate) fn enable_ipv6<'a>(access: impl Iterator<Item = &'a str>) -> Result<(), DataplaneError> {
+    // The gateway addresses are on the loopback interface.
     sysctl("net/ipv6/conf/lo/disable_ipv6", "0")?;
     for name in access {
         let of = |setting: &str| format!("net/ipv6/conf/{name}/{setting}");
@@ -191,8 +193,8 @@ pub(crate) fn open_ipv6<'a>(access: impl Iterator<Item = &'a str>) -> Result<(),
     if fs::read_to_string(format!("{SYSCTLS}/{forwarding}")).is_ok_and(|now| now.trim() == "1") {
         return Ok(());
     }
-    // A router takes no routes from router advertisements unless it is told to: whatever this machine has
-    // from them, such as the way to its operators, must not go.
+    // With forwarding on, `accept_ra = 1` ignores router advertisements. Switch to 2 so that the host keeps routes
+    // learned from them, such as its management route.
     let conf = format!("{SYSCTLS}/net/ipv6/conf");
     let interfaces = fs::read_dir(&conf).into_iter().flatten().flatten();
     for name in interfaces.filter_map(|entry| entry.file_name().into_string().ok()) {
@@ -214,12 +216,12 @@ fn interface_error(name: &str, action: &'static str, source: io::Error) -> Datap
     }
 }
 
-/// A setting below `/proc/sys`, if the kernel has it.
+/// Reads a sysctl, if the kernel has it.
 pub(crate) fn read_sysctl(path: &str) -> Option<String> {
     Some(fs::read_to_string(format!("{SYSCTLS}/{path}")).ok()?.trim().to_owned())
 }
 
-/// Writes one, unless it has the value already.
+/// Writes a sysctl, unless it already has the value.
 pub(crate) fn sysctl(path: &str, value: &'static str) -> Result<(), DataplaneError> {
     let file = format!("{SYSCTLS}/{path}");
     if read_sysctl(path).is_some_and(|now| now == value) {

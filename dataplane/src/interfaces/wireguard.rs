@@ -1,4 +1,4 @@
-//! Devices of WireGuard: the kernel's, or where it has none those of `wireguard-go`, as `wg-quick` does it.
+//! WireGuard devices. Uses the kernel module and falls back to `wireguard-go`, as `wg-quick` does.
 
 use crate::error::DataplaneError;
 use crate::sys::tool::{IP, Tool};
@@ -11,27 +11,27 @@ use std::fmt::Write as _;
 
 const WG: Tool = Tool { program: "wg", package: "wireguard-tools" };
 const IN_USERSPACE: Tool = Tool { program: "wireguard-go", package: "wireguard-go" };
-/// The group of links that tells ours from others, also those of a former process.
+/// Link group that tags our devices, including those of a previous process.
 const GROUP: &str = "182";
-/// The mark of what our devices send; it has none of the bits that mark packets of subscribers.
+/// Firewall mark of packets that our devices send. It does not overlap the subscriber mark signature.
 pub const MARK: u32 = 0x182;
 
-/// A device as it is to be.
+/// The desired state of a WireGuard device.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Device {
-    /// Its name.
+    /// Interface name.
     pub name: String,
-    /// Largest packet, in octets.
+    /// MTU in bytes.
     pub mtu: u16,
-    /// Its addresses, in their order.
+    /// Interface addresses, in order.
     pub addresses: Vec<IpNet>,
-    /// Further networks that are reached through it.
+    /// Additional networks routed through it.
     pub routes: BTreeSet<IpNet>,
     /// Keys, port, [`MARK`] and peers, as wg(8) reads them.
     pub settings: Secret,
 }
 
-/// Asks whether the tools are there.
+/// Checks that the WireGuard tools are installed.
 ///
 /// # Errors
 /// [`DataplaneError::ToolMissing`].
@@ -39,7 +39,7 @@ pub async fn check() -> Result<(), DataplaneError> {
     WG.run(&["--version"], "").await.map(drop)
 }
 
-/// A link as `ip -json address` lists it; one that does not fit the question is empty.
+/// A link in the output of `ip -json address`. Links that do not match the filter are empty objects.
 #[derive(Default, Deserialize)]
 #[serde(default)]
 struct Listed {
@@ -59,10 +59,10 @@ async fn listed() -> Result<Vec<Listed>, DataplaneError> {
     Ok(all.into_iter().filter(|link| link.ifname.starts_with("wg")).collect())
 }
 
-/// Removes our devices but those with these names.
+/// Deletes our devices except those with these names.
 ///
 /// # Errors
-/// What `ip` says.
+/// If `ip` is missing or fails.
 pub async fn keep_only(names: &[&str]) -> Result<(), DataplaneError> {
     for link in listed().await?.iter().filter(|link| !names.contains(&link.ifname.as_str())) {
         IP.run(&["link", "delete", &link.ifname], "").await?;
@@ -70,41 +70,43 @@ pub async fn keep_only(names: &[&str]) -> Result<(), DataplaneError> {
     Ok(())
 }
 
-/// Makes the address that peers dial the machine's own, for tunnels without a device; `None` takes it away.
+/// Assigns the VPN endpoint address to the loopback interface, for tunnels without a device. `None` removes it.
 ///
 /// # Errors
-/// What `ip` says.
-pub async fn answer_at(address: Option<std::net::Ipv4Addr>) -> Result<(), DataplaneError> {
+/// If `ip` is missing or fails.
+pub async fn set_endpoint_address(
+    address: Option<std::net::Ipv4Addr>,
+) -> Result<(), DataplaneError> {
     const OURS: &str = "dev lo label lo:vpn";
-    let there = IP.run(&["-oneline", "-batch", "-"], &format!("address show {OURS}\n")).await?;
+    let existing = IP.run(&["-oneline", "-batch", "-"], &format!("address show {OURS}\n")).await?;
     let lines = match address {
-        Some(address) if there.contains(&format!(" {address}/")) => return Ok(()),
+        Some(address) if existing.contains(&format!(" {address}/")) => return Ok(()),
         Some(address) => format!("address flush {OURS}\naddress replace {address}/32 {OURS}\n"),
-        None if there.trim().is_empty() => return Ok(()),
+        None if existing.trim().is_empty() => return Ok(()),
         None => format!("address flush {OURS}\n"),
     };
     IP.run(&["-4", "-batch", "-"], &lines).await.map(drop)
 }
 
-/// What WireGuard knows of a device and its peers, as `wg show DEVICE dump` prints it: with its secrets.
+/// Returns the output of `wg show DEVICE dump`, which includes private keys.
 ///
 /// # Errors
-/// What `wg` says.
+/// If `wg` is missing or fails.
 pub async fn dump(name: &str) -> Result<Secret, DataplaneError> {
     WG.run(&["show", name, "dump"], "").await.map(Secret::new)
 }
 
 impl Device {
-    /// Whether the machine has a link of its name.
+    /// Whether an interface with this name exists.
     #[must_use]
     pub fn exists(&self) -> bool {
         if_nametoindex(self.name.as_str()).is_ok()
     }
 
-    async fn make(&self) -> Result<(), DataplaneError> {
+    async fn create(&self) -> Result<(), DataplaneError> {
         let name = self.name.as_str();
         if self.exists() {
-            let detail = format!("another program has a link called {name}");
+            let detail = format!("another program owns an interface named {name}");
             return Err(DataplaneError::Tool { program: IP.program, detail });
         }
         if let Err(refused) = IP.run(&["link", "add", name, "type", "wireguard"], "").await {
@@ -116,19 +118,19 @@ impl Device {
         IP.run(&["link", "set", name, "group", GROUP], "").await.map(drop)
     }
 
-    /// Makes it, or changes the one that is there; peers that stay keep their sessions.
+    /// Creates or updates the device. Unchanged peers keep their sessions.
     ///
     /// # Errors
-    /// What the tools say.
+    /// If `ip`, `wg` or `wireguard-go` fails.
     pub async fn put(&self) -> Result<(), DataplaneError> {
         let Self { name, mtu, addresses, routes, settings } = self;
-        let there = listed().await?.into_iter().find(|link| link.ifname == *name);
-        if there.is_none() {
-            self.make().await?;
+        let existing = listed().await?.into_iter().find(|link| link.ifname == *name);
+        if existing.is_none() {
+            self.create().await?;
         }
         WG.run(&["syncconf", name, "/dev/stdin"], settings.expose()).await?;
         let mut lines = format!("link set {name} mtu {mtu} up\n");
-        let had = there.into_iter().flat_map(|link| link.addr_info);
+        let had = existing.into_iter().flat_map(|link| link.addr_info);
         let had = had.filter_map(|address| IpNet::new(address.local, address.prefixlen).ok());
         for address in had.filter(|address| !addresses.contains(address)) {
             let _ = writeln!(lines, "address delete {address} dev {name}");
@@ -140,7 +142,7 @@ impl Device {
         for version in ["-4", "-6"] {
             IP.run(&[version, "route", "flush", "dev", name, "proto", "static"], "").await?;
         }
-        // Not `replace`: a route of somebody else's stays, and this is told.
+        // Use `add`, not `replace`, so that a conflicting route of other software stays and causes an error.
         let lines: String =
             routes.iter().map(|net| format!("route add {net} dev {name} proto static\n")).collect();
         IP.run(&["-batch", "-"], &lines).await.map(drop)

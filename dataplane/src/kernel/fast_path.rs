@@ -1,30 +1,30 @@
-//! Which sessions' packets may go past the IP stack, and when none may (`bpf/fast.h`).
+//! Enables the XDP fast path (`bpf/fast_path.h`) and reports which sessions use it.
 
-use crate::ebpf::abi::{BEHIND_RULES, BY_SOURCE, CoreValue, DownValue, F_FAST, UpValue, up_key};
+use crate::ebpf::abi::{BY_SOURCE, CoreValue, DownValue, F_FAST, FIREWALLED, UpValue, up_key};
 use crate::ebpf::map::map_error;
 use crate::error::DataplaneError;
-use crate::fast_path::rule_selectors::Choice;
+use crate::fast_path::rule_selectors::RuleSelector;
 use crate::kernel::Kernel;
-use crate::session_table::Placed;
+use crate::session_table::IndexedSession;
 use crate::sys::mutex::lock;
 use crate::{Dataplane, Inner};
 use model::SessionId;
 
-/// How the packets of a session are forwarded.
+/// Forwarding status of a session.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Forwarding {
-    /// `fast` when those that need nothing of the IP stack go past it, `connections` when only those do that operators' rules have let pass, else
-    /// `stack`.
-    pub way: &'static str,
-    /// Packets that were dropped because its port block was full.
+    /// `fast` if eligible packets take the fast path, `connections` if only connections that the firewall has accepted
+    /// do, otherwise `stack`.
+    pub path: &'static str,
+    /// Packets dropped because the session's port block was full.
     pub refused: u64,
 }
 
 impl Forwarding {
-    /// The way between the flags of both directions, as the programs take it.
-    fn way(up: &UpValue, down: &DownValue, core: CoreValue) -> &'static str {
+    /// Derives the forwarding path from the map entries, as the eBPF programs do.
+    fn path(up: &UpValue, down: &DownValue, core: CoreValue) -> &'static str {
         let is_fast = core.device != 0 && up.flags & F_FAST != 0 && down.device != 0;
-        match (is_fast, core.flags & BEHIND_RULES != 0) {
+        match (is_fast, core.flags & FIREWALLED != 0) {
             (true, false) => "fast",
             (true, true) if up.nat_size > 0 => "connections",
             (true, true) | (false, _) => "stack",
@@ -33,56 +33,57 @@ impl Forwarding {
 }
 
 impl Dataplane {
-    /// Looks anew at the kernel's rules for routing tables, which say what the short way has to mind.
+    /// Re-reads the policy routing rules, which determine whether and how the fast path can cache routes.
     ///
     /// # Errors
-    /// [`DataplaneError`] with what the kernel says.
+    /// [`DataplaneError`] if the rules cannot be listed or the map cannot be written.
     pub async fn follow_routing_rules(&self) -> Result<(), DataplaneError> {
         let Inner::Kernel(kernel) = &self.inner else { return Ok(()) };
         let _working = kernel.work.lock().await;
-        kernel.open_fast().await
+        kernel.update_fast_path().await
     }
 
-    /// Returns how the packets of a session are forwarded; `None` when it is not programmed.
+    /// Returns the forwarding status of a session, or `None` if it is not programmed.
     #[must_use]
     pub fn forwarding(&self, id: SessionId) -> Option<Forwarding> {
         match &self.inner {
             Inner::Kernel(k) => k.forwarding(id),
-            Inner::Simulated(s) => s.placed(id).map(|_| Forwarding { way: "stack", refused: 0 }),
+            Inner::Simulated(s) => s.placed(id).map(|_| Forwarding { path: "stack", refused: 0 }),
         }
     }
 }
 
 impl Kernel {
     fn forwarding(&self, id: SessionId) -> Option<Forwarding> {
-        let Placed { entry, index } = *lock(&self.table).get(id)?;
+        let IndexedSession { entry, index } = *lock(&self.table).get(id)?;
         let maps = lock(&self.maps);
         let up = maps.up.get(&up_key(&entry), 0).ok()?;
         let down = maps.down.get(&entry.address.octets(), 0).ok()?;
         let core = maps.core_device.get(&0, 0).unwrap_or_default();
         Some(Forwarding {
-            way: Forwarding::way(&up, &down, core),
+            path: Forwarding::path(&up, &down, core),
             refused: self.counts.refused(index),
         })
     }
 
-    /// Opens the short way as far as the stack can do without its packets. Until it is known whether operators have rules, it stays as a former process
-    /// left it.
-    pub(crate) async fn open_fast(&self) -> Result<(), DataplaneError> {
-        let choice = Choice::of_all(&self.routes.handle).await?;
-        let core = self.cfg.core.as_deref().filter(|_| self.cfg.fast && choice != Choice::Ports);
+    /// Enables the fast path as far as routing and firewall rules allow. Until the firewall configuration is known, the
+    /// state left by the previous process is kept.
+    pub(crate) async fn update_fast_path(&self) -> Result<(), DataplaneError> {
+        let selector = RuleSelector::of_all(&self.routes.handle).await?;
+        let core =
+            self.cfg.core.as_deref().filter(|_| self.cfg.fast && selector != RuleSelector::Ports);
         let device = core.and_then(|name| lock(&self.devices).interfaces.get(name).copied());
         let has_rules = self.has_rules();
-        let mut maps = self.change();
-        let former = maps.core_device.get(&0, 0).map_err(map_error("core_device"))?;
-        let device = device.filter(|device| has_rules.is_some() || former.device == *device);
-        let by_source = if choice == Choice::Source { BY_SOURCE } else { 0 };
-        let behind_rules = match has_rules {
-            Some(true) => BEHIND_RULES,
+        let mut maps = self.maps_mut();
+        let previous = maps.core_device.get(&0, 0).map_err(map_error("core_device"))?;
+        let device = device.filter(|device| has_rules.is_some() || previous.device == *device);
+        let by_source = if selector == RuleSelector::Source { BY_SOURCE } else { 0 };
+        let firewalled = match has_rules {
+            Some(true) => FIREWALLED,
             Some(false) => 0,
-            None => former.flags & BEHIND_RULES,
+            None => previous.flags & FIREWALLED,
         };
-        let value = CoreValue { device: device.unwrap_or(0), flags: by_source | behind_rules };
+        let value = CoreValue { device: device.unwrap_or(0), flags: by_source | firewalled };
         maps.core_device.set(0, value, 0).map_err(map_error("core_device"))
     }
 }

@@ -1,39 +1,39 @@
-//! Brings the operators' rules into the kernel and keeps them there.
+//! Loads the nftables tables into the kernel and repairs them.
 
-use crate::config::{Drift, Services, Strangers};
+use crate::config::{Drift, RemoteSubscribers, Services};
 use crate::error::DataplaneError;
 use crate::kernel::Kernel;
 use crate::nat::Forwards;
 use crate::netfilter::conntrack_limits;
 use crate::netfilter::firewall::{FirewallText, Site, Table, TableChange, table, text};
-use crate::netfilter::nft::{Listed, Script};
+use crate::netfilter::nft::{Listed, RuleContext, Script};
 use crate::sys::mutex::lock;
 use model::UnixMs;
 use model::firewall::{ClusterAccess, Firewall};
 use tracing::info;
 
-/// The rules as the kernel was told them.
+/// Desired and loaded state of the nftables tables.
 #[derive(Debug, Default)]
-pub(crate) struct Loaded {
-    /// `None` until somebody says: what a former process loaded stays.
-    wanted: Option<Wanted>,
-    /// What the kernel has; `None` when it was not written.
-    written: Option<Written>,
-    /// The node's own table as nftables listed it after it was written.
+pub(crate) struct FirewallState {
+    /// `None` until the first `set_firewall`; until then the previous process's rules stay.
+    wanted: Option<DesiredFirewall>,
+    /// The loaded firewall table, or `None` if it has not been written.
+    written: Option<LoadedTable>,
+    /// Listing of the built-in table, taken right after it was written.
     own: Option<String>,
 }
 
 #[derive(Debug)]
-struct Wanted {
+struct DesiredFirewall {
     firewall: Firewall,
     cluster: ClusterAccess,
     at: UnixMs,
 }
 
 #[derive(Clone, Debug)]
-struct Written {
+struct LoadedTable {
     table: Table,
-    /// The same as nftables listed it then, empty without a table.
+    /// Listing taken right after it was written; empty if there is no table.
     listed: Listed,
 }
 
@@ -45,38 +45,38 @@ impl Kernel {
         at: UnixMs,
     ) -> Result<(), DataplaneError> {
         let _working = self.work.lock().await;
-        let wanted = Wanted { firewall: firewall.clone(), cluster: cluster.clone(), at };
+        let wanted = DesiredFirewall { firewall: firewall.clone(), cluster: cluster.clone(), at };
         let new = self.table_of(&wanted);
         let written = {
             let mut loaded = lock(&self.firewall);
             let before = loaded.wanted.replace(wanted).and_then(|was| was.firewall.flows_max);
             if before != firewall.flows_max {
-                conntrack_limits::make_room(firewall.flows_max);
+                conntrack_limits::tune(firewall.flows_max);
             }
-            // Writing it anew would set its counters back.
+            // Rewriting an unchanged table would reset its counters.
             if loaded.written.as_ref().is_some_and(|written| written.table == new) {
                 return Ok(());
             }
             loaded.written.take()
         };
-        if let Some(Written { table, listed }) = written
-            && let Some(change) = table.towards(&new, &self.nft.firewall_table())
+        if let Some(LoadedTable { table, listed }) = written
+            && let Some(change) = table.diff_to(&new, &self.nft.firewall_table())
         {
             match self.change_rules(&change, listed).await {
                 Ok(listed) => {
-                    lock(&self.firewall).written = Some(Written { table: new, listed });
+                    lock(&self.firewall).written = Some(LoadedTable { table: new, listed });
                     return Ok(());
                 }
-                // Another program may have taken what the change builds on.
+                // Another program may have deleted the chains that the update refers to.
                 Err(error) => {
-                    info!(%error, "a change of the rules failed; the kernel is told all of them")
+                    info!(%error, "incremental firewall update failed; reloading all rules")
                 }
             }
         }
         self.write_rules().await
     }
 
-    /// Writes what differs in the table that is there, and returns how that is listed then.
+    /// Applies an incremental update and returns the updated listing.
     async fn change_rules(
         &self,
         change: &TableChange,
@@ -93,19 +93,19 @@ impl Kernel {
 
     fn put_forwards(&self) -> Result<(), DataplaneError> {
         match &lock(&self.firewall).wanted {
-            Some(wanted) => Forwards::of(&wanted.firewall).put(&mut self.change()),
+            Some(wanted) => Forwards::of(&wanted.firewall).put(&mut self.maps_mut()),
             None => Ok(()),
         }
     }
 
-    /// Asks the kernel about rules that are not wanted yet, those of other hours included.
+    /// Validates rules in the kernel without applying them, including those outside their schedule.
     pub(crate) async fn check_firewall(
         &self,
         firewall: &Firewall,
         cluster: &ClusterAccess,
     ) -> Result<(), DataplaneError> {
         let table = table(firewall, &self.site(cluster), None);
-        self.nft.check(&table.whole(&self.nft.firewall_table())).await
+        self.nft.check(&table.full_script(&self.nft.firewall_table())).await
     }
 
     pub(crate) fn firewall_text(
@@ -119,7 +119,11 @@ impl Kernel {
         let rules = self.nft.rules(
             &self.cfg,
             &lock(&self.groups),
-            (&lock(&self.strangers), &services, slot),
+            RuleContext {
+                remote: &lock(&self.remote_subscribers),
+                services: &services,
+                vpn_slot: slot,
+            },
             !firewall.is_empty(),
         );
         let rule = |line: &str| {
@@ -130,10 +134,10 @@ impl Kernel {
         all
     }
 
-    /// The services, and the slot of the group that has the tunnels.
+    /// Returns the services and the slot of the VPN endpoint's group.
     fn services_now(&self) -> (Services, Option<u8>) {
         let services = lock(&self.services).clone();
-        let slot = services.tunnels.as_ref().and_then(|door| self.slot(door.group).ok());
+        let slot = services.tunnels.as_ref().and_then(|endpoint| self.slot(endpoint.group).ok());
         (services, slot)
     }
 
@@ -141,16 +145,19 @@ impl Kernel {
         Site::of(&self.cfg, &lock(&self.groups), cluster)
     }
 
-    fn table_of(&self, Wanted { firewall, cluster, at }: &Wanted) -> Table {
+    fn table_of(&self, DesiredFirewall { firewall, cluster, at }: &DesiredFirewall) -> Table {
         table(firewall, &self.site(cluster), Some(*at))
     }
 
-    pub(crate) async fn set_strangers(&self, strangers: Strangers) -> Result<(), DataplaneError> {
+    pub(crate) async fn set_remote_subscribers(
+        &self,
+        remote_subscribers: RemoteSubscribers,
+    ) -> Result<(), DataplaneError> {
         let _working = self.work.lock().await;
-        if *lock(&self.strangers) == strangers {
+        if *lock(&self.remote_subscribers) == remote_subscribers {
             return Ok(());
         }
-        *lock(&self.strangers) = strangers;
+        *lock(&self.remote_subscribers) = remote_subscribers;
         self.write_rules().await
     }
 
@@ -159,65 +166,68 @@ impl Kernel {
         if *lock(&self.services) == *services {
             return Ok(());
         }
-        let protected = services.tunnels.iter().flat_map(|door| &door.protected);
+        let protected = services.tunnels.iter().flat_map(|endpoint| &endpoint.protected);
         let protected = protected.map(|net| ((net.prefix_len(), net.network()), 1)).collect();
-        let held = crate::ebpf::nat_networks::held(&lock(&self.maps).protected)?;
-        crate::ebpf::nat_networks::change(&mut self.change().protected, &held, &protected)?;
+        let installed = crate::ebpf::nat_networks::installed(&lock(&self.maps).protected)?;
+        crate::ebpf::nat_networks::change(&mut self.maps_mut().protected, &installed, &protected)?;
         lock(&self.services).clone_from(services);
         self.write_rules().await
     }
 
-    /// Whether operators' rules need to know the flows of subscribers.
+    /// Whether subscriber flows need conntrack because firewall rules are configured.
     pub(crate) fn is_tracked(&self) -> bool {
         self.has_rules() == Some(true)
     }
 
-    /// Whether operators have rules, as soon as somebody has said so.
+    /// Whether firewall rules are configured, or `None` before the first `set_firewall`.
     pub(crate) fn has_rules(&self) -> Option<bool> {
         lock(&self.firewall).wanted.as_ref().map(|wanted| !wanted.firewall.is_empty())
     }
 
-    /// Writes the rules of both tables in one transaction.
+    /// Writes both tables in one transaction.
     pub(crate) async fn write_rules(&self) -> Result<(), DataplaneError> {
-        let (groups, strangers) = (lock(&self.groups).clone(), lock(&self.strangers).clone());
+        let (groups, remote_subscribers) =
+            (lock(&self.groups).clone(), lock(&self.remote_subscribers).clone());
         let (services, slot) = self.services_now();
         let table = lock(&self.firewall).wanted.as_ref().map(|wanted| self.table_of(wanted));
         let script = table.as_ref().map(|table| Script {
-            text: table.whole(&self.nft.firewall_table()),
+            text: table.full_script(&self.nft.firewall_table()),
             has_rules: table.exists(),
         });
         if script.as_ref().is_some_and(|script| script.has_rules) {
-            conntrack_limits::make_room(
+            conntrack_limits::tune(
                 lock(&self.firewall).wanted.as_ref().and_then(|w| w.firewall.flows_max),
             );
-            self.open_fast().await?;
+            self.update_fast_path().await?;
         }
         self.put_forwards()?;
         (lock(&self.firewall).written, lock(&self.firewall).own) = (None, None);
-        self.nft.open(&self.cfg, &groups, (&strangers, &services, slot), script.as_ref()).await?;
+        let context =
+            RuleContext { remote: &remote_subscribers, services: &services, vpn_slot: slot };
+        self.nft.open(&self.cfg, &groups, context, script.as_ref()).await?;
         let own = self.nft.own_rules().await?;
         lock(&self.firewall).own = Some(own);
         if let Some(table) = table {
             let listed =
                 if table.exists() { self.nft.firewall().await? } else { Listed::default() };
-            lock(&self.firewall).written = Some(Written { table, listed });
+            lock(&self.firewall).written = Some(LoadedTable { table, listed });
         }
-        self.open_fast().await
+        self.update_fast_path().await
     }
 
-    /// Writes the rules anew if somebody else changed the node's own table.
+    /// Rewrites the rules if another program changed the built-in table.
     pub(crate) async fn repair_own_rules(&self, drift: &mut Drift) -> Result<(), DataplaneError> {
         let own = lock(&self.firewall).own.clone();
         match self.nft.own_rules().await {
             Ok(actual) if own.as_ref() == Some(&actual) => return Ok(()),
-            // A failure to write them is no drift.
+            // An earlier failed write does not count as drift.
             Ok(_) => drift.changed += u64::from(own.is_some()),
             Err(_) => drift.missing += 1,
         }
         self.write_rules().await
     }
 
-    /// Writes the rules anew if somebody else changed the operators' table.
+    /// Rewrites the rules if another program changed the firewall table.
     pub(crate) async fn repair_firewall(&self, drift: &mut Drift) -> Result<(), DataplaneError> {
         let (wanted, written) = {
             let loaded = lock(&self.firewall);

@@ -5,97 +5,99 @@ use crate::config::Drift;
 use crate::diff::Difference;
 use crate::error::DataplaneError;
 use crate::interfaces::setup::Links;
-use crate::routing::host_routes::{OwnRoute, OwnRoutes};
+use crate::routing::host_routes::{HostRoute, HostRoutes};
 use crate::routing::pools::{contains, source_of};
-use crate::session_table::{Placed, Step};
+use crate::session_table::{IndexedSession, Step};
 use crate::sys::mutex::lock;
 use model::{PortId, Vlans};
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
 use tracing::warn;
 
-/// PPPoE header and PPP protocol field, in octets. RFC 2516 §4.
-const PPPOE_OCTETS: u16 = 8;
-/// An inner VLAN tag, in octets; the outer one is beyond the MTU.
-const TAG_OCTETS: u16 = 4;
-/// Every host takes packets of so many octets (RFC 791 §3.1); one that asks for less would make much work of each.
+/// PPPoE header and PPP protocol field, in bytes. RFC 2516 §4.
+const PPPOE_BYTES: u16 = 8;
+/// Size of an inner VLAN tag. The outer tag does not count towards the MTU.
+const TAG_BYTES: u16 = 4;
+/// Minimum MTU. Every host accepts packets of this size (RFC 791 §3.1), and less would cause heavy fragmentation.
 const MTU_MIN: u16 = 576;
 
 impl Kernel {
     /// Returns the routes that these sessions need.
-    fn own_routes<'a>(&self, sessions: impl Iterator<Item = &'a Placed>) -> OwnRoutes {
+    fn host_routes<'a>(&self, sessions: impl Iterator<Item = &'a IndexedSession>) -> HostRoutes {
         let groups = lock(&self.groups);
         let mut ports: BTreeMap<PortId, Option<(u32, u16)>> = BTreeMap::new();
-        let mut routes = OwnRoutes::new();
-        for Placed { entry, .. } in sessions {
+        let mut routes = HostRoutes::new();
+        for IndexedSession { entry, .. } in sessions {
             let Some((group, mtu)) = groups.get(&entry.group).zip(entry.mtu) else { continue };
-            let around = group.pools.iter().filter(|pool| contains(pool, entry.address));
-            let Some(pool) = around.max_by_key(|pool| pool.prefix_len) else { continue };
+            let covering = group.pools.iter().filter(|pool| contains(pool, entry.address));
+            let Some(pool) = covering.max_by_key(|pool| pool.prefix_len) else { continue };
             let port = entry.attachment.port;
             let found = ports.entry(port).or_insert_with(|| self.port(port));
             let Some((interface, link)) = *found else { continue };
-            let mtu = mtu.min(room(link, entry.attachment.vlans)).max(MTU_MIN);
+            let mtu = mtu.min(pppoe_mtu(link, entry.attachment.vlans)).max(MTU_MIN);
             let next_hop = self.routes.next_hop(group);
             let source = source_of(group, pool);
-            routes.insert(entry.address, OwnRoute { interface, mtu, next_hop, source });
+            routes.insert(entry.address, HostRoute { interface, mtu, next_hop, source });
         }
         routes
     }
 
-    /// Index and MTU of an access port; another node may have agreed to more than this one can send.
+    /// Returns the ifindex and MTU of an access port. Another node may have negotiated more than this one can send.
     fn port(&self, PortId(port): PortId) -> Option<(u32, u16)> {
         let name = self.access.get(&port)?;
         Some((Links::index(name).ok()?, self.links.mtu(name)?))
     }
 
-    /// Follows a batch of changes. What the kernel refuses is left to the reconciler: the route to the pool leads there
-    /// too.
-    pub(crate) async fn change_own_routes(&self, old: &OwnRoutes, new: &OwnRoutes) {
-        if let Err(error) = self.routes.change_own(old, new).await {
-            warn!(%error, "the kernel did not take every route to a single subscriber");
+    /// Applies a batch of route changes. Failures are left to the reconciler; the pool route still reaches the
+    /// subscriber.
+    pub(crate) async fn change_host_routes(&self, old: &HostRoutes, new: &HostRoutes) {
+        if let Err(error) = self.routes.change_host_routes(old, new).await {
+            warn!(%error, "cannot update all subscriber host routes");
         }
     }
 
     /// Returns the routes that a batch touches, before and after.
-    pub(crate) fn touched_routes(&self, steps: &[Step]) -> (OwnRoutes, OwnRoutes) {
-        let old = self.own_routes(steps.iter().filter_map(|step| step.before.as_ref()));
-        (old, self.own_routes(steps.iter().filter_map(|step| step.after.as_ref())))
+    pub(crate) fn touched_routes(&self, steps: &[Step]) -> (HostRoutes, HostRoutes) {
+        let old = self.host_routes(steps.iter().filter_map(|step| step.before.as_ref()));
+        (old, self.host_routes(steps.iter().filter_map(|step| step.after.as_ref())))
     }
 
-    /// Makes these routes what they should be, and returns how they differed.
-    pub(crate) async fn repair_own_routes(&self, there: OwnRoutes) -> Drift {
-        let placed: Vec<Placed> = lock(&self.table).iter().copied().collect();
-        let (held, wanted) = (self.held_own_routes(there), self.own_routes(placed.iter()));
+    /// Repairs the host routes, given those in the kernel, and returns the drift.
+    pub(crate) async fn repair_host_routes(&self, installed: HostRoutes) -> Drift {
+        let placed: Vec<IndexedSession> = lock(&self.table).iter().copied().collect();
+        let (installed, wanted) =
+            (self.owned_host_routes(installed), self.host_routes(placed.iter()));
         let mut drift = Drift::default();
-        Difference::between(&held, &wanted).count(&mut drift);
-        self.change_own_routes(&held, &wanted).await;
+        Difference::between(&installed, &wanted).count(&mut drift);
+        self.change_host_routes(&installed, &wanted).await;
         drift
     }
 
-    /// Removes them all.
-    pub(crate) async fn remove_own_routes(&self) -> Result<(), DataplaneError> {
-        let (_, there) = self.routes.there().await?;
-        let held = self.held_own_routes(there);
-        self.routes.change_own(&held, &OwnRoutes::new()).await
+    /// Removes all host routes.
+    pub(crate) async fn remove_host_routes(&self) -> Result<(), DataplaneError> {
+        let (_, installed) = self.routes.list().await?;
+        let installed = self.owned_host_routes(installed);
+        self.routes.change_host_routes(&installed, &HostRoutes::new()).await
     }
 
-    fn held_own_routes(&self, mut held: OwnRoutes) -> OwnRoutes {
+    fn owned_host_routes(&self, mut installed: HostRoutes) -> HostRoutes {
         let ports = self.access.values().filter_map(|name| Links::index(name).ok());
         let ports: BTreeSet<u32> = ports.collect();
-        // One to a subscriber on a port that is none any more would go before the route to its pool.
+        // Include routes on interfaces that are not ports now: they would shadow the pool route.
         let groups = lock(&self.groups);
         let is_subscriber = |address: Ipv4Addr| {
             groups.values().flat_map(|group| &group.pools).any(|pool| contains(pool, address))
         };
-        held.retain(|address, route| ports.contains(&route.interface) || is_subscriber(*address));
-        held
+        installed
+            .retain(|address, route| ports.contains(&route.interface) || is_subscriber(*address));
+        installed
     }
 }
 
-/// Returns what PPPoE leaves of the MTU of a port.
-fn room(link: u16, vlans: Vlans) -> u16 {
-    let tag = if vlans.inner == 0 { 0 } else { TAG_OCTETS };
-    link.saturating_sub(PPPOE_OCTETS + tag)
+/// Returns the largest PPPoE payload for a port MTU.
+fn pppoe_mtu(link: u16, vlans: Vlans) -> u16 {
+    let tag = if vlans.inner == 0 { 0 } else { TAG_BYTES };
+    link.saturating_sub(PPPOE_BYTES + tag)
 }
 
 #[cfg(test)]
@@ -103,8 +105,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_inner_tag_takes_its_room_from_the_port() {
-        assert_eq!(room(1508, Vlans { outer: 100, inner: 0 }), 1500);
-        assert_eq!(room(1508, Vlans { outer: 100, inner: 200 }), 1496);
+    fn an_inner_tag_reduces_the_mtu() {
+        assert_eq!(pppoe_mtu(1508, Vlans { outer: 100, inner: 0 }), 1500);
+        assert_eq!(pppoe_mtu(1508, Vlans { outer: 100, inner: 200 }), 1496);
     }
 }

@@ -1,10 +1,11 @@
-//! Interfaces that go away and come back, and links that join or leave a bond.
+//! Interface hotplug: detects recreated interfaces and bond membership changes, and reattaches the programs.
 
-use crate::ebpf::loader::free_others;
+use crate::ebpf::loader::detach_from_non_ports;
 use crate::error::DataplaneError;
-use crate::interfaces::devices::{Devices, Heard};
-use crate::interfaces::rps::{is_card, spread_first_queue};
-use crate::kernel::{Kernel, hear, hook, open_shaper};
+use crate::interfaces::devices::{Devices, IngressDevice};
+use crate::interfaces::rps::{is_nic, spread_first_queue};
+use crate::kernel::Kernel;
+use crate::kernel::attach::{attach_tc_programs, attach_xdp_programs, open_shaper};
 use crate::sys::mutex::lock;
 use crate::sys::rtnl::failed;
 use futures::StreamExt as _;
@@ -16,20 +17,20 @@ use rtnetlink::{MulticastGroup, new_multicast_connection};
 use std::collections::BTreeSet;
 use tracing::{info, warn};
 
-/// How the devices differ from those that the programs are attached to.
+/// Difference between the current devices and those that the programs are attached to.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum LinkNews {
-    /// Not at all.
-    Nothing,
-    /// A bond sends by another of its links.
-    Moved,
-    /// A bond has other links.
-    Links,
-    /// These interfaces were made anew: nothing is attached to them.
-    Anew(Vec<String>),
+pub enum LinkChange {
+    /// No change.
+    Unchanged,
+    /// A bond has switched its active member.
+    ActiveMember,
+    /// A bond has gained or lost members.
+    Members,
+    /// These interfaces were recreated and have no programs attached.
+    Recreated(Vec<String>),
 }
 
-/// The kernel's word that some interface has changed, in the network namespace that it was opened in.
+/// Netlink notifications of interface changes in the network namespace where it was opened.
 pub struct LinkEvents {
     messages: UnboundedReceiver<(NetlinkMessage<RouteNetlinkMessage>, SocketAddr)>,
     task: tokio::task::JoinHandle<()>,
@@ -48,11 +49,11 @@ impl LinkEvents {
     /// [`DataplaneError::Netlink`].
     pub fn open() -> Result<Self, DataplaneError> {
         let (connection, _, messages) = new_multicast_connection(&[MulticastGroup::Link])
-            .map_err(|e| failed("listen for changes of interfaces".to_owned(), &e))?;
+            .map_err(|e| failed("subscribe to interface changes".to_owned(), &e))?;
         Ok(Self { messages, task: tokio::spawn(connection) })
     }
 
-    /// Waits for the next change; those that have come by then count as one. Returns whether there will be more.
+    /// Waits for the next change and coalesces any that are queued. Returns false once the socket is closed.
     pub async fn next(&mut self) -> bool {
         let mut next = self.messages.next().await;
         while next.is_some() {
@@ -66,64 +67,74 @@ impl LinkEvents {
 }
 
 impl Kernel {
-    /// Compares the devices that are there with those that the programs are attached to.
-    pub(crate) async fn link_news(&self) -> Result<LinkNews, DataplaneError> {
-        let there = self.interfaces.there().await?;
-        let found = Devices::of(&self.cfg.access, self.cfg.core.as_deref(), &there);
+    /// Compares the current devices with those that the programs are attached to.
+    pub(crate) async fn link_change(&self) -> Result<LinkChange, DataplaneError> {
+        let present = self.interfaces.list().await?;
+        let found = Devices::of(&self.cfg.access, self.cfg.core.as_deref(), &present);
         let mut devices = lock(&self.devices);
-        // The next one of that name is another, even if it gets the same number.
-        devices.interfaces.retain(|_, index| there.iter().any(|link| link.index == *index));
-        devices.heard.retain(|index, _| there.iter().any(|link| link.index == *index));
+        // Forget deleted devices: one recreated under the same name is new even if it reuses the ifindex.
+        devices.interfaces.retain(|_, index| present.iter().any(|link| link.index == *index));
+        devices.ingress.retain(|index, _| present.iter().any(|link| link.index == *index));
         let found = found?;
-        let anew = anew(&devices, &found);
-        Ok(if !anew.is_empty() {
-            LinkNews::Anew(anew.into_iter().collect())
-        } else if devices.heard != found.heard {
-            LinkNews::Links
+        let recreated = recreated(&devices, &found);
+        Ok(if !recreated.is_empty() {
+            LinkChange::Recreated(recreated.into_iter().collect())
+        } else if devices.ingress != found.ingress {
+            LinkChange::Members
         } else if devices.active != found.active {
-            LinkNews::Moved
+            LinkChange::ActiveMember
         } else {
-            LinkNews::Nothing
+            LinkChange::Unchanged
         })
     }
 
-    /// Attaches the programs to the devices that are there now. Routes and classes are for the reconciler.
+    /// Attaches the programs to the current devices. The reconciler restores routes and classes.
     pub(crate) async fn attach_links(&self) -> Result<(), DataplaneError> {
         let _working = self.work.lock().await;
-        let there = self.interfaces.there().await?;
-        let devices = Devices::of(&self.cfg.access, self.cfg.core.as_deref(), &there)?;
-        let anew = anew(&lock(&self.devices), &devices);
-        hook(&self.cfg, &mut lock(&self.programs), &self.links, (&there, &devices), &anew)?;
-        if !anew.is_empty() {
+        let present = self.interfaces.list().await?;
+        let devices = Devices::of(&self.cfg.access, self.cfg.core.as_deref(), &present)?;
+        let recreated = recreated(&lock(&self.devices), &devices);
+        attach_tc_programs(
+            &self.cfg,
+            &mut lock(&self.programs),
+            &self.links,
+            &present,
+            &devices,
+            &recreated,
+        )?;
+        if !recreated.is_empty() {
             open_shaper(&self.cfg).await?;
         }
-        free_others(&devices, &there);
-        self.change().forget_ports(&self.cfg.access, &devices)?;
+        detach_from_non_ports(&devices, &present);
+        self.maps_mut().prune_ports(&self.cfg.access, &devices)?;
         *lock(&self.devices) = devices.clone();
         let groups: Vec<_> = lock(&self.groups).values().cloned().collect();
         for group in groups {
             self.write_ports(self.slot(group.id)?, &group.ports)?;
         }
-        *lock(&self.ways) = hear(&self.cfg, &mut lock(&self.programs), &devices)?;
-        self.open_fast().await
+        *lock(&self.fast_ports) =
+            attach_xdp_programs(&self.cfg, &mut lock(&self.programs), &devices)?;
+        self.update_fast_path().await
     }
 
-    pub(crate) fn spread_reception(&self) {
+    pub(crate) fn enable_rps(&self) {
         let devices = lock(&self.devices).clone();
-        for Heard { name, .. } in devices.heard.values().filter(|heard| is_card(&heard.name)) {
+        for IngressDevice { name, .. } in
+            devices.ingress.values().filter(|ingress| is_nic(&ingress.name))
+        {
             match spread_first_queue(name) {
-                Ok(true) => info!(interface = name, "all processors take part in what it receives"),
+                Ok(true) => info!(interface = name, "enabled RPS across all CPUs"),
                 Ok(false) => {}
                 Err(error) => {
-                    warn!(interface = name, %error, "one processor has all the work of PPPoE");
+                    warn!(interface = name, %error, "cannot enable RPS; one CPU will handle all PPPoE traffic");
                 }
             }
         }
     }
 }
 
-/// The interfaces that have another number than they had.
-fn anew(old: &Devices, new: &Devices) -> BTreeSet<String> {
+/// Returns the interfaces whose ifindex has changed.
+fn recreated(old: &Devices, new: &Devices) -> BTreeSet<String> {
     let is_new = |(name, index): &(&String, &u32)| old.interfaces.get(*name) != Some(*index);
     new.interfaces.iter().filter(is_new).map(|(name, _)| name.clone()).collect()
 }

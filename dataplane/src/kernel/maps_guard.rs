@@ -1,17 +1,19 @@
+//! Write access to the eBPF maps that keeps the flow cache consistent.
+
 use crate::ebpf::loader::Maps;
 use std::ops::{Deref, DerefMut};
 use std::sync::MutexGuard;
 
-/// The maps while they are changed. Dropping it has the programs look up anew what they have noted of flows.
-pub(crate) struct Changing<'a>(MutexGuard<'a, Maps>);
+/// Write guard for the maps. Dropping it invalidates the flow cache.
+pub(crate) struct MapsGuard<'a>(MutexGuard<'a, Maps>);
 
-impl<'a> Changing<'a> {
+impl<'a> MapsGuard<'a> {
     pub(super) fn of(maps: MutexGuard<'a, Maps>) -> Self {
         Self(maps)
     }
 }
 
-impl Deref for Changing<'_> {
+impl Deref for MapsGuard<'_> {
     type Target = Maps;
 
     fn deref(&self) -> &Maps {
@@ -19,14 +21,14 @@ impl Deref for Changing<'_> {
     }
 }
 
-impl DerefMut for Changing<'_> {
+impl DerefMut for MapsGuard<'_> {
     fn deref_mut(&mut self) -> &mut Maps {
         &mut self.0
     }
 }
 
-impl Drop for Changing<'_> {
+impl Drop for MapsGuard<'_> {
     fn drop(&mut self) {
-        self.0.forget_flows();
+        self.0.invalidate_flow_cache();
     }
 }

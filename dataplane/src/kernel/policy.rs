@@ -1,9 +1,9 @@
-//! Bans in the kernel's table, and the sources that the kernel saw and nobody knows.
+//! Bans and unknown IPoE sources in the eBPF maps.
 
 use crate::config::Drift;
 use crate::diff::Difference;
 use crate::ebpf::abi::UpKey;
-use crate::ebpf::map::absent_is_fine;
+use crate::ebpf::map::ignore_missing;
 use crate::ebpf::map::map_error;
 use crate::error::DataplaneError;
 use crate::kernel::Kernel;
@@ -17,20 +17,20 @@ use std::net::Ipv4Addr;
 const BAN_ALL: u32 = 0x01;
 const BAN_ICMP: u32 = 0x02;
 
-/// A source of IPoE packets that belongs to no session where it was heard.
+/// A source of IPoE packets that matches no session.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct UnknownSource {
     /// Its source address.
     pub address: Ipv4Addr,
-    /// Where it was heard.
+    /// The port, VLANs and MAC address that it was seen on.
     pub attachment: Attachment,
 }
 
-/// Networks and the scopes that the kernel finds with them.
+/// Banned networks with their scope bits.
 pub(crate) type BanTable = BTreeMap<Ipv4Net, u32>;
 
-/// Returns the table of these bans. The kernel finds only the most specific network of an address, so
-/// each bears the scopes of those around it.
+/// Builds the ban table. A lookup returns only the longest match, so each network inherits the scopes of those that
+/// cover it.
 pub(crate) fn table(bans: &[Ban]) -> BanTable {
     let mut table = BanTable::new();
     for ban in bans {
@@ -39,14 +39,14 @@ pub(crate) fn table(bans: &[Ban]) -> BanTable {
             BanScope::Icmp => BAN_ICMP,
         };
     }
-    // In this order a network comes after all that cover it, and before all that it does not.
-    let mut around: Vec<(Ipv4Net, u32)> = Vec::new();
+    // Sorted order is a pre-order walk of the prefix tree, so a stack holds the covering networks.
+    let mut covering: Vec<(Ipv4Net, u32)> = Vec::new();
     for (network, scopes) in &mut table {
-        while around.last().is_some_and(|(outer, _)| !outer.covers(*network)) {
-            around.pop();
+        while covering.last().is_some_and(|(outer, _)| !outer.covers(*network)) {
+            covering.pop();
         }
-        *scopes |= around.last().map_or(0, |(_, scopes)| *scopes);
-        around.push((*network, *scopes));
+        *scopes |= covering.last().map_or(0, |(_, scopes)| *scopes);
+        covering.push((*network, *scopes));
     }
     table
 }
@@ -68,10 +68,10 @@ fn network_of(key: &Key<[u8; 4]>) -> Option<Ipv4Net> {
 }
 
 impl Kernel {
-    /// Makes the kernel's table that of these bans and returns what differed.
+    /// Replaces the bans in the kernel and returns the drift.
     pub(crate) fn set_bans(&self, bans: &[Ban]) -> Result<Drift, DataplaneError> {
         let wanted = table(bans);
-        let mut maps = self.change();
+        let mut maps = self.maps_mut();
         let mut actual = BanTable::new();
         let mut foreign = Vec::new();
         for item in maps.bans.iter() {
@@ -87,12 +87,12 @@ impl Kernel {
         let mut drift = Drift::default();
         difference.count(&mut drift);
         drift.stale += u64::try_from(foreign.len()).unwrap_or(u64::MAX);
-        // First what goes, so that there is room for what comes.
+        // Delete first to make room.
         let stale = difference.stale.iter().map(|network| trie_key(*network));
         for key in foreign.into_iter().chain(stale) {
-            absent_is_fine(maps.bans.remove(&key)).map_err(map_error("bans"))?;
+            ignore_missing(maps.bans.remove(&key)).map_err(map_error("bans"))?;
         }
-        // Before the first one: what is there holds, even if the table has no room for all.
+        // Set the flag before inserting, so that bans apply even if the map fills up halfway.
         let any = u32::from(!wanted.is_empty());
         maps.has_bans.set(0, any, 0).map_err(map_error("has_bans"))?;
         for (network, scopes, _) in &difference.wrong {
@@ -101,7 +101,7 @@ impl Kernel {
         Ok(drift)
     }
 
-    /// Takes the sources that were heard on the ports of a group since the last time.
+    /// Drains the unknown sources seen on a group's ports.
     pub(crate) fn take_unknown(
         &self,
         group: GroupId,
@@ -109,12 +109,12 @@ impl Kernel {
         let ports = lock(&self.groups).get(&group).map(|g| g.ports.clone()).unwrap_or_default();
         let ours = |port: u16| ports.contains(&PortId(port));
         let mut maps = lock(&self.maps);
-        // The kernel may add while this reads: a source that is missed now is there the next time.
+        // The kernel may insert concurrently; a source missed now is returned by the next call.
         let keys: Vec<UpKey> =
             maps.unknown.keys().filter_map(Result::ok).filter(|key| ours(key.port)).collect();
         let mut sources = Vec::with_capacity(keys.len());
         for key in keys {
-            absent_is_fine(maps.unknown.remove(&key)).map_err(map_error("unknown_sources"))?;
+            ignore_missing(maps.unknown.remove(&key)).map_err(map_error("unknown_sources"))?;
             sources.push(UnknownSource {
                 address: key.address.into(),
                 attachment: Attachment {
@@ -142,7 +142,7 @@ mod tests {
     }
 
     #[test]
-    fn a_network_bears_the_scopes_of_those_around_it_and_of_no_others() {
+    fn a_network_inherits_the_scopes_of_covering_networks_only() {
         let bans = [
             ban("10.1.2.3", BanScope::Icmp),
             ban("10.0.0.0/8", BanScope::All),
@@ -168,7 +168,7 @@ mod tests {
     }
 
     #[test]
-    fn lifting_a_ban_leaves_to_the_inner_networks_what_is_their_own() {
+    fn lifting_an_outer_ban_keeps_the_inner_scopes() {
         let both = [ban("10.0.0.0/8", BanScope::All), ban("10.1.2.3", BanScope::Icmp)];
         let (before, after) = (table(&both), table(&both[1..]));
         assert_eq!(after.values().copied().collect::<Vec<_>>(), [BAN_ICMP]);
@@ -176,7 +176,7 @@ mod tests {
     }
 
     #[test]
-    fn a_key_that_is_no_network_is_found_out() {
+    fn a_key_with_host_bits_is_rejected() {
         let network = "192.0.2.0/24".parse().unwrap();
         assert_eq!(network_of(&trie_key(network)), Some(network));
         assert_eq!(network_of(&Key::new(24, [192, 0, 2, 1])), None);

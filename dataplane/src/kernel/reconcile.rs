@@ -1,29 +1,31 @@
+//! Reconciliation: compares the kernel with the desired state and repairs the drift.
+
 use crate::config::{Drift, SessionEntry};
 use crate::diff::Difference;
 use crate::ebpf::abi::{self, DownValue, UpKey, UpValue};
-use crate::ebpf::map::absent_is_fine;
+use crate::ebpf::map::ignore_missing;
 use crate::ebpf::map::map_error;
-use crate::ebpf::prefixes::{self, Holders};
+use crate::ebpf::prefixes::{self, PrefixMap};
 use crate::error::DataplaneError;
 use crate::kernel::Kernel;
 use crate::qos::{self, Class, ClassKey, Htb};
 use crate::routing::pools::Via;
 use crate::session_table::Changes;
-use crate::session_table::Placed;
+use crate::session_table::IndexedSession;
 use crate::sys::mutex::lock;
 use model::Ipv6Net;
 use std::collections::{BTreeMap, BTreeSet};
 use tracing::warn;
 
-/// What the maps should hold, or do hold.
+/// Desired or actual contents of the session maps.
 #[derive(Debug, Default)]
 struct Entries {
     up: BTreeMap<UpKey, UpValue>,
     down: BTreeMap<[u8; 4], DownValue>,
-    networks6: Holders,
+    networks6: PrefixMap,
 }
 
-/// How the maps differ from what they should hold.
+/// Differences between the actual and desired session maps.
 #[derive(Debug)]
 struct Differences {
     up: Difference<UpKey, UpValue>,
@@ -31,8 +33,8 @@ struct Differences {
     networks6: Difference<Ipv6Net, [u8; 4]>,
 }
 
-/// Compares programs, maps, operators' rules, classes, routes and guarded networks with `desired` and repairs what differs. The order
-/// is that of `apply`: close, translate and shape, open.
+/// Compares programs, maps, nftables rules, classes, routes and NAT networks with `desired` and repairs them. As in
+/// `apply`, stale map entries are removed first and new ones written last.
 pub(crate) async fn run(
     kernel: &Kernel,
     desired: &[SessionEntry],
@@ -42,10 +44,10 @@ pub(crate) async fn run(
     }
     let steps = {
         let mut table = lock(&kernel.table);
-        let plan = Changes::towards(&table, desired);
-        kernel.place(&mut table, &plan.changes)?
+        let plan = Changes::diff_to(&table, desired);
+        kernel.update_table(&mut table, &plan.changes)?
     };
-    let placed: Vec<Placed> = lock(&kernel.table).iter().copied().collect();
+    let placed: Vec<IndexedSession> = lock(&kernel.table).iter().copied().collect();
 
     let (wanted, actual) = (wanted_entries(kernel, &placed)?, actual_entries(kernel)?);
     let differences = Differences {
@@ -63,19 +65,19 @@ pub(crate) async fn run(
     repair_queues(kernel, &mut drift).await?;
     repair_routes(kernel, &mut drift).await?;
     if let Err(error) = kernel.repair_ipv6(&mut drift).await {
-        warn!(%error, "the kernel did not take IPv6 networks");
+        warn!(%error, "cannot install IPv6 networks");
     }
-    drift = drift.plus(kernel.guard()?);
+    drift = drift.plus(kernel.sync_nat_networks()?);
     write_wrong(kernel, &differences)?;
-    kernel.end_former_flows(&steps);
+    kernel.delete_stale_flows(&steps);
     Ok(drift)
 }
 
-fn wanted_entries(kernel: &Kernel, placed: &[Placed]) -> Result<Entries, DataplaneError> {
-    let ways = lock(&kernel.ways).clone();
+fn wanted_entries(kernel: &Kernel, placed: &[IndexedSession]) -> Result<Entries, DataplaneError> {
+    let fast_ports = lock(&kernel.fast_ports).clone();
     let mut entries = Entries::default();
     for p in placed {
-        let r = abi::records(p, kernel.slot(p.entry.group)?, kernel.cfg.shaper, &ways);
+        let r = abi::records(p, kernel.slot(p.entry.group)?, kernel.cfg.shaper, &fast_ports);
         entries.up.insert(r.up_key, r.up);
         entries.down.insert(r.down_key, r.down);
         entries.networks6.extend(prefixes::of(&p.entry));
@@ -88,29 +90,29 @@ fn actual_entries(kernel: &Kernel) -> Result<Entries, DataplaneError> {
     Ok(Entries {
         up: maps.up.iter().collect::<Result<_, _>>().map_err(map_error("sessions_up"))?,
         down: maps.down.iter().collect::<Result<_, _>>().map_err(map_error("sessions_down"))?,
-        networks6: prefixes::held(&maps)?,
+        networks6: prefixes::installed(&maps)?,
     })
 }
 
 fn remove_stale(kernel: &Kernel, differences: &Differences) -> Result<(), DataplaneError> {
     let Differences { up, down, networks6 } = differences;
-    let mut maps = kernel.change();
+    let mut maps = kernel.maps_mut();
     for net in &networks6.stale {
         prefixes::remove(&mut maps, *net)?;
     }
     for key in &up.stale {
-        absent_is_fine(maps.up.remove(key)).map_err(map_error("sessions_up"))?;
+        ignore_missing(maps.up.remove(key)).map_err(map_error("sessions_up"))?;
     }
     for key in &down.stale {
-        absent_is_fine(maps.down.remove(key)).map_err(map_error("sessions_down"))?;
+        ignore_missing(maps.down.remove(key)).map_err(map_error("sessions_down"))?;
     }
     Ok(())
 }
 
-/// Writes what is missing or wrong.
+/// Writes missing and changed entries.
 fn write_wrong(kernel: &Kernel, differences: &Differences) -> Result<(), DataplaneError> {
     let Differences { up, down, networks6 } = differences;
-    let mut maps = kernel.change();
+    let mut maps = kernel.maps_mut();
     for (key, value, _) in &down.wrong {
         maps.down.insert(key, value, 0).map_err(map_error("sessions_down"))?;
     }
@@ -123,13 +125,13 @@ fn write_wrong(kernel: &Kernel, differences: &Differences) -> Result<(), Datapla
     Ok(())
 }
 
-/// Compares nftables: the node's own rules and the operators'.
+/// Repairs the built-in and the firewall table.
 pub(crate) async fn repair_rules(kernel: &Kernel, drift: &mut Drift) -> Result<(), DataplaneError> {
     kernel.repair_own_rules(drift).await?;
     kernel.repair_firewall(drift).await
 }
 
-/// Compares the programs on the interfaces, and the queues and classes of HTB.
+/// Repairs the attached programs, qdiscs and HTB classes.
 pub(crate) async fn repair_queues(
     kernel: &Kernel,
     drift: &mut Drift,
@@ -156,24 +158,24 @@ pub(crate) async fn repair_queues(
     Htb::run(&script).await
 }
 
-/// Compares the gateways' addresses, the routes to pools and those to single subscribers.
+/// Repairs gateway addresses, pool routes and host routes.
 pub(crate) async fn repair_routes(
     kernel: &Kernel,
     drift: &mut Drift,
 ) -> Result<(), DataplaneError> {
     let groups: Vec<_> = lock(&kernel.groups).values().cloned().collect();
     let addresses = kernel.routes.addresses().await?;
-    let (there, own) = kernel.routes.there().await?;
+    let (installed, hosts) = kernel.routes.list().await?;
     for group in &groups {
         let vias = kernel.vias(group)?;
-        let places = vias.iter().flat_map(Via::places);
-        let missing = places.filter(|place| !there.contains(place)).count()
+        let route_keys = vias.iter().flat_map(Via::route_keys);
+        let missing = route_keys.filter(|key| !installed.contains(key)).count()
             + group.gateways.iter().filter(|gateway| !addresses.contains(gateway)).count();
         if missing > 0 {
             drift.missing += u64::try_from(missing).unwrap_or(u64::MAX);
             kernel.routes.put(group, &vias).await?;
         }
     }
-    *drift = drift.plus(kernel.repair_own_routes(own).await);
-    kernel.open_fast().await
+    *drift = drift.plus(kernel.repair_host_routes(hosts).await);
+    kernel.update_fast_path().await
 }

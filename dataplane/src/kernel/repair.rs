@@ -1,24 +1,25 @@
-//! Puts back what others have taken, without a look at all that there is.
+//! Drift repair: restores routes, nftables rules and qdiscs that another program deleted, without a full
+//! reconciliation.
 
 use crate::config::Drift;
 use crate::error::DataplaneError;
 use crate::kernel::Kernel;
 use crate::kernel::reconcile;
-use crate::sys::monitor::{Monitor, Taken};
+use crate::sys::monitor::{ExternalChanges, Monitor};
 use crate::{Dataplane, Inner};
 
-/// What was put back, by kind.
+/// Repaired objects, by kind.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Mended {
+pub struct Repaired {
     /// Addresses and routes.
     pub routes: Drift,
-    /// Rules and port blocks of nftables.
+    /// nftables rules.
     pub rules: Drift,
-    /// Queues, classes and programs of interfaces.
+    /// Qdiscs, classes and attached programs.
     pub queues: Drift,
 }
 
-impl Mended {
+impl Repaired {
     /// Returns the sums.
     #[must_use]
     pub fn total(&self) -> Drift {
@@ -27,7 +28,7 @@ impl Mended {
 }
 
 impl Dataplane {
-    /// Follows what others take from the data plane; `None` where there is no kernel to take it from.
+    /// Opens a monitor for external changes to the data plane, or returns `None` if it is simulated.
     ///
     /// # Errors
     /// [`DataplaneError::Netlink`].
@@ -37,33 +38,33 @@ impl Dataplane {
         Monitor::open_all(interfaces, kernel.nft.tables()).map(Some)
     }
 
-    /// Puts back what is missing of the kinds that were taken, and returns what that was. Sessions are not compared:
+    /// Repairs the kinds of objects that were changed and returns the drift. Sessions are not compared;
     /// [`reconcile`](Self::reconcile) does that.
     ///
     /// # Errors
-    /// [`DataplaneError`], after everything was tried.
-    pub async fn mend(&self, taken: &Taken) -> Result<Mended, DataplaneError> {
+    /// [`DataplaneError`], after all repairs were attempted.
+    pub async fn repair(&self, changes: &ExternalChanges) -> Result<Repaired, DataplaneError> {
         match &self.inner {
-            Inner::Kernel(kernel) => kernel.mend(taken).await,
-            Inner::Simulated(_) => Ok(Mended::default()),
+            Inner::Kernel(kernel) => kernel.repair(changes).await,
+            Inner::Simulated(_) => Ok(Repaired::default()),
         }
     }
 }
 
 impl Kernel {
-    async fn mend(&self, taken: &Taken) -> Result<Mended, DataplaneError> {
+    async fn repair(&self, changes: &ExternalChanges) -> Result<Repaired, DataplaneError> {
         let _working = self.work.lock().await;
-        let (mut mended, mut done) = (Mended::default(), Ok(()));
-        if taken.queues {
-            done = done.and(reconcile::repair_queues(self, &mut mended.queues).await);
+        let (mut repaired, mut done) = (Repaired::default(), Ok(()));
+        if changes.queues {
+            done = done.and(reconcile::repair_queues(self, &mut repaired.queues).await);
         }
-        if taken.routes {
-            done = done.and(reconcile::repair_routes(self, &mut mended.routes).await);
-            done = done.and(self.repair_ipv6(&mut mended.routes).await);
+        if changes.routes {
+            done = done.and(reconcile::repair_routes(self, &mut repaired.routes).await);
+            done = done.and(self.repair_ipv6(&mut repaired.routes).await);
         }
-        if taken.rules {
-            done = done.and(reconcile::repair_rules(self, &mut mended.rules).await);
+        if changes.rules {
+            done = done.and(reconcile::repair_rules(self, &mut repaired.rules).await);
         }
-        done.map(|()| mended)
+        done.map(|()| repaired)
     }
 }

@@ -10,15 +10,15 @@ use std::collections::BTreeSet;
 use std::net::Ipv6Addr;
 
 impl Kernel {
-    /// Brings addresses and routes of a group from `old` to `new`.
+    /// Updates a group's IPv6 addresses and routes from `old` to `new`.
     pub(crate) async fn change_ipv6(
         &self,
         old: &[Ipv6Route],
         new: &[Ipv6Route],
     ) -> Result<(), DataplaneError> {
-        let place = |route: &Ipv6Route| (route.network, route.port);
-        let kept: BTreeSet<(Ipv6Net, PortId)> = new.iter().map(place).collect();
-        for route in old.iter().filter(|route| !kept.contains(&place(route))) {
+        let key = |route: &Ipv6Route| (route.network, route.port);
+        let kept: BTreeSet<(Ipv6Net, PortId)> = new.iter().map(key).collect();
+        for route in old.iter().filter(|route| !kept.contains(&key(route))) {
             self.routes.remove_ipv6(route.network, self.interface_of(route)?).await?;
         }
         let routers = |routes: &[Ipv6Route]| -> BTreeSet<Ipv6Addr> {
@@ -28,7 +28,7 @@ impl Kernel {
             self.routes.remove_router(*router).await?;
         }
         if !new.is_empty() {
-            setup::open_ipv6(self.access.values().map(String::as_str))?;
+            setup::enable_ipv6(self.access.values().map(String::as_str))?;
         }
         for route in new {
             self.routes.put_ipv6(route, self.interface_of(route)?).await?;
@@ -36,17 +36,17 @@ impl Kernel {
         Ok(())
     }
 
-    /// Puts routes back that somebody has removed.
+    /// Restores deleted IPv6 pool routes.
     pub(crate) async fn repair_ipv6(&self, drift: &mut Drift) -> Result<(), DataplaneError> {
         let groups = lock(&self.groups).clone();
         let routes: Vec<&Ipv6Route> = groups.values().flat_map(|group| &group.ipv6).collect();
         if routes.is_empty() {
             return Ok(());
         }
-        let there = self.routes.there_ipv6().await?;
+        let installed = self.routes.list_ipv6().await?;
         for route in routes {
             let interface = self.interface_of(route)?;
-            if !there.contains(&(route.network, interface)) {
+            if !installed.contains(&(route.network, interface)) {
                 drift.missing += 1;
                 self.routes.put_ipv6(route, interface).await?;
             }

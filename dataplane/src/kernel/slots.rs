@@ -1,4 +1,4 @@
-//! Each group has a slot in the maps; its number is in the kernel and outlives the daemon.
+//! Group slots: each group's index in the eBPF maps. The assignment is stored in the kernel and survives restarts.
 
 use crate::ebpf::abi::GROUPS_MAX;
 use crate::ebpf::loader::Maps;
@@ -7,7 +7,7 @@ use crate::error::DataplaneError;
 use model::GroupId;
 use std::collections::BTreeMap;
 
-/// Returns the slots of the groups that a former process put.
+/// Reads the slots that a previous process assigned.
 pub(super) fn restore_slots(maps: &Maps) -> Result<BTreeMap<GroupId, u8>, DataplaneError> {
     let mut slots = BTreeMap::new();
     for slot in 0..u8::try_from(GROUPS_MAX).unwrap_or(u8::MAX) {
@@ -40,7 +40,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn groups_take_the_lowest_free_slot_and_no_more_than_there_are() {
+    fn groups_take_the_lowest_free_slot_until_none_is_left() {
         let mut slots = BTreeMap::from([(GroupId(1), 0), (GroupId(2), 2)]);
         assert_eq!(slot_of(&mut slots, GroupId(3)).unwrap(), 1);
         assert_eq!(slot_of(&mut slots, GroupId(2)).unwrap(), 2);

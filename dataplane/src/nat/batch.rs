@@ -1,6 +1,6 @@
-//! Many entries of a hash map by one system call: `BPF_MAP_LOOKUP_BATCH`, Linux 5.6.
+//! Batch reads of the mapping table with `BPF_MAP_LOOKUP_BATCH` (Linux 5.6).
 
-use crate::ebpf::abi::{EndKey, MappingValue};
+use crate::ebpf::abi::{EndpointKey, MappingValue};
 use aya::Pod;
 use aya::maps::MapData;
 use std::io;
@@ -22,34 +22,34 @@ struct Attributes {
     flags: u64,
 }
 
-/// An entry: outside end, and what is known of it.
-pub(super) type Entry = (EndKey, MappingValue);
+/// An outside endpoint and its mapping.
+pub(super) type Entry = (EndpointKey, MappingValue);
 
 fn address<T>(at: *const T) -> u64 {
     u64::try_from(at.expose_provenance()).unwrap_or_default()
 }
 
-/// Reads about `most` entries from a place on; returns them and the next place, `None` after the last one.
+/// Reads up to `limit` entries from cursor `at`. Returns them and the next cursor, or `None` at the end.
 pub(super) fn lookup(
     map: &MapData,
     at: Option<u32>,
-    most: usize,
+    limit: usize,
 ) -> io::Result<(Vec<Entry>, Option<u32>)> {
-    let mut keys = vec![EndKey::default(); most];
-    let mut values = vec![MappingValue::default(); most];
+    let mut keys = vec![EndpointKey::default(); limit];
+    let mut values = vec![MappingValue::default(); limit];
     let (from, mut next) = (at.unwrap_or_default(), 0_u32);
     let mut attributes = Attributes {
         in_batch: at.map_or(0, |_| address(&raw const from)),
         out_batch: address(&raw mut next),
         keys: address(keys.as_mut_ptr()),
         values: address(values.as_mut_ptr()),
-        count: u32::try_from(most).map_err(io::Error::other)?,
+        count: u32::try_from(limit).map_err(io::Error::other)?,
         map_fd: u32::try_from(map.fd().as_fd().as_raw_fd()).map_err(io::Error::other)?,
         elem_flags: 0,
         flags: 0,
     };
-    // SAFETY: the addresses are those of locals that outlive the call. Both vectors have room for `count` entries of the sizes
-    // that the map has (`abi.rs` checks them), and the place of a hash map has four octets.
+    // SAFETY: all pointers refer to locals that outlive the call. Both vectors hold `count` entries of the map's key
+    // and value sizes (asserted in `abi.rs`), and a hash map cursor is four bytes.
     let done = unsafe {
         libc::syscall(
             libc::SYS_bpf,
@@ -67,14 +67,13 @@ pub(super) fn lookup(
     } else {
         false
     };
-    let count = usize::try_from(attributes.count).unwrap_or(0).min(most);
+    let count = usize::try_from(attributes.count).unwrap_or(0).min(limit);
     let entries = keys.into_iter().zip(values).take(count).collect();
     Ok((entries, (!is_last).then_some(next)))
 }
 
-/// Reads a record of the programs; `None` if it is too short.
-pub(super) fn read<T: Pod>(octets: &[u8]) -> Option<T> {
-    // SAFETY: there are enough octets, and any octets are a value of a `Pod`.
-    (octets.len() >= size_of::<T>())
-        .then(|| unsafe { octets.as_ptr().cast::<T>().read_unaligned() })
+/// Decodes a ring buffer record, or returns `None` if it is too short.
+pub(super) fn read<T: Pod>(bytes: &[u8]) -> Option<T> {
+    // SAFETY: the length is checked, and any bit pattern is a valid `Pod`.
+    (bytes.len() >= size_of::<T>()).then(|| unsafe { bytes.as_ptr().cast::<T>().read_unaligned() })
 }

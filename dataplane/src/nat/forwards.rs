@@ -1,8 +1,9 @@
-//! Outside ports that operators' rules translate: no subscriber gets them, and what comes to them goes to the stack.
+//! Public ports reserved by the operator's NAT rules, such as port forwards. CGNAT does not assign them, and their
+//! packets go to the stack.
 
-use crate::ebpf::abi::EndKey;
+use crate::ebpf::abi::EndpointKey;
 use crate::ebpf::loader::Maps;
-use crate::ebpf::map::absent_is_fine;
+use crate::ebpf::map::ignore_missing;
 use crate::ebpf::map::map_error;
 use crate::error::DataplaneError;
 use ipnet::Ipv4Net;
@@ -12,43 +13,45 @@ use model::firewall::{
 use std::collections::BTreeSet;
 use std::net::{IpAddr, Ipv4Addr};
 
-/// What has more ports than this is left to whoever was there first, subscribers or the rule; more addresses count as any.
-const EACH_MAX: usize = 256;
+/// Limit per rule. With more ports nothing is reserved and the first user of a port wins; more addresses are treated as
+/// any address.
+const PER_RULE_MAX: usize = 256;
 /// The size of the map.
 const ALL_MAX: usize = 65_536;
 const TCP: u8 = 6;
 const UDP: u8 = 17;
 
-/// The ends, as the programs look for them: an address of 0 is any.
+/// The reserved endpoints, as map keys. Address 0 matches any address.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Forwards {
-    ends: BTreeSet<EndKey>,
-    /// Whether any rule translates: then packets without an entry may be for connection tracking.
+    endpoints: BTreeSet<EndpointKey>,
+    /// Whether any NAT rule exists. If so, packets without a mapping may belong to conntrack.
     any: bool,
 }
 
 impl Forwards {
     pub(crate) fn of(firewall: &Firewall) -> Self {
-        let ends = firewall.nat.iter().flat_map(|rule| ends(firewall, rule));
-        Self { ends: ends.take(ALL_MAX).collect(), any: !firewall.nat.is_empty() }
+        let endpoints = firewall.nat.iter().flat_map(|rule| endpoints(firewall, rule));
+        Self { endpoints: endpoints.take(ALL_MAX).collect(), any: !firewall.nat.is_empty() }
     }
 
-    /// Makes these the ones that the programs know.
+    /// Replaces the contents of the `forwards` map.
     pub(crate) fn put(&self, maps: &mut Maps) -> Result<(), DataplaneError> {
         let failed = || map_error("forwards");
-        let there: Vec<EndKey> = maps.forwards.keys().collect::<Result<_, _>>().map_err(failed())?;
-        for end in there.iter().filter(|end| !self.ends.contains(end)) {
-            absent_is_fine(maps.forwards.remove(end)).map_err(failed())?;
+        let existing: Vec<EndpointKey> =
+            maps.forwards.keys().collect::<Result<_, _>>().map_err(failed())?;
+        for endpoint in existing.iter().filter(|endpoint| !self.endpoints.contains(endpoint)) {
+            ignore_missing(maps.forwards.remove(endpoint)).map_err(failed())?;
         }
-        for end in self.ends.iter().filter(|end| !there.contains(end)) {
-            maps.forwards.insert(end, 1, 0).map_err(failed())?;
+        for endpoint in self.endpoints.iter().filter(|endpoint| !existing.contains(endpoint)) {
+            maps.forwards.insert(endpoint, 1, 0).map_err(failed())?;
         }
         maps.has_nat_rules.set(0, u32::from(self.any), 0).map_err(failed())
     }
 }
 
-/// The outside ends of a rule.
-fn ends(firewall: &Firewall, rule: &NatRule) -> Vec<EndKey> {
+/// Returns the public endpoints that a rule reserves.
+fn endpoints(firewall: &Firewall, rule: &NatRule) -> Vec<EndpointKey> {
     let (addresses, ports) = match rule.translation {
         Translation::Source(IpAddr::V4(outside), Some(range)) => (vec![outside], vec![range]),
         Translation::Destination(IpAddr::V4(_), _) => {
@@ -61,7 +64,7 @@ fn ends(firewall: &Firewall, rule: &NatRule) -> Vec<EndKey> {
         | Translation::Destination(..) => return Vec::new(),
     };
     let ports: Vec<u16> = ports.iter().flat_map(|range| range.first..=range.last).collect();
-    if ports.len() > EACH_MAX {
+    if ports.len() > PER_RULE_MAX {
         return Vec::new();
     }
     let protocols: &[u8] = match rule.traffic.protocol {
@@ -70,7 +73,7 @@ fn ends(firewall: &Firewall, rule: &NatRule) -> Vec<EndKey> {
         Protocol::Any | Protocol::TcpUdp => &[TCP, UDP],
         Protocol::Icmp | Protocol::Icmp6 | Protocol::Esp | Protocol::Ah | Protocol::Gre => &[],
     };
-    let end = |address: Ipv4Addr, port: u16, protocol: u8| EndKey {
+    let endpoint = |address: Ipv4Addr, port: u16, protocol: u8| EndpointKey {
         address: address.octets(),
         port: port.to_be_bytes(),
         protocol,
@@ -78,7 +81,7 @@ fn ends(firewall: &Firewall, rule: &NatRule) -> Vec<EndKey> {
     };
     let with_ports = |address| {
         let with = ports.iter().flat_map(move |port| protocols.iter().map(move |p| (*port, *p)));
-        with.map(move |(port, protocol)| end(address, port, protocol))
+        with.map(move |(port, protocol)| endpoint(address, port, protocol))
     };
     addresses.into_iter().flat_map(with_ports).collect()
 }
@@ -95,9 +98,9 @@ fn addresses_of(firewall: &Firewall, addresses: &Addresses) -> Vec<Ipv4Addr> {
     };
     let v4 = nets.iter().filter_map(|net| if let IpNet::V4(net) = net { Some(net) } else { None });
     let each = |net: &Ipv4Net| u32::from(net.network())..=u32::from(net.broadcast());
-    let all = v4.flat_map(|net| each(net).take(EACH_MAX + 1));
+    let all = v4.flat_map(|net| each(net).take(PER_RULE_MAX + 1));
     let all: Vec<Ipv4Addr> = all.map(Ipv4Addr::from).collect();
-    if all.len() > EACH_MAX { any() } else { all }
+    if all.len() > PER_RULE_MAX { any() } else { all }
 }
 
 fn ports_of(firewall: &Firewall, ports: &Ports) -> Vec<PortRange> {
@@ -118,7 +121,7 @@ mod tests {
     use std::collections::BTreeMap;
 
     #[test]
-    fn only_ports_that_a_rule_names_are_kept_from_subscribers() {
+    fn only_ports_named_in_a_rule_are_reserved() {
         let inside = IpAddr::V4(Ipv4Addr::new(100, 64, 0, 9));
         let forward = Translation::Destination(inside, Some(80));
         let to = |network: Option<&str>, ports| Place {
@@ -168,7 +171,7 @@ mod tests {
                 ..Firewall::default()
             };
             let forwards = Forwards::of(&firewall);
-            assert_eq!((forwards.ends.len(), forwards.any), (want, true), "{what}");
+            assert_eq!((forwards.endpoints.len(), forwards.any), (want, true), "{what}");
         }
         assert_eq!(Forwards::of(&Firewall::default()), Forwards::default());
     }

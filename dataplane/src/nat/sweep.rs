@@ -1,23 +1,23 @@
-//! Clears away entries that are over: the programs take no notice of them, but they take room.
+//! Garbage collection of expired NAT mappings. The eBPF programs ignore them, but they occupy the table.
 
-use super::{Nat, OPEN, PRESSED, PRESSED_LONG, idle_max, tick};
-use crate::ebpf::abi::{EndKey, MappingValue};
+use super::{IDLE_PRESSURE, IDLE_PRESSURE_LONG, Nat, OPEN, idle_max, tick};
+use crate::ebpf::abi::{EndpointKey, MappingValue};
 use crate::error::DataplaneError;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 use tokio::task::JoinHandle;
 
-const PAUSE: Duration = Duration::from_secs(20);
-/// The same while the table is pressed.
-const PAUSE_PRESSED: Duration = Duration::from_secs(2);
-/// With three quarters of `MAPPINGS_MAX` entries the table is pressed: what would make room in a full block does then, whoever's it is, or a few hundred
-/// subscribers who open all their ports would leave the others none.
-const PRESSED_FROM: u64 = (1 << 21) / 4 * 3;
-/// An entry that another node has told may be ahead of its session by this many ticks.
-const AHEAD: u32 = 60;
+const INTERVAL: Duration = Duration::from_secs(20);
+/// Interval between sweeps while the table is under pressure.
+const INTERVAL_UNDER_PRESSURE: Duration = Duration::from_secs(2);
+/// The table is under pressure above three quarters of `MAPPINGS_MAX`. The short timeouts of a full port block then
+/// apply to all mappings; otherwise a few hundred subscribers using all their ports could starve the rest.
+const PRESSURE_THRESHOLD: u64 = (1 << 21) / 4 * 3;
+/// Grace period in ticks for a replicated mapping that arrives before its session.
+const ORPHAN_GRACE: u32 = 60;
 
-/// Sweeps until it is dropped.
+/// Background task that sweeps until dropped.
 #[derive(Debug)]
 pub(crate) struct Sweeper(JoinHandle<()>);
 
@@ -27,26 +27,31 @@ impl Drop for Sweeper {
     }
 }
 
-/// For how many ticks an entry may be silent.
-fn silence_max(protocol: u8, state: u8, is_pressed: bool) -> u32 {
-    let pressed = if state == OPEN { PRESSED_LONG } else { PRESSED };
-    idle_max(protocol, state).min(if is_pressed { pressed } else { u32::MAX })
+/// Returns the effective idle timeout in ticks.
+fn idle_timeout(protocol: u8, state: u8, under_pressure: bool) -> u32 {
+    let shortened = if state == OPEN { IDLE_PRESSURE_LONG } else { IDLE_PRESSURE };
+    idle_max(protocol, state).min(if under_pressure { shortened } else { u32::MAX })
 }
 
 impl Nat {
-    pub(crate) fn sweep_always(self: &Arc<Self>) -> Sweeper {
+    pub(crate) fn spawn_sweeper(self: &Arc<Self>) -> Sweeper {
         let nat = Arc::clone(self);
         Sweeper(tokio::spawn(async move {
             loop {
-                tokio::time::sleep(if nat.is_pressed() { PAUSE_PRESSED } else { PAUSE }).await;
+                tokio::time::sleep(if nat.under_pressure() {
+                    INTERVAL_UNDER_PRESSURE
+                } else {
+                    INTERVAL
+                })
+                .await;
                 if let Err(error) = nat.sweep().await {
-                    tracing::warn!(%error, "mappings that are over stay until the next sweep");
+                    tracing::warn!(%error, "NAT sweep failed; expired mappings stay until the next one");
                 }
             }
         }))
     }
 
-    /// Looks through all entries in slices, between which others get the processor.
+    /// Scans the table in slices, yielding between them.
     pub(crate) async fn sweep(self: &Arc<Self>) -> Result<(), DataplaneError> {
         let (mut at, mut count) = (None, 0);
         loop {
@@ -67,8 +72,8 @@ impl Nat {
         let (slice, next) = self.slice(at)?;
         let (now, mut left) = (tick(), 0);
         for (outside, value) in &slice {
-            if self.is_over(outside, value, now) {
-                self.forget(outside, value)?;
+            if self.is_expired(outside, value, now) {
+                self.remove(outside, value)?;
             } else {
                 left += 1;
             }
@@ -76,15 +81,15 @@ impl Nat {
         Ok((left, next))
     }
 
-    fn is_pressed(&self) -> bool {
-        self.count() > PRESSED_FROM
+    fn under_pressure(&self) -> bool {
+        self.count() > PRESSURE_THRESHOLD
     }
 
-    fn is_over(&self, outside: &EndKey, value: &MappingValue, now: u32) -> bool {
+    fn is_expired(&self, outside: &EndpointKey, value: &MappingValue, now: u32) -> bool {
         let idle = now.saturating_sub(value.seen);
-        // One tick more than the programs allow: they may just take it up again.
-        idle > silence_max(outside.protocol, value.state, self.is_pressed()) + 1
-            || (idle > AHEAD && self.group_of(value).is_none())
+        // Wait one tick longer than the eBPF programs, which may be refreshing the mapping right now.
+        idle > idle_timeout(outside.protocol, value.state, self.under_pressure()) + 1
+            || (idle > ORPHAN_GRACE && self.group_of(value).is_none())
     }
 }
 
@@ -94,8 +99,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_pressed_table_keeps_what_is_in_use() {
-        let of = |protocol, state| [false, true].map(|p| silence_max(protocol, state, p));
+    fn timeouts_shrink_under_pressure() {
+        let of = |protocol, state| [false, true].map(|p| idle_timeout(protocol, state, p));
         assert_eq!(of(TCP, OPEN), [6950, 280]);
         assert_eq!(of(TCP, 0), [225, 10]);
         assert_eq!(of(UDP, OPEN), [280, 280]);

@@ -1,4 +1,5 @@
-//! The flows that the kernel's connection tracking knows: those of the node itself, and those of subscribers while operators' rules need them.
+//! Conntrack access over ctnetlink. The table holds the node's own flows, and subscriber flows only while firewall
+//! rules are configured.
 
 mod cleanup;
 mod flow;
@@ -6,7 +7,7 @@ pub(crate) mod log;
 mod padding;
 mod wire;
 
-pub(crate) use cleanup::Former;
+pub(crate) use cleanup::FlowCleaner;
 pub use flow::Flow;
 
 use crate::error::DataplaneError;
@@ -16,43 +17,43 @@ use nix::sys::socket::{
 };
 use nix::sys::time::TimeVal;
 use nix::unistd::{SysconfVar, sysconf};
-use padding::Ballast;
+use padding::Padding;
 use std::io;
 use std::ops::ControlFlow;
 use std::os::fd::{AsRawFd, OwnedFd};
 use wire::Message;
 
-/// Longest silence of the kernel within an answer.
+/// Receive timeout while reading a reply.
 const ANSWER_TIMEOUT_S: i64 = 2;
-/// Octets that may wait in the socket.
-const RECEIVE_BUFFER_OCTETS: usize = 1 << 20;
+/// Socket receive buffer size.
+const RECEIVE_BUFFER_BYTES: usize = 1 << 20;
 
-/// A page of all flows.
+/// Returns one page of the conntrack table.
 pub(crate) async fn flows(offset: usize, limit: usize) -> Result<Vec<Flow>, DataplaneError> {
     let listed = tokio::task::spawn_blocking(move || flow::page(offset, limit));
     let listed = listed.await.unwrap_or_else(|e| Err(io::Error::other(e)));
     listed.map_err(|e| failed("list the flows", &e))
 }
 
-/// Lists the flows of a family on a socket of its own, read by `parse`, until `take` has enough: closing the socket ends a list that is not
-/// read to its end.
-fn each<T>(
+/// Dumps the flows of an address family, decodes each with `parse`, and passes them to `take` until it breaks. Uses a
+/// separate socket, because closing it is what aborts a dump.
+fn for_each_flow<T>(
     family: u8,
     parse: impl Fn(&[u8]) -> Option<T>,
     mut take: impl FnMut(Vec<T>) -> io::Result<ControlFlow<()>>,
 ) -> io::Result<()> {
     const REQUEST: u32 = 1;
-    let _ballast = Ballast::lay()?;
+    let _padding = Padding::add()?;
     let socket = open_socket()?;
     send(socket.as_raw_fd(), &wire::list(REQUEST, family), MsgFlags::empty())?;
-    let mut buffer = vec![0; list_octets()];
+    let mut buffer = vec![0; dump_buffer_bytes()];
     loop {
         let len = recv(socket.as_raw_fd(), &mut buffer, MsgFlags::empty())?;
         let (mut flows, mut end) = (Vec::new(), None);
         wire::read_as(&buffer[..len], &parse, |_, message| match message {
             Message::Entry(flow) => flows.push(flow),
             Message::Done => end = Some(0),
-            Message::Answer(errno) => end = Some(errno),
+            Message::Status(errno) => end = Some(errno),
             Message::Other => {}
         })
         .map_err(io::Error::other)?;
@@ -65,11 +66,11 @@ fn each<T>(
     }
 }
 
-/// Octets of one read from a list. The kernel fills as much at a time as the reader has taken before, with soft interrupts off; less than a page
-/// may cut a message short.
-fn list_octets() -> usize {
+/// Returns the buffer size for one read of a dump. The kernel fills as much as the previous read took, with softirqs
+/// disabled, so it should be small. Less than a page may truncate a message.
+fn dump_buffer_bytes() -> usize {
     let page = sysconf(SysconfVar::PAGE_SIZE).ok().flatten();
-    page.and_then(|octets| usize::try_from(octets).ok()).unwrap_or(0).clamp(4 << 10, 8 << 10)
+    page.and_then(|bytes| usize::try_from(bytes).ok()).unwrap_or(0).clamp(4 << 10, 8 << 10)
 }
 
 fn open_socket() -> io::Result<OwnedFd> {
@@ -81,8 +82,8 @@ fn open_socket() -> io::Result<OwnedFd> {
     )?;
     bind(fd.as_raw_fd(), &NetlinkAddr::new(0, 0))?;
     setsockopt(&fd, sockopt::ReceiveTimeout, &TimeVal::new(ANSWER_TIMEOUT_S, 0))?;
-    // Without the right to go above the system's bound the default has to do.
-    let _ = setsockopt(&fd, sockopt::RcvBufForce, &RECEIVE_BUFFER_OCTETS);
+    // Without the privilege to exceed the system limit, the default size is used.
+    let _ = setsockopt(&fd, sockopt::RcvBufForce, &RECEIVE_BUFFER_BYTES);
     Ok(fd)
 }
 

@@ -1,29 +1,29 @@
-//! Room for the flows of connection tracking: when its table is full, no subscriber behind NAT gets a new connection.
+//! Sizes the conntrack table and sets its timeouts. When the table is full, new tracked connections fail.
 
 use std::fs;
 use std::io;
 use tracing::{debug, info};
 
 const SETTINGS: &str = "/proc/sys/net/netfilter";
-/// How long an established TCP connection may be silent, in seconds: 2 hours and 4 minutes, RFC 5382 §5 REQ-5. The kernel's own
-/// default of five days keeps every connection that ended without a word.
+/// Idle timeout of established TCP connections: 2 hours 4 minutes, RFC 5382 §5 REQ-5. The kernel's default of five days
+/// keeps abandoned connections too long.
 const ESTABLISHED_S: u64 = 7440;
-/// How long a UDP flow may be silent, in seconds: RFC 4787 §4.3 REQ-5. A telephone that has registered waits for a call.
+/// Idle timeout of UDP flows, RFC 4787 §4.3 REQ-5. A registered SIP phone must stay reachable.
 const UDP_S: u64 = 120;
-/// What a flow takes, about, in octets, and which part of the memory all may take.
-const FLOW_OCTETS: u64 = 320;
+/// Approximate size of an entry, and the fraction of RAM (1/n) that the table may use.
+const FLOW_BYTES: u64 = 320;
 const MEMORY_PART: u64 = 8;
-/// No machine forwards for so many.
-const FLOWS_MOST: u64 = 1 << 24;
-/// Flows in one bucket of the kernel's table when it is full.
+/// Upper limit, above what any single host forwards.
+const FLOWS_MAX: u64 = 1 << 24;
+/// Entries per hash bucket when the table is full.
 const PER_BUCKET: u64 = 4;
 
-/// Makes room for as many flows as the memory allows, and lets silent ones go in time. What an operator has set higher, or shorter,
-/// stays; but `exactly` so many of the configuration go before everything.
-pub(crate) fn make_room(exactly: Option<u32>) {
+/// Sizes the table by the host's RAM and sets the timeouts. A sysctl that the operator has already set to a better
+/// value is kept. `exactly` is the configured limit, which overrides both.
+pub(crate) fn tune(exactly: Option<u32>) {
     change("nf_conntrack_tcp_timeout_established", ESTABLISHED_S, |now| now > ESTABLISHED_S);
     change("nf_conntrack_udp_timeout", UDP_S, |now| now < UDP_S);
-    // Most of a connection goes past the stack, which sees it begin and end.
+    // Most packets of a connection take the fast path, so conntrack sees only its start and end.
     for setting in ["nf_conntrack_tcp_be_liberal", "nf_conntrack_tcp_ignore_invalid_rst"] {
         change(setting, 1, |now| now == 0);
     }
@@ -33,24 +33,24 @@ pub(crate) fn make_room(exactly: Option<u32>) {
     change("nf_conntrack_max", flows, |now| now < flows || (exactly.is_some() && now > flows));
 }
 
-/// How many flows a machine with this `/proc/meminfo` has room for.
+/// Returns the table size for a host with this `/proc/meminfo`.
 fn flows_for(meminfo: &str) -> u64 {
     let total = meminfo.lines().find_map(|line| line.strip_prefix("MemTotal:"));
     let kib = total.and_then(|rest| rest.trim().strip_suffix(" kB")?.parse::<u64>().ok());
-    (kib.unwrap_or(0) * 1024 / MEMORY_PART / FLOW_OCTETS).min(FLOWS_MOST)
+    (kib.unwrap_or(0) * 1024 / MEMORY_PART / FLOW_BYTES).min(FLOWS_MAX)
 }
 
-/// Sets a value unless the present one is better.
+/// Sets a sysctl if `is_worse` holds for its current value.
 fn change(name: &str, value: u64, is_worse: impl Fn(u64) -> bool) {
     let file = format!("{SETTINGS}/{name}");
     let Some(now) = read(name).filter(|now| is_worse(*now)) else { return };
     match fs::write(&file, value.to_string()) {
-        Ok(()) => info!(setting = name, from = now, to = value, "room for flows is changed"),
-        // In a network namespace of its own the table is the machine's.
+        Ok(()) => info!(setting = name, from = now, to = value, "changed conntrack setting"),
+        // These limits are host-wide and read-only inside a network namespace.
         Err(error) if error.kind() == io::ErrorKind::PermissionDenied => {
-            debug!(setting = name, now, "not ours to change");
+            debug!(setting = name, now, "no permission to change conntrack setting");
         }
-        Err(error) => info!(setting = name, now, %error, "not changed"),
+        Err(error) => info!(setting = name, now, %error, "cannot change conntrack setting"),
     }
 }
 
@@ -58,13 +58,13 @@ fn read(name: &str) -> Option<u64> {
     fs::read_to_string(format!("{SETTINGS}/{name}")).ok()?.trim().parse().ok()
 }
 
-/// Flows that connection tracking has now, and the most that it takes; `None` while it is not loaded.
+/// Returns the current and maximum number of conntrack entries, or `None` if conntrack is not loaded.
 #[must_use]
 pub fn tracked_flows() -> Option<(u64, u64)> {
     Some((read("nf_conntrack_count")?, read("nf_conntrack_max")?))
 }
 
-/// Buckets of the table that connection tracking has.
+/// Returns the number of conntrack hash buckets.
 pub(crate) fn buckets() -> Option<u64> {
     read("nf_conntrack_buckets")
 }
@@ -74,10 +74,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn flows_take_an_eighth_of_the_memory_and_no_more_than_there_can_be() {
+    fn the_table_takes_an_eighth_of_ram_up_to_the_maximum() {
         let rows = [
             ("MemTotal:       8388608 kB\nMemFree: 1 kB\n", 3_355_443),
-            ("MemTotal:  1073741824 kB\n", FLOWS_MOST),
+            ("MemTotal:  1073741824 kB\n", FLOWS_MAX),
             ("", 0),
         ];
         for (meminfo, want) in rows {

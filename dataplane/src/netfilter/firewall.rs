@@ -1,8 +1,7 @@
-//! Operators' rules as the text of one nftables table.
+//! Renders the operator's firewall and NAT rules as one nftables table.
 //!
-//! The table stands beside that of `nft.rs` and sees packets after it: a subscriber keeps its port block,
-//! and what is dropped there never comes here. `fixed` lines stand first in each chain and keep the node itself
-//! out of the rules.
+//! The table runs after the built-in table of `nft.rs`, so it never sees what that one drops, and CGNAT subscribers
+//! keep their port blocks. Each chain starts with `fixed` lines that exempt the node's essential traffic.
 
 mod hits;
 mod table;
@@ -11,7 +10,7 @@ pub use hits::{Hits, RuleHits};
 pub(crate) use table::{Table, TableChange};
 
 use crate::config::{Config, GroupConfig};
-use crate::ebpf::abi::{MARK_HEARD, MARK_SIGN, MARK_SIGN_FLOW, MARK_SIGN_MASK};
+use crate::ebpf::abi::{MARK_REPLICATED, MARK_SIGN, MARK_SIGN_FLOW, MARK_SIGN_MASK};
 use crate::ebpf::nat_networks;
 use crate::netfilter::conntrack::log::{GROUP, PREFIX};
 use ipnet::IpNet;
@@ -24,32 +23,31 @@ use std::collections::BTreeMap;
 use std::net::IpAddr;
 use table::{Hook, Rule};
 
-/// Lines of one rule in the kernel's log: what is more says nothing new, and everybody can cause it.
+/// Per-rule limit on log lines, since any sender can trigger them.
 const LOG_LIMIT: &str = "limit rate 10/second burst 20 packets";
 
-/// What the text depends on besides the rules.
+/// Node-specific inputs for rendering the rules.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Site {
     access: BTreeMap<PortId, String>,
     core: Option<String>,
-    /// Networks whose addresses are translated by port blocks.
+    /// Private networks that CGNAT translates.
     private: Vec<String>,
     cluster: ClusterAccess,
 }
 
-/// The rules as nftables text, for people.
+/// The rules as nftables text, for display.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct FirewallText {
-    /// What stands there whatever operators write.
+    /// Built-in lines that are always present.
     pub fixed: Vec<String>,
     /// Filter rules.
     pub filter: Vec<String>,
-    /// Address translation.
+    /// NAT rules.
     pub nat: Vec<String>,
 }
 
-/// Returns the text as a node has it that knows neither ports nor groups: `access` and `core` stand for their
-/// interfaces.
+/// Renders the rules for a node without ports or groups, with `access` and `core` as placeholder interface names.
 #[must_use]
 pub fn firewall_text(firewall: &Firewall, cluster: &ClusterAccess, at: UnixMs) -> FirewallText {
     let site = Site {
@@ -65,14 +63,15 @@ pub(crate) fn text(firewall: &Firewall, site: &Site, at: UnixMs) -> FirewallText
     let mut text = FirewallText::default();
     for hook in hooks(firewall, site, Some(at)) {
         text.fixed.extend(hook.fixed.iter().map(|line| format!("{} {line}", hook.name)));
-        let rules = if hook.place.starts_with("nat") { &mut text.nat } else { &mut text.filter };
+        let rules = if hook.spec.starts_with("nat") { &mut text.nat } else { &mut text.filter };
         let lines = hook.rules.iter().flat_map(|rule| &rule.lines);
         rules.extend(lines.map(|line| format!("{} {line}", hook.name)));
     }
     text
 }
 
-/// Returns the table; there is none when there is nothing to do. Without a time every rule is in force, as a check wants it.
+/// Builds the table, or an absent one if there are no rules. If `at` is `None`, schedules are ignored so that all rules
+/// can be validated.
 pub(crate) fn table(firewall: &Firewall, site: &Site, at: Option<UnixMs>) -> Table {
     if firewall.is_empty() {
         return Table::default();
@@ -93,7 +92,7 @@ fn set_name(name: &str, family: Option<Family>) -> String {
     }
 }
 
-/// One set for each IP version, or one of ports.
+/// Renders an alias: one address set per IP version, or one port set.
 fn named_set(name: &str, set: &NamedSet) -> String {
     let text = |family, kind: &str, elements: Vec<String>| {
         let name = set_name(name, family);
@@ -121,13 +120,13 @@ fn port_range(range: &PortRange) -> String {
     if first == last { first.to_string() } else { format!("{first}-{last}") }
 }
 
-/// The hooks that have rules.
+/// Returns the hooks that have rules.
 fn hooks(firewall: &Firewall, site: &Site, at: Option<UnixMs>) -> Vec<Hook> {
     let in_force = |rule: &&FilterRule| match (&rule.schedule, at) {
         (Some(schedule), Some(at)) => schedule.contains(at),
         (None, _) | (_, None) => true,
     };
-    let (node, through): (Vec<_>, Vec<_>) = firewall
+    let (node, transit): (Vec<_>, Vec<_>) = firewall
         .rules
         .iter()
         .filter(in_force)
@@ -136,34 +135,34 @@ fn hooks(firewall: &Firewall, site: &Site, at: Option<UnixMs>) -> Vec<Hook> {
         let lines = |rule| site.filter(firewall, rule);
         rules.into_iter().map(|rule| Rule { id: rule.id.clone(), lines: lines(rule) }).collect()
     };
-    let nat = |before: bool| -> Vec<Rule> {
-        let lines = |rule| site.translate(firewall, rule, before);
+    let nat = |is_prerouting: bool| -> Vec<Rule> {
+        let lines = |rule| site.translate(firewall, rule, is_prerouting);
         firewall.nat.iter().map(|rule| Rule { id: rule.id.clone(), lines: lines(rule) }).collect()
     };
     let mut hooks = vec![
         Hook {
             name: "input",
-            place: "filter hook input priority filter",
-            fixed: site.spared(true),
+            spec: "filter hook input priority filter",
+            fixed: site.input_exemptions(true),
             rules: filter(node),
         },
         Hook {
             name: "forward",
-            place: "filter hook forward priority filter",
-            fixed: site.passing(),
-            rules: filter(through),
+            spec: "filter hook forward priority filter",
+            fixed: site.forward_exemptions(),
+            rules: filter(transit),
         },
         Hook {
             name: "prerouting",
-            place: "nat hook prerouting priority dstnat",
-            fixed: site.spared(false),
+            spec: "nat hook prerouting priority dstnat",
+            fixed: site.input_exemptions(false),
             rules: nat(true),
         },
-        // After the port blocks: the first translation of a flow stays.
+        // Runs after the default source NAT priority: the first translation of a flow wins.
         Hook {
             name: "postrouting",
-            place: "nat hook postrouting priority srcnat + 10",
-            fixed: site.untranslated(),
+            spec: "nat hook postrouting priority srcnat + 10",
+            fixed: site.snat_exemptions(),
             rules: nat(false),
         },
     ];
@@ -171,7 +170,7 @@ fn hooks(firewall: &Firewall, site: &Site, at: Option<UnixMs>) -> Vec<Hook> {
     hooks
 }
 
-/// `{ a, b }`, or the only one.
+/// Renders `{ a, b }`, or a single item without braces.
 fn any_of(items: &[String]) -> String {
     match items {
         [one] => one.clone(),
@@ -198,16 +197,16 @@ impl Site {
         }
     }
 
-    /// Names of access and core ports.
+    /// Renders the names of the access and core interfaces.
     fn ports(&self) -> String {
         any_of(&self.access.values().chain(&self.core).map(quoted).collect::<Vec<_>>())
     }
 
-    /// What reaches the node itself and is none of the rules' business: all that does not come through a port,
-    /// and what the cluster and its operators need if their network is the core's.
-    fn spared(&self, with_answers: bool) -> Vec<String> {
+    /// Returns the lines that exempt traffic to the node: anything from other interfaces, and cluster and management
+    /// traffic in case it uses the core network.
+    fn input_exemptions(&self, with_replies: bool) -> Vec<String> {
         let mut lines = vec![format!("iifname != {} accept", self.ports())];
-        if with_answers {
+        if with_replies {
             lines.push("ct state established,related accept".to_owned());
         }
         let tcp: Vec<String> = self.cluster.ports.iter().map(ToString::to_string).collect();
@@ -226,20 +225,24 @@ impl Site {
         lines
     }
 
-    /// What passes between other interfaces of the machine, and what belongs to a flow that has passed: here, or at the node that served its
-    /// subscriber before.
-    fn passing(&self) -> Vec<String> {
+    /// Returns the lines that exempt forwarded traffic: packets between other interfaces, and flows already accepted
+    /// here or on the previously active node.
+    fn forward_exemptions(&self) -> Vec<String> {
         let ports = self.ports();
-        let heard = MARK_SIGN_FLOW | MARK_HEARD;
+        let replicated = MARK_SIGN_FLOW | MARK_REPLICATED;
         vec![
             format!("iifname != {ports} oifname != {ports} accept"),
             "ct state established,related accept".to_owned(),
-            format!("meta mark and {:#x} == {heard:#x} accept", MARK_SIGN_MASK | MARK_HEARD),
+            format!(
+                "meta mark and {:#x} == {replicated:#x} accept",
+                MARK_SIGN_MASK | MARK_REPLICATED
+            ),
         ]
     }
 
-    /// What keeps its source: everything that no subscriber sends, and private addresses with port blocks.
-    fn untranslated(&self) -> Vec<String> {
+    /// Returns the lines that exempt traffic from source NAT: non-subscriber packets, and private addresses that CGNAT
+    /// translates.
+    fn snat_exemptions(&self) -> Vec<String> {
         let mut lines = vec![format!("meta mark and {MARK_SIGN_MASK:#x} != {MARK_SIGN:#x} accept")];
         if !self.private.is_empty() {
             lines.push(format!("ip saddr {} accept", any_of(&self.private)));
@@ -247,7 +250,7 @@ impl Site {
         lines
     }
 
-    /// The interfaces here that an operator means; none when they are on other nodes only.
+    /// Resolves a rule's interface to local names. Empty if it exists only on other nodes.
     fn interfaces(&self, interface: &Interface) -> Vec<String> {
         match interface {
             Interface::Access => self.access.values().map(quoted).collect(),
@@ -257,7 +260,7 @@ impl Site {
         }
     }
 
-    /// The lines of a filter rule: one for each combination that nftables cannot say at once.
+    /// Renders a filter rule: one line for each combination that nftables cannot match in a single rule.
     fn filter(&self, firewall: &Firewall, rule: &FilterRule) -> Vec<String> {
         let places = match &rule.interface {
             None => vec![String::new()],
@@ -275,30 +278,30 @@ impl Site {
         let mut lines = Vec::new();
         for traffic in matches(firewall, &rule.traffic) {
             for place in &places {
-                let which = format!("{place}{traffic}");
+                let selector = format!("{place}{traffic}");
                 let blocks = rule.verdict != Verdict::Pass;
                 if rule.log || (blocks && firewall.log_blocked) {
-                    // Into the kernel's log, and to the daemon.
+                    // Log to both the kernel log and the daemon's NFLOG group.
                     let log = format!("log prefix \"{}{}{}\"", PREFIX.0, rule.id, PREFIX.1);
-                    lines.push(format!("{which}{LOG_LIMIT} {log} {log} group {GROUP}"));
+                    lines.push(format!("{selector}{LOG_LIMIT} {log} {log} group {GROUP}"));
                 }
-                let mut end = |which: &str, verdict: &str| {
-                    lines.push(format!("{which}counter {verdict} comment \"{}\"", rule.id));
+                let mut end = |selector: &str, verdict: &str| {
+                    lines.push(format!("{selector}counter {verdict} comment \"{}\"", rule.id));
                 };
                 match rule.verdict {
-                    Verdict::Pass => end(&which, "accept"),
-                    Verdict::Drop => end(&which, "drop"),
+                    Verdict::Pass => end(&selector, "accept"),
+                    Verdict::Drop => end(&selector, "drop"),
                     Verdict::Reject => {
                         let protocol = rule.traffic.protocol;
                         let reset = "reject with tcp reset";
                         if protocol == Protocol::Tcp {
-                            end(&which, reset);
+                            end(&selector, reset);
                             continue;
                         }
                         if matches!(protocol, Protocol::Any | Protocol::TcpUdp) {
-                            end(&format!("{which}meta l4proto tcp "), reset);
+                            end(&format!("{selector}meta l4proto tcp "), reset);
                         }
-                        end(&which, "reject with icmpx admin-prohibited");
+                        end(&selector, "reject with icmpx admin-prohibited");
                     }
                 }
             }
@@ -306,8 +309,8 @@ impl Site {
         lines
     }
 
-    /// The lines of a translation at one of its two hooks, before or after routing.
-    fn translate(&self, firewall: &Firewall, rule: &NatRule, before: bool) -> Vec<String> {
+    /// Renders a NAT rule for the prerouting or the postrouting hook.
+    fn translate(&self, firewall: &Firewall, rule: &NatRule, is_prerouting: bool) -> Vec<String> {
         let names = self.interfaces(&rule.interface);
         let with_port = |ports: String| if ports.is_empty() { ports } else { format!(":{ports}") };
         let to = |what: &str, address: IpAddr, ports: String| match address {
@@ -315,7 +318,7 @@ impl Site {
             IpAddr::V6(address) if ports.is_empty() => format!("{what} ip6 to {address}"),
             IpAddr::V6(address) => format!("{what} ip6 to [{address}]:{ports}"),
         };
-        let (traffic, action) = match (rule.translation, before) {
+        let (traffic, action) = match (rule.translation, is_prerouting) {
             (Translation::Source(address, ports), false) => {
                 let ports = ports.as_ref().map(port_range).unwrap_or_default();
                 (rule.traffic.clone(), to("snat", address, ports))
@@ -341,17 +344,17 @@ impl Site {
         if names.is_empty() {
             return Vec::new();
         }
-        let side = if before { "iifname" } else { "oifname" };
+        let side = if is_prerouting { "iifname" } else { "oifname" };
         let place = format!("{side} {}", any_of(&names));
         matches(firewall, &traffic)
             .into_iter()
-            .map(|which| format!("{place} {which}counter {action} comment \"{}\"", rule.id))
+            .map(|selector| format!("{place} {selector}counter {action} comment \"{}\"", rule.id))
             .collect()
     }
 }
 
-/// What a rule asks of a packet, once for each IP version where that matters; each ends in a space unless it
-/// is empty. None when nothing can match, as with an empty set.
+/// Renders the match expressions of a rule, one per IP version if they differ. Each is empty or ends in a space.
+/// Returns none if nothing can match, as with an empty set.
 fn matches(firewall: &Firewall, traffic: &Traffic) -> Vec<String> {
     let Traffic { family, protocol, source, destination } = traffic;
     let has = |place: &Place, family: Family| match &place.addresses {
@@ -362,12 +365,13 @@ fn matches(firewall: &Firewall, traffic: &Traffic) -> Vec<String> {
             Some(NamedSet::Ports(_)) | None => false,
         },
     };
-    let is_free = |place: &Place| matches!(place.addresses, Addresses::Any | Addresses::Node);
-    let is_bound = family.is_some()
+    let is_any = |place: &Place| matches!(place.addresses, Addresses::Any | Addresses::Node);
+    let is_family_specific = family.is_some()
         || matches!(protocol, Protocol::Icmp | Protocol::Icmp6)
-        || !is_free(source)
-        || !is_free(destination);
-    let families = if is_bound { vec![Some(Family::V4), Some(Family::V6)] } else { vec![None] };
+        || !is_any(source)
+        || !is_any(destination);
+    let families =
+        if is_family_specific { vec![Some(Family::V4), Some(Family::V6)] } else { vec![None] };
     let Some(ports) = port_match(firewall, source, destination) else { return Vec::new() };
     let fits = |version: &Option<Family>| {
         version.is_none_or(|version| {
@@ -391,12 +395,12 @@ fn matches(firewall: &Firewall, traffic: &Traffic) -> Vec<String> {
 fn address_match(version: Family, source: &Place, destination: &Place) -> String {
     let ip = if version == Family::V4 { "ip" } else { "ip6" };
     let mut text = String::new();
-    for (way, place) in [("saddr", source), ("daddr", destination)] {
+    for (field, place) in [("saddr", source), ("daddr", destination)] {
         match &place.addresses {
             Addresses::Any | Addresses::Node => {}
-            Addresses::Network(net) => text += &format!("{ip} {way} {net} "),
+            Addresses::Network(net) => text += &format!("{ip} {field} {net} "),
             Addresses::Set(name) => {
-                text += &format!("{ip} {way} @{} ", set_name(name, Some(version)));
+                text += &format!("{ip} {field} @{} ", set_name(name, Some(version)));
             }
         }
     }
@@ -417,21 +421,21 @@ fn protocol_match(protocol: Protocol) -> &'static str {
         Protocol::Icmp6 => "meta l4proto icmpv6 ",
         Protocol::Esp => "meta l4proto esp ",
         Protocol::Ah => "meta l4proto ah ",
-        // By number: not every nft has its name.
+        // Numeric, because some nft versions lack the name.
         Protocol::Gre => "meta l4proto 47 ",
     }
 }
 
-/// What is asked of the ports; `None` when a set of them is empty.
+/// Renders the port match, or `None` if it refers to an empty set.
 fn port_match(firewall: &Firewall, source: &Place, destination: &Place) -> Option<String> {
     let mut text = String::new();
-    for (way, place) in [("sport", source), ("dport", destination)] {
+    for (field, place) in [("sport", source), ("dport", destination)] {
         match &place.ports {
             Ports::Any => {}
-            Ports::Range(range) => text += &format!("th {way} {} ", port_range(range)),
+            Ports::Range(range) => text += &format!("th {field} {} ", port_range(range)),
             Ports::Set(name) => match firewall.sets.get(name) {
                 Some(NamedSet::Ports(all)) if !all.is_empty() => {
-                    text += &format!("th {way} @{} ", set_name(name, None));
+                    text += &format!("th {field} @{} ", set_name(name, None));
                 }
                 Some(NamedSet::Ports(_) | NamedSet::Networks(_)) | None => return None,
             },

@@ -1,5 +1,7 @@
-use crate::config::{Config, Door, GroupConfig, Ipv6Route, Services, Strangers};
-use crate::ebpf::abi::{MARK_PIECES, MARK_SIGN, MARK_SIGN_FLOW, MARK_SIGN_MASK, MARK_SLOT_SHIFT};
+//! The node's built-in nftables table, and access to nftables through `nft`.
+
+use crate::config::{Config, GroupConfig, Ipv6Route, RemoteSubscribers, Services, VpnEndpoint};
+use crate::ebpf::abi::{MARK_FRAGMENT, MARK_SIGN, MARK_SIGN_FLOW, MARK_SIGN_MASK, MARK_SLOT_SHIFT};
 use crate::error::DataplaneError;
 use crate::interfaces::wireguard::MARK;
 use crate::sys::tool::NFT;
@@ -8,27 +10,27 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
 use std::net::Ipv4Addr;
 
-/// Octets of IPv6 and TCP headers without options, between MTU and MSS. RFC 9293 §3.7.1.
-const TCP6_HEADERS_OCTETS: u16 = 60;
-/// What fits into 1500 octets with ESP in UDP, whatever the cipher.
-const IPSEC_MSS_OCTETS: u16 = 1360;
+/// Size of the IPv6 and TCP headers without options: the difference between MTU and MSS. RFC 9293 §3.7.1.
+const TCP6_HEADERS_BYTES: u16 = 60;
+/// MSS that fits a 1500-byte MTU with UDP-encapsulated ESP and any cipher.
+const IPSEC_MSS_BYTES: u16 = 1360;
 /// Pools with this MTU or more need no clamping.
-const ETHERNET_MTU_OCTETS: u16 = 1500;
+const ETHERNET_MTU_BYTES: u16 = 1500;
 
-/// The table of the operators' rules as it is to be written.
+/// The script that loads the firewall table.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Script {
     pub(crate) text: String,
-    /// Whether the table has any: else the script only removes it.
+    /// Whether the table has rules. If not, the script only deletes it.
     pub(crate) has_rules: bool,
 }
 
-/// A table as nftables lists it, by chains and sets: they stand in the order in which they were made.
+/// A table listing keyed by chain and set, so that comparisons ignore creation order.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Listed(BTreeMap<String, String>);
 
 impl Listed {
-    /// Reads the output of `nft list`. What stands outside of chains and sets has the empty name.
+    /// Parses the output of `nft list`. Lines outside any chain or set go under the empty name.
     fn read(text: &str) -> Self {
         let mut parts = BTreeMap::<String, String>::new();
         let mut part = String::new();
@@ -47,12 +49,12 @@ impl Listed {
         Self(parts)
     }
 
-    /// Takes the place of chains that were listed before.
+    /// Replaces the listings of these chains.
     pub(crate) fn update(&mut self, chains: Self) {
         self.0.extend(chains.0.into_iter().filter(|(name, _)| !name.is_empty()));
     }
 
-    /// Leaves out chains that are gone.
+    /// Removes the listings of deleted chains.
     pub(crate) fn forget(&mut self, chains: &[String]) {
         for chain in chains {
             self.0.remove(&format!("chain {chain}"));
@@ -60,11 +62,18 @@ impl Listed {
     }
 }
 
-/// What the rules depend on besides ports and groups; the last is the slot of the group that has the tunnels.
-pub(crate) type Around<'a> = (&'a Strangers, &'a Services, Option<u8>);
+/// Inputs of the built-in rules other than ports and groups.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct RuleContext<'a> {
+    pub(crate) remote: &'a RemoteSubscribers,
+    pub(crate) services: &'a Services,
+    /// Slot of the VPN endpoint's group.
+    pub(crate) vpn_slot: Option<u8>,
+}
 
-/// The nftables table of one daemon: what subscribers may send to the node itself, who may reach them, MSS clamping, and no connection
-/// tracking unless operators' rules need it. Addresses are translated by the programs (`bpf/nat.h`): rules see those inside.
+/// The daemon's built-in nftables table: protects the node from subscribers and private addresses from the core, clamps
+/// the MSS, and disables conntrack unless firewall rules need it. NAT happens in eBPF (`bpf/nat.h`), so rules see
+/// inside addresses.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Nft {
     table: String,
@@ -82,74 +91,73 @@ impl Nft {
         Self { table: format!("tandem_{name}") }
     }
 
-    /// Makes the table and its rules anew. The table of the operators' rules changes in the same transaction when its script is
-    /// given.
+    /// Recreates the built-in table. If a firewall script is given, it runs in the same transaction.
     pub(crate) async fn open(
         &self,
         cfg: &Config,
         groups: &BTreeMap<GroupId, GroupConfig>,
-        around: Around<'_>,
+        context: RuleContext<'_>,
         firewall: Option<&Script>,
     ) -> Result<(), DataplaneError> {
         let tracked = firewall.is_some_and(|f| f.has_rules);
-        let mut script = self.rules(cfg, groups, around, tracked);
+        let mut script = self.rules(cfg, groups, context, tracked);
         script += firewall.map_or("", |f| &f.text);
         self.run(&script).await
     }
 
-    /// Changes what is there, in one transaction.
+    /// Runs a script as one transaction.
     pub(crate) async fn run(&self, script: &str) -> Result<(), DataplaneError> {
         NFT.run(&["-f", "-"], script).await.map(drop)
     }
 
-    /// The table of the operators' rules.
+    /// Returns the name of the firewall table.
     pub(crate) fn firewall_table(&self) -> String {
         format!("{}_firewall", self.table)
     }
 
-    /// Asks the kernel whether it would take a script, and changes nothing.
+    /// Validates a script in the kernel without applying it.
     pub(crate) async fn check(&self, script: &str) -> Result<(), DataplaneError> {
         NFT.run(&["-c", "-f", "-"], script).await.map(drop)
     }
 
-    /// Reads the table of the operators' rules without its counters.
+    /// Lists the firewall table without counters.
     pub(crate) async fn firewall(&self) -> Result<Listed, DataplaneError> {
         let listed = NFT.run(&["-s", "list", "table", "inet", &self.firewall_table()], "").await;
         listed.map(|text| Listed::read(&text))
     }
 
-    /// Reads its rules with their counters.
+    /// Lists the firewall table with counters.
     pub(crate) async fn counted_firewall(&self) -> Result<String, DataplaneError> {
         NFT.run(&["-t", "list", "table", "inet", &self.firewall_table()], "").await
     }
 
-    /// Reads one chain of it.
+    /// Lists one chain of the firewall table.
     pub(crate) async fn firewall_chain(&self, chain: &str) -> Result<Listed, DataplaneError> {
         let table = self.firewall_table();
         let listed = NFT.run(&["-s", "list", "chain", "inet", &table, chain], "").await;
         listed.map(|text| Listed::read(&text))
     }
 
-    /// Both tables.
+    /// Returns the names of both tables.
     pub(crate) fn tables(&self) -> Vec<String> {
         vec![self.table.clone(), self.firewall_table()]
     }
 
-    /// Reads this node's own table without counters.
+    /// Lists the built-in table without counters.
     pub(crate) async fn own_rules(&self) -> Result<String, DataplaneError> {
         NFT.run(&["-s", "-t", "list", "table", "inet", &self.table], "").await
     }
 
-    /// The rules of this table; `tracked` says that operators' rules need
-    /// to know the flows of all pools.
+    /// Renders the built-in table. `tracked` keeps conntrack enabled for all pools, as firewall rules require.
     pub(crate) fn rules(
         &self,
         cfg: &Config,
         groups: &BTreeMap<GroupId, GroupConfig>,
-        around: Around<'_>,
+        context: RuleContext<'_>,
         tracked: bool,
     ) -> String {
-        let (t, (strangers, services, slot)) = (&self.table, around);
+        let RuleContext { remote, services, vpn_slot } = context;
+        let t = &self.table;
         let mut s = format!(
             "add table inet {t}\n\
              delete table inet {t}\n\
@@ -160,33 +168,33 @@ impl Nft {
         );
         from_access(&mut s, t, cfg, &service_rules(groups, &services.ports));
         if !tracked {
-            answers(&mut s, t, &services.ports);
+            untrack_replies(&mut s, t, &services.ports);
         }
-        if let Some(door) = &services.tunnels {
-            tunnels(&mut s, t, door, cfg.core.as_deref().zip(slot));
+        if let Some(endpoint) = &services.tunnels {
+            tunnels(&mut s, t, endpoint, cfg.core.as_deref(), vpn_slot);
         }
-        subscribers_stay_out(&mut s, t, cfg.core.as_deref(), groups, strangers);
+        protect_node(&mut s, t, cfg.core.as_deref(), groups, remote);
         let pools = || groups.values().flat_map(|g| &g.pools);
         for pool in pools() {
             let net = format!("{}/{}", pool.network, pool.prefix_len);
             if let (Some(core), Some(nat)) = (&cfg.core, &pool.nat) {
                 guard_private(&mut s, t, core, &net, nat);
             }
-            for way in ["saddr", "daddr"] {
+            for field in ["saddr", "daddr"] {
                 if !tracked {
-                    let _ = writeln!(s, "add rule inet {t} plain ip {way} {net} notrack");
+                    let _ = writeln!(s, "add rule inet {t} plain ip {field} {net} notrack");
                 }
-                if pool.mtu < ETHERNET_MTU_OCTETS {
-                    // A subscriber may have a route of its own with another MTU.
+                if pool.mtu < ETHERNET_MTU_BYTES {
+                    // Use the route's MTU: a subscriber may have a host route with a different one.
                     let _ = writeln!(
                         s,
-                        "add rule inet {t} forward ip {way} {net} tcp flags syn tcp option maxseg size set rt mtu"
+                        "add rule inet {t} forward ip {field} {net} tcp flags syn tcp option maxseg size set rt mtu"
                     );
                 }
             }
         }
         let routes6 = || groups.values().flat_map(|g| &g.ipv6);
-        // It is reached from the core too, unlike a private gateway.
+        // Unlike a private IPv4 gateway, this address is reachable from the core.
         for router in routes6().map(|route| route.router).collect::<BTreeSet<_>>() {
             let _ = writeln!(
                 s,
@@ -206,7 +214,7 @@ impl Nft {
     }
 }
 
-/// What packets for services at the gateways have in common, for each IP version that has some.
+/// Returns the match for services on the gateway addresses, one per IP version in use.
 fn service_rules(groups: &BTreeMap<GroupId, GroupConfig>, services: &BTreeSet<u16>) -> Vec<String> {
     if services.is_empty() {
         return Vec::new();
@@ -216,11 +224,11 @@ fn service_rules(groups: &BTreeMap<GroupId, GroupConfig>, services: &BTreeSet<u1
     let routers = groups.values().flat_map(|g| &g.ipv6).map(|route| route.router.to_string());
     let places = [("ip", all(gateways)), ("ip6", all(routers.collect()))];
     let ports = port_set(services);
-    let there = places.iter().filter(|(_, addresses)| !addresses.is_empty());
+    let in_use = places.iter().filter(|(_, addresses)| !addresses.is_empty());
     let rule = |(ip, addresses): &(&str, String)| {
         format!("{ip} daddr {{ {addresses} }} meta l4proto {{ tcp, udp }} th dport {ports}")
     };
-    there.map(rule).collect()
+    in_use.map(rule).collect()
 }
 
 fn port_set(ports: &BTreeSet<u16>) -> String {
@@ -228,25 +236,28 @@ fn port_set(ports: &BTreeSet<u16>) -> String {
     format!("{{ {} }}", all.join(", "))
 }
 
-/// Peers reach the ports of tunnels and nothing else. What they get comes from the address that they dial: they answer to where packets come from,
-/// and would stay with a node that has lost the group. It also passes the group's fence as a subscriber's packet does: handshakes of a device whose
-/// daemon has died would keep peers from making their own with the new owner.
-fn tunnels(s: &mut String, t: &str, door: &Door, core: Option<(&str, u8)>) {
-    let Door { address, ports, .. } = door;
-    let (there, ports) = (format!("add rule inet {t} input ip daddr {address}"), port_set(ports));
-    if !door.protected.is_empty() {
-        let _ = writeln!(s, "{there} meta l4proto esp accept");
-        protect(s, t, door, core.map(|(core, _)| core));
+/// Opens only the tunnel ports on the VPN endpoint address.
+///
+/// WireGuard packets are sent from that address, because peers roam to the source they see and would stick to a node
+/// that has lost the group. They are also fenced like subscriber packets: handshakes from a node whose daemon died
+/// would keep peers from connecting to the new active node.
+fn tunnels(s: &mut String, t: &str, endpoint: &VpnEndpoint, core: Option<&str>, slot: Option<u8>) {
+    let core = core.zip(slot);
+    let VpnEndpoint { address, ports, .. } = endpoint;
+    let (input, ports) = (format!("add rule inet {t} input ip daddr {address}"), port_set(ports));
+    if !endpoint.protected.is_empty() {
+        let _ = writeln!(s, "{input} meta l4proto esp accept");
+        protect_ipsec(s, t, endpoint, core.map(|(core, _)| core));
     }
     let _ = writeln!(
         s,
-        "{there} udp dport {ports} accept\n\
-         {there} meta l4proto != icmp counter drop\n\
+        "{input} udp dport {ports} accept\n\
+         {input} meta l4proto != icmp counter drop\n\
          add chain inet {t} tunnels {{ type filter hook output priority raw ; policy accept ; }}\n\
          add rule inet {t} tunnels meta mark {MARK:#x} meta l4proto udp ip saddr set {address}"
     );
     let Some((core, slot)) = core else { return };
-    // After operators' translations, which are for subscribers.
+    // Runs after the operator's NAT rules, which would treat a packet with this mark as a subscriber's.
     let fenced = MARK_SIGN | u32::from(slot) << MARK_SLOT_SHIFT;
     let _ = writeln!(
         s,
@@ -255,17 +266,17 @@ fn tunnels(s: &mut String, t: &str, door: &Door, core: Option<(&str, u8)>) {
     );
 }
 
-/// What comes out of IPsec has the core as its interface, and is none of the strangers that later rules keep from private addresses. Without keys,
-/// as just after a takeover, nothing passes in the clear.
-fn protect(s: &mut String, t: &str, door: &Door, core: Option<&str>) {
+/// Accepts decrypted IPsec traffic, which arrives on the core interface and would hit the later rules that protect
+/// private addresses. Drops cleartext, so nothing leaks while there are no keys, as just after a takeover.
+fn protect_ipsec(s: &mut String, t: &str, endpoint: &VpnEndpoint, core: Option<&str>) {
     let Some(core) = core else { return };
     let rule = format!("add rule inet {t} forward");
-    for net in &door.protected {
+    for net in &endpoint.protected {
         let (from, to) = (format!("ip saddr {net}"), format!("ip daddr {net}"));
-        for way in [&from, &to] {
+        for field in [&from, &to] {
             let _ = writeln!(
                 s,
-                "{rule} {way} tcp flags syn tcp option maxseg size set {IPSEC_MSS_OCTETS}"
+                "{rule} {field} tcp flags syn tcp option maxseg size set {IPSEC_MSS_BYTES}"
             );
         }
         let _ = writeln!(
@@ -277,8 +288,8 @@ fn protect(s: &mut String, t: &str, door: &Door, core: Option<&str>) {
     }
 }
 
-/// Questions come untracked, so answers must not be taken for new flows.
-fn answers(s: &mut String, t: &str, services: &BTreeSet<u16>) {
+/// Disables conntrack for service replies. The requests are untracked, so replies would look like new flows.
+fn untrack_replies(s: &mut String, t: &str, services: &BTreeSet<u16>) {
     if services.is_empty() {
         return;
     }
@@ -293,8 +304,8 @@ fn answers(s: &mut String, t: &str, services: &BTreeSet<u16>) {
     );
 }
 
-/// A subscriber reaches its gateway by ping and for `services`, nothing else of this node, and nothing behind its management interface; DHCP is
-/// answered from a packet socket, ahead of this.
+/// Limits subscribers to ping and `services` on this node, and blocks them from the management network. DHCP is
+/// unaffected because it uses a packet socket.
 fn from_access(s: &mut String, t: &str, cfg: &Config, services: &[String]) {
     let access: Vec<String> = cfg.access.iter().map(|p| format!("\"{}\"", p.interface)).collect();
     if access.is_empty() {
@@ -313,13 +324,14 @@ fn from_access(s: &mut String, t: &str, cfg: &Config, services: &[String]) {
     }
 }
 
-/// What the node itself serves is not for subscribers, nor is what the core sends to their gateways: pings are answered.
-fn subscribers_stay_out(
+/// Drops everything but ICMP that is sent to gateway addresses, or that reaches the node from subscribers through the
+/// core.
+fn protect_node(
     s: &mut String,
     t: &str,
     core: Option<&str>,
     groups: &BTreeMap<GroupId, GroupConfig>,
-    strangers: &Strangers,
+    remote_subscribers: &RemoteSubscribers,
 ) {
     let gateways: BTreeSet<Ipv4Addr> = groups.values().flat_map(|g| &g.gateways).copied().collect();
     for gateway in gateways {
@@ -329,12 +341,13 @@ fn subscribers_stay_out(
         );
     }
     let Some(core) = core else { return };
-    // By way of the core they could reach another node, translated or not.
+    // Subscribers could reach another node through the core, with or without NAT.
     let pools = || groups.values().flat_map(|g| &g.pools);
     let own = pools().map(|pool| format!("{}/{}", pool.network, pool.prefix_len));
     let public = pools().filter_map(|pool| pool.nat.as_ref()).map(|nat| nat.public);
-    let networks = own.chain(strangers.networks.iter().map(ToString::to_string));
-    let public = public.chain(strangers.public.iter().copied()).map(|range| range.to_string());
+    let networks = own.chain(remote_subscribers.networks.iter().map(ToString::to_string));
+    let public =
+        public.chain(remote_subscribers.public.iter().copied()).map(|range| range.to_string());
     for source in networks.chain(public).collect::<BTreeSet<_>>() {
         let _ = writeln!(
             s,
@@ -342,54 +355,56 @@ fn subscribers_stay_out(
         );
     }
     let networks6 = groups.values().flat_map(|g| &g.ipv6).map(|route| route.network);
-    for network in networks6.chain(strangers.networks6.iter().copied()).collect::<BTreeSet<_>>() {
+    for network in
+        networks6.chain(remote_subscribers.networks6.iter().copied()).collect::<BTreeSet<_>>()
+    {
         let _ = writeln!(
             s,
             "add rule inet {t} input iifname \"{core}\" ip6 saddr {network} meta l4proto != ipv6-icmp counter drop"
         );
     }
-    // Back to where it came from: addresses that the core sends here and that nobody has would go round until their TTL ends.
-    // What is not tracked has no status to compare. Fragments go round once, to be put into order.
-    for why in ["ct state { invalid, untracked }", "ct status ! dnat"] {
+    // Drop packets that would return to the core: traffic for unassigned addresses would loop until its TTL expires.
+    // Untracked packets have no status and need their own rule. Fragments take this path once, for reassembly.
+    for state in ["ct state { invalid, untracked }", "ct status ! dnat"] {
         let _ = writeln!(
             s,
-            "add rule inet {t} forward iifname \"{core}\" oifname \"{core}\" meta mark != {MARK_PIECES:#x} {why} counter drop"
+            "add rule inet {t} forward iifname \"{core}\" oifname \"{core}\" meta mark != {MARK_FRAGMENT:#x} {state} counter drop"
         );
     }
 }
 
-/// IPv6 needs no translation, so no tracking either, unless operators' rules do.
+/// Adds the rules for an IPv6 pool: MSS clamping, and no conntrack unless firewall rules need it.
 fn rules6(s: &mut String, t: &str, route: &Ipv6Route, tracked: bool) {
     let Ipv6Route { network, mtu, .. } = route;
-    for way in ["saddr", "daddr"] {
+    for field in ["saddr", "daddr"] {
         if !tracked {
-            let _ = writeln!(s, "add rule inet {t} plain ip6 {way} {network} notrack");
+            let _ = writeln!(s, "add rule inet {t} plain ip6 {field} {network} notrack");
         }
-        if *mtu < ETHERNET_MTU_OCTETS {
-            let mss = mtu.saturating_sub(TCP6_HEADERS_OCTETS);
+        if *mtu < ETHERNET_MTU_BYTES {
+            let mss = mtu.saturating_sub(TCP6_HEADERS_BYTES);
             let _ = writeln!(
                 s,
-                "add rule inet {t} forward ip6 {way} {network} tcp flags syn tcp option maxseg size set {mss}"
+                "add rule inet {t} forward ip6 {field} {network} tcp flags syn tcp option maxseg size set {mss}"
             );
         }
     }
 }
 
-/// Nothing reaches a private address that it did not ask for.
+/// Blocks unsolicited traffic to a private network.
 fn guard_private(s: &mut String, t: &str, core: &str, net: &str, nat: &NatPool) {
-    // What is for a subscriber has its private address by now. All else would go back to the
-    // router, and come again until its TTL is used up.
+    // Packets with a mapping have been translated by now. The rest would loop through the core router until their TTL
+    // expires.
     let (first, last) = (nat.public.first, nat.public.last);
     let _ = writeln!(
         s,
-        "add rule inet {t} forward iifname \"{core}\" ip daddr {first}-{last} meta mark != {MARK_PIECES:#x} counter drop"
+        "add rule inet {t} forward iifname \"{core}\" ip daddr {first}-{last} meta mark != {MARK_FRAGMENT:#x} counter drop"
     );
-    // Nobody outside reaches a private address but through a port that it has opened, or by an operator's rule.
+    // A private address is reachable only through a NAT mapping or an operator's DNAT rule.
     let (mask, flow) = (MARK_SIGN_MASK, MARK_SIGN_FLOW);
-    for why in ["ct state { invalid, untracked }", "ct direction original ct status ! dnat"] {
+    for state in ["ct state { invalid, untracked }", "ct direction original ct status ! dnat"] {
         let _ = writeln!(
             s,
-            "add rule inet {t} forward iifname \"{core}\" ip daddr {net} meta mark and {mask:#x} != {flow:#x} {why} counter drop"
+            "add rule inet {t} forward iifname \"{core}\" ip daddr {net} meta mark and {mask:#x} != {flow:#x} {state} counter drop"
         );
     }
 }
@@ -399,6 +414,10 @@ mod tests {
     use super::*;
     use crate::config::{AccessPort, PoolRoute, Shaper, XdpMode};
     use model::{MacAddr, PortId};
+
+    fn context<'a>(remote: &'a RemoteSubscribers, services: &'a Services) -> RuleContext<'a> {
+        RuleContext { remote, services, vpn_slot: None }
+    }
 
     fn nft() -> Nft {
         Nft::new(&config())
@@ -417,7 +436,7 @@ mod tests {
     }
 
     #[test]
-    fn only_operators_rules_need_tracking_and_only_small_pools_are_clamped() {
+    fn conntrack_is_on_only_with_firewall_rules_and_only_small_mtus_are_clamped() {
         let pool = |n: u8, mtu, nat: Option<model::NatPool>| PoolRoute {
             network: Ipv4Addr::new(10, n, 0, 0),
             prefix_len: 16,
@@ -444,13 +463,17 @@ mod tests {
                 mtu: 1492,
             }],
         };
-        let strangers = Strangers {
+        let remote_subscribers = RemoteSubscribers {
             networks: BTreeSet::from(["10.9.0.0/16".parse().unwrap()]),
-            ..Strangers::default()
+            ..RemoteSubscribers::default()
         };
         let groups = BTreeMap::from([(group.id, group)]);
-        let rules =
-            nft().rules(&config(), &groups, (&strangers, &Services::default(), None), false);
+        let rules = nft().rules(
+            &config(),
+            &groups,
+            context(&remote_subscribers, &Services::default()),
+            false,
+        );
         assert!(rules.contains(
             "forward ip saddr 10.1.0.0/16 tcp flags syn tcp option maxseg size set rt mtu"
         ));
@@ -472,7 +495,7 @@ mod tests {
         ));
         assert!(!rules.contains("dport"), "no service is open to subscribers");
         let (config, services) = (with_port(), Services { ports: [53, 123].into(), tunnels: None });
-        let rules = nft().rules(&config, &groups, (&strangers, &services, None), false);
+        let rules = nft().rules(&config, &groups, context(&remote_subscribers, &services), false);
         for rule in [
             "input iifname { \"acc0\" } ip daddr { 10.1.0.1 } meta l4proto { tcp, udp } th dport { 53, 123 } accept",
             "input iifname { \"acc0\" } ip6 daddr { 2001:db8:100::1 } meta l4proto { tcp, udp } th dport { 53, 123 } accept",
@@ -482,8 +505,8 @@ mod tests {
         }
         let place = |part: &str| rules.find(part).unwrap_or(usize::MAX);
         assert!(place("th dport") < place("\"acc0\" } counter drop"), "{rules}");
-        let rules = nft().rules(&config, &groups, (&strangers, &services, None), true);
-        assert!(!rules.contains("notrack"), "operators' rules know all flows");
+        let rules = nft().rules(&config, &groups, context(&remote_subscribers, &services), true);
+        assert!(!rules.contains("notrack"), "firewall rules need all flows tracked");
     }
 
     fn with_port() -> Config {

@@ -1,4 +1,4 @@
-//! Classes of HTB, and how the kernel holds them: `tc` rounds the rates that it prints.
+//! HTB classes. They are read over netlink because `tc` rounds the rates that it prints.
 
 use super::ClassKey;
 use super::leaf::Leaf;
@@ -19,79 +19,79 @@ const ROOT: u16 = 1;
 const TCA_HTB_PARMS: u16 = 1;
 const TCA_HTB_RATE64: u16 = 6;
 const TCA_HTB_CEIL64: u16 = 7;
-/// Where `tc_htb_opt` has the two rates: the last word of a `tc_ratespec`, and of the one behind it.
+/// Offsets of rate and ceil in `tc_htb_opt`: the last word of each `tc_ratespec`.
 const RATE_AT: usize = 8;
 const CEIL_AT: usize = 20;
-// Where the first of them has its other parts.
+// Offsets of the other fields of the first `tc_ratespec`.
 const LINK_LAYER_AT: usize = 1;
-const MORE_AT: usize = 2;
+const OVERHEAD_AT: usize = 2;
 const MPU_AT: usize = 6;
-/// `TC_LINKLAYER_ATM`, and the bits that it is in.
+/// `TC_LINKLAYER_ATM` and its mask.
 const ATM: u8 = 2;
 const LINK_LAYER_MASK: u8 = 0x0f;
 
-/// A class may burst this part of a second, so that a timer tick does not starve a fast one.
+/// Burst size as a fraction (1/n) of a second, so that timer granularity does not limit a fast class.
 const BURST_PARTS_OF_S: u64 = 100;
-/// Smallest burst in octets: two packets.
-const BURST_OCTETS_MIN: u64 = 2 * 1600;
+/// Smallest burst in bytes: two packets.
+const BURST_BYTES_MIN: u64 = 2 * 1600;
 
 /// A class with its queue.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Class {
-    /// Bits per second; 0 where the kernel has a class that may borrow, which has no rate that was set here.
+    /// Bits per second; 0 for a class whose ceil differs from its rate, which is never one of ours.
     rate_bps: u64,
-    /// Octets that a packet counts more than its Ethernet frame.
-    more: u16,
-    /// Octets that it counts at least.
+    /// Bytes added to the Ethernet frame length of each packet.
+    overhead: u16,
+    /// Minimum packet unit, in bytes.
     mpu: u16,
     is_atm: bool,
-    /// `None` where the kernel has a queue that is none of ours.
+    /// `None` if the kernel has a qdisc of a kind that we do not use.
     pub(super) leaf: Option<Leaf>,
 }
 
 impl Class {
-    /// The class of a session of that rate on such a line.
+    /// Returns the class for a session with this rate and line type.
     pub(super) fn of(leaf: Leaf, line: Overhead, rate_bps: u64) -> Self {
         let rate_bps = if line.encoding == Encoding::Ptm { rate_bps / 65 * 64 } else { rate_bps };
         Self {
-            // The kernel keeps octets per second.
+            // The kernel keeps bytes per second.
             rate_bps: (rate_bps / 8).max(1) * 8,
-            // It counts an Ethernet header, and neither the tags nor PPPoE, which are put on later. A class cannot count less.
-            more: line.octets.saturating_sub(Overhead::RAW.octets),
+            // HTB already counts the Ethernet header, but not VLAN tags or PPPoE. The overhead cannot be negative.
+            overhead: line.bytes.saturating_sub(Overhead::RAW.bytes),
             mpu: line.mpu,
             is_atm: line.encoding == Encoding::Atm,
             leaf: Some(leaf),
         }
     }
 
-    /// Whether they differ in their queues alone, if at all.
+    /// Whether two classes are equal apart from their leaf qdiscs.
     pub(super) fn is_sized_like(&self, other: &Self) -> bool {
         Self { leaf: other.leaf, ..*self } == *other
     }
 
-    /// What `tc` is told of the class.
-    pub(super) fn words(&self, key: &ClassKey) -> String {
+    /// Returns the `tc` arguments for the class.
+    pub(super) fn tc_args(&self, key: &ClassKey) -> String {
         let ClassKey { interface, index } = key;
-        let Self { rate_bps, more, mpu, is_atm, .. } = *self;
-        let burst = (rate_bps / 8 / BURST_PARTS_OF_S).max(BURST_OCTETS_MIN);
-        let mut words = format!(
+        let Self { rate_bps, overhead, mpu, is_atm, .. } = *self;
+        let burst = (rate_bps / 8 / BURST_PARTS_OF_S).max(BURST_BYTES_MIN);
+        let mut tc_args = format!(
             "dev {interface} parent 1: classid 1:{index:x} htb rate {rate_bps}bit \
              burst {burst}b cburst {burst}b quantum 1514"
         );
-        for (word, octets) in [("overhead", more), ("mpu", mpu)] {
-            if octets > 0 {
-                words.push_str(&format!(" {word} {octets}"));
+        for (word, bytes) in [("overhead", overhead), ("mpu", mpu)] {
+            if bytes > 0 {
+                tc_args.push_str(&format!(" {word} {bytes}"));
             }
         }
         if is_atm {
-            words.push_str(" linklayer atm");
+            tc_args.push_str(" linklayer atm");
         }
-        words
+        tc_args
     }
 
-    /// What `tc` is told of its queue.
-    pub(super) fn leaf_words(&self) -> Option<String> {
-        self.leaf.map(|leaf| leaf.words(self.rate_bps))
+    /// Returns the `tc` arguments for its leaf qdisc.
+    pub(super) fn leaf_tc_args(&self) -> Option<String> {
+        self.leaf.map(|leaf| leaf.tc_args(self.rate_bps))
     }
 }
 
@@ -121,7 +121,7 @@ pub(crate) async fn classes(
     Ok(found)
 }
 
-/// Reads the queues of all interfaces, as the kernel lists them, and notes those of these classes.
+/// Dumps the qdiscs of all interfaces and records the leaf of each of these classes.
 async fn add_queues(
     handle: &Handle,
     names: &BTreeMap<i32, &str>,
@@ -147,30 +147,30 @@ async fn add_queues(
     Ok(())
 }
 
-/// Minor number of a class, and the class without its queue.
+/// Parses a class message into the minor number and the class, without its leaf.
 fn class(message: &TcMessage) -> Option<(u32, Class)> {
     let handle = message.header.handle;
     let options = message.attributes.iter().find_map(|attribute| {
         let TcAttribute::Options(options) = attribute else { return None };
-        // The library leaves options of a kind that it does not know as they came.
+        // The netlink library leaves HTB options undecoded.
         let [TcOption::Other(all)] = options.as_slice() else { return None };
-        let mut octets = vec![0; all.value_len()];
-        all.emit_value(&mut octets);
-        Some(octets)
+        let mut bytes = vec![0; all.value_len()];
+        all.emit_value(&mut bytes);
+        Some(bytes)
     })?;
     let parameters = find(&options, TCA_HTB_PARMS)?;
-    let octets_per_s = |at: usize, long| {
-        // A rate that needs more than 32 bits stands beside them.
+    let bytes_per_s = |at: usize, long| {
+        // Rates above 32 bits are in a separate attribute.
         let long = find(&options, long).and_then(|o| Some(u64::from_ne_bytes(*o.first_chunk()?)));
         let short = || Some(u32::from_ne_bytes(*parameters.get(at..)?.first_chunk()?).into());
         long.or_else(short)
     };
     let short = |at: usize| Some(u16::from_ne_bytes(*parameters.get(at..)?.first_chunk()?));
     let (rate, ceil) =
-        (octets_per_s(RATE_AT, TCA_HTB_RATE64)?, octets_per_s(CEIL_AT, TCA_HTB_CEIL64)?);
+        (bytes_per_s(RATE_AT, TCA_HTB_RATE64)?, bytes_per_s(CEIL_AT, TCA_HTB_CEIL64)?);
     let class = Class {
         rate_bps: if rate == ceil { rate.saturating_mul(8) } else { 0 },
-        more: short(MORE_AT)?,
+        overhead: short(OVERHEAD_AT)?,
         mpu: short(MPU_AT)?,
         is_atm: parameters.get(LINK_LAYER_AT)? & LINK_LAYER_MASK == ATM,
         leaf: None,

@@ -1,32 +1,32 @@
-//! The queue below a session's class.
+//! Leaf qdiscs of the session classes: CAKE, fq_codel or pfifo.
 
 use tracing::{info, warn};
 
-/// What CAKE takes of the kernel's memory for each queue, packets aside.
-const CAKE_OCTETS: u64 = 1 << 20;
-/// Queues of a session: down and up.
-const WAYS: u64 = 2;
-/// All of CAKE may take this part of the memory.
+/// Kernel memory per CAKE instance, excluding packets.
+const CAKE_BYTES: u64 = 1 << 20;
+/// Qdiscs per session: downstream and upstream.
+const DIRECTIONS: u64 = 2;
+/// Fraction of RAM (1/n) that all CAKE instances may use.
 const MEMORY_PARTS: u64 = 4;
-/// Packets in a queue of the plainest kind: 100 ms at 12 Mbit/s.
+/// Length of a pfifo queue: 100 ms at 12 Mbit/s.
 const PFIFO_PACKETS: u32 = 100;
-/// A frame of full size.
+/// Size of a full Ethernet frame.
 const FRAME_BITS: u64 = 1514 * 8;
-/// The delay that CAKE aims at, in µs, where frames are not longer.
+/// CAKE's target delay in µs, unless the rate is so low that frames take longer.
 const TARGET_US: u64 = 5_000;
-/// CAKE aims at this part of the round trip that it is told.
+/// CAKE derives its target as this fraction (1/n) of its `rtt` parameter.
 const TARGETS_IN_RTT: u64 = 20;
-/// Octets that may wait in CAKE. Without a limit of our own it would be 15 MB, however slow the session is.
-const CAKE_QUEUE_OCTETS: std::ops::RangeInclusive<u64> = 4 << 20..=64 << 20;
+/// Range of CAKE's `memlimit`. Its default would be 15 MB however slow the session is.
+const CAKE_QUEUE_BYTES: std::ops::RangeInclusive<u64> = 4 << 20..=64 << 20;
 
-/// A kind of queue; the best first.
+/// A leaf qdisc kind, best first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Leaf {
-    /// Flows and hosts of the subscriber have equal parts, and short delays.
+    /// Low delay, with fairness between the subscriber's hosts and flows.
     Cake,
-    /// The same for flows.
+    /// Low delay, with fairness between flows.
     FqCodel,
-    /// One after the other.
+    /// First in, first out.
     Pfifo,
 }
 
@@ -46,17 +46,18 @@ impl Leaf {
         Self::ALL.into_iter().find(|leaf| leaf.kind() == kind)
     }
 
-    /// What `tc` is told of a queue below a class of that rate.
-    pub(crate) fn words(self, rate_bps: u64) -> String {
+    /// Returns the `tc` arguments for this qdisc under a class with the given rate.
+    pub(crate) fn tc_args(self, rate_bps: u64) -> String {
         match self {
-            // The class shapes: two shapers of one rate would hold each other up. So CAKE does not know how long a frame takes, and is told.
+            // HTB does the shaping, since two shapers at one rate would interfere. CAKE thus does not know the
+            // serialization delay, so it is passed through `rtt`.
             Self::Cake => {
                 let rate_bps = rate_bps.max(1);
                 let target_us = (2 * FRAME_BITS * 1_000_000 / rate_bps).max(TARGET_US);
                 let rtt_ms = (target_us * TARGETS_IN_RTT / 1000).min(10_000);
                 let waiting = (rate_bps / 8).saturating_mul(2) / 5;
-                let octets = waiting.clamp(*CAKE_QUEUE_OCTETS.start(), *CAKE_QUEUE_OCTETS.end());
-                format!("cake unlimited diffserv4 rtt {rtt_ms}ms memlimit {octets}b")
+                let bytes = waiting.clamp(*CAKE_QUEUE_BYTES.start(), *CAKE_QUEUE_BYTES.end());
+                format!("cake unlimited diffserv4 rtt {rtt_ms}ms memlimit {bytes}b")
             }
             Self::FqCodel => self.kind().to_owned(),
             Self::Pfifo => format!("pfifo limit {PFIFO_PACKETS}"),
@@ -64,38 +65,42 @@ impl Leaf {
     }
 }
 
-/// The queues that sessions get.
+/// Assignment of leaf qdiscs to sessions.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Leaves {
-    /// Of sessions up to this index.
+    /// Leaf for session indexes up to `first_max`.
     pub(crate) first: Leaf,
     pub(crate) first_max: u32,
-    /// Of all others.
+    /// Leaf for all other sessions.
     pub(crate) others: Leaf,
 }
 
 impl Leaves {
-    /// Chooses among what the kernel has.
-    pub(crate) fn of(has: &[Leaf], memory_octets: u64) -> Self {
+    /// Chooses among the qdiscs that the kernel supports.
+    pub(crate) fn of(has: &[Leaf], memory_bytes: u64) -> Self {
         let others = if has.contains(&Leaf::FqCodel) { Leaf::FqCodel } else { Leaf::Pfifo };
         if !has.contains(&Leaf::Cake) {
             return Self { first: others, first_max: u32::MAX, others };
         }
-        let fit = memory_octets / MEMORY_PARTS / (WAYS * CAKE_OCTETS);
+        let fit = memory_bytes / MEMORY_PARTS / (DIRECTIONS * CAKE_BYTES);
         Self { first: Leaf::Cake, first_max: u32::try_from(fit).unwrap_or(u32::MAX), others }
     }
 
-    /// Says when sessions get another queue than the best of `wanted`.
-    pub(crate) fn tell(self, wanted: &[Leaf]) {
+    /// Logs the choice, with a warning if the preferred qdisc is unavailable.
+    pub(crate) fn log_choice(self, wanted: &[Leaf]) {
         match wanted.first() {
             Some(best) if *best != self.first => warn!(
                 event = "TANDEM-QUEUE-MISSING",
                 wanted = best.kind(),
                 used = self.first.kind(),
-                "the kernel has no such queue; install the kernel package with its module, then restart bngd"
+                "the kernel lacks this qdisc; install the kernel package with its module, then restart bngd"
             ),
             Some(Leaf::Cake) => {
-                info!(sessions = self.first_max, others = self.others.kind(), "queues are CAKE");
+                info!(
+                    sessions = self.first_max,
+                    others = self.others.kind(),
+                    "using CAKE as the leaf qdisc"
+                );
             }
             Some(Leaf::FqCodel | Leaf::Pfifo) | None => {}
         }
@@ -106,8 +111,8 @@ impl Leaves {
     }
 }
 
-/// The memory of this machine.
-pub(crate) fn memory_octets() -> u64 {
+/// Returns the host's total RAM.
+pub(crate) fn memory_bytes() -> u64 {
     nix::sys::sysinfo::sysinfo().map_or(0, |machine| machine.ram_total())
 }
 
@@ -116,7 +121,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn sessions_get_the_best_queue_that_is_there_and_fits() {
+    fn sessions_get_the_best_available_qdisc_that_fits_in_memory() {
         let gib = 1 << 30;
         let all = Leaves::of(&[Leaf::Cake, Leaf::FqCodel], 8 * gib);
         assert_eq!([1, 1024, 1025].map(|i| all.leaf(i)), [Leaf::Cake, Leaf::Cake, Leaf::FqCodel]);
@@ -125,7 +130,7 @@ mod tests {
     }
 
     #[test]
-    fn cake_is_told_of_long_frames_and_bounded() {
+    fn cake_rtt_and_memlimit_follow_the_rate() {
         let rows = [
             (1, "rtt 10000ms memlimit 4194304b"),
             (1_000_000, "rtt 484ms memlimit 4194304b"),
@@ -133,8 +138,8 @@ mod tests {
             (u64::MAX, "rtt 100ms memlimit 67108864b"),
         ];
         for (rate_bps, want) in rows {
-            let words = Leaf::Cake.words(rate_bps);
-            assert!(words.ends_with(want), "{rate_bps}: {words}");
+            let tc_args = Leaf::Cake.tc_args(rate_bps);
+            assert!(tc_args.ends_with(want), "{rate_bps}: {tc_args}");
         }
     }
 }

@@ -1,26 +1,26 @@
-//! What holds a session to its rates.
+//! Reports how a session's rates are enforced.
 
 use super::{Htb, Leaf};
 use crate::config::Shaper;
 use crate::config::overhead::Overhead;
 use crate::ebpf::abi::has_class;
-use crate::session_table::Placed;
+use crate::session_table::IndexedSession;
 
-/// What holds a session to its rates, as the kernel was told.
+/// The rate enforcement programmed for a session.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Shaped {
     /// `cake`, `htb` or `policer`.
     pub by: &'static str,
-    /// What a packet counts.
+    /// Per-packet overhead that counts towards the rate.
     pub overhead: Overhead,
 }
 
 impl Shaped {
     const POLICED: Self = Self { by: "policer", overhead: Overhead::IP };
 
-    /// What the kernel was told of a session; `None` of one without a rate.
-    pub(crate) fn of(placed: &Placed, shaper: Shaper, htb: Option<Htb>) -> Option<Self> {
-        let Placed { entry, index } = placed;
+    /// Returns the enforcement of a session, or `None` if it is unlimited.
+    pub(crate) fn of(placed: &IndexedSession, shaper: Shaper, htb: Option<Htb>) -> Option<Self> {
+        let IndexedSession { entry, index } = placed;
         let rate_bps = entry.rate.down_bps.max(entry.rate.up_bps);
         if rate_bps == 0 {
             return None;
@@ -41,12 +41,12 @@ mod tests {
     use crate::qos::tests::placed;
 
     #[test]
-    fn a_session_names_what_the_kernel_was_told() {
+    fn a_session_reports_its_programmed_shaper() {
         let line = "docsis".parse().unwrap();
         let has = |queues: &[Leaf]| Some(Htb { leaves: Leaves::of(queues, 8 << 30), line });
         let rows = [
             (has(&[Leaf::Cake, Leaf::FqCodel]), 1024, "cake"),
-            // No memory for more.
+            // Not enough memory for more CAKE instances.
             (has(&[Leaf::Cake, Leaf::FqCodel]), 1025, "htb"),
             (has(&[Leaf::FqCodel]), 1, "htb"),
             (has(&[]), 1, "htb"),
@@ -54,10 +54,10 @@ mod tests {
             (None, 1, "policer"),
         ];
         for (htb, index, by) in rows {
-            let placed = Placed { index, ..placed(8_000_000, 0) };
+            let placed = IndexedSession { index, ..placed(8_000_000, 0) };
             let overhead = if by == "policer" { Overhead::IP } else { line };
-            let told = Shaped::of(&placed, Shaper::Cake(line), htb);
-            assert_eq!(told, Some(Shaped { by, overhead }), "{htb:?}, {index}");
+            let shaped = Shaped::of(&placed, Shaper::Cake(line), htb);
+            assert_eq!(shaped, Some(Shaped { by, overhead }), "{htb:?}, {index}");
         }
         assert_eq!(Shaped::of(&placed(0, 0), Shaper::Policer, None), None);
     }

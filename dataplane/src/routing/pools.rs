@@ -1,8 +1,10 @@
+//! IPv4 pool routes and their gateway addresses.
+
 use crate::config::{GroupConfig, PoolRoute};
 use crate::error::DataplaneError;
-use crate::routing::host_routes::{self, OwnRoutes};
+use crate::routing::host_routes::{self, HostRoutes};
 use crate::sys::mutex::lock;
-use crate::sys::rtnl::{absent_is_fine, connect_strictly, failed};
+use crate::sys::rtnl::{connect_strictly, failed, ignore_missing};
 use futures::TryStreamExt;
 use netlink_packet_route::address::AddressAttribute;
 use netlink_packet_route::route::{
@@ -14,15 +16,15 @@ use std::net::{IpAddr, Ipv4Addr};
 use std::sync::Mutex;
 use tracing::warn;
 
-/// Marks our routes among those of others, as routing daemons do (`/etc/iproute2/rt_protos`).
+/// Protocol number that identifies our pool routes (`/etc/iproute2/rt_protos`).
 pub(crate) const ROUTE_PROTOCOL: RouteProtocol = RouteProtocol::Other(182);
 /// Bit of `RTAX_MTU` in `RTAX_LOCK`: path MTU discovery must not change it.
 const LOCK_MTU: u32 = 1 << 2;
 
-/// Next hop in the place of a core address that this machine has itself: the IPv4 dummy address of RFC 7600, which is nobody's.
+/// Next hop used when the core address is local to this host: the IPv4 dummy address of RFC 7600.
 const DUMMY: Ipv4Addr = Ipv4Addr::new(192, 0, 0, 8);
-/// Metric of a route that comes after all others.
-const LAST: u32 = u32::MAX;
+/// Metric of a last-resort route.
+const LAST_METRIC: u32 = u32::MAX;
 
 /// Addresses and routes, in the network namespace that the data plane was opened in.
 #[derive(Debug)]
@@ -30,8 +32,8 @@ pub(crate) struct Routes {
     pub(crate) handle: Handle,
     task: tokio::task::JoinHandle<()>,
     pub(crate) loopback: u32,
-    /// Core addresses that the kernel does not take as a next hop.
-    own: Mutex<BTreeSet<Ipv4Addr>>,
+    /// Core addresses that are local to this host, which the kernel rejects as next hops.
+    local_core_addresses: Mutex<BTreeSet<Ipv4Addr>>,
 }
 
 impl Drop for Routes {
@@ -47,26 +49,36 @@ pub(crate) struct Via<'a> {
     pub(crate) interface: u32,
 }
 
-/// How a route to a pool leads there.
+/// The two kinds of route that each pool has.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Way {
-    /// By one next hop for all subscribers, as all packets go: else the kernel would remember a neighbour for each address that it
-    /// sends to, and forget others for it above 1,024. Nobody is asked for that hop: `access_egress` knows where a packet
-    /// goes.
-    Hop,
-    /// Without one. No packet takes it, but the kernel accepts a subscriber as the gateway of somebody's route by it alone.
+pub(crate) enum RouteKind {
+    /// The forwarding route, with one next hop for all subscribers. Without it the kernel would keep a neighbour entry
+    /// per destination and evict others above 1,024. The hop is never resolved: `access_egress` addresses the frame.
+    NextHop,
+    /// A link-scope route that carries no traffic. The kernel needs it to accept a subscriber as another route's
+    /// gateway.
     Direct,
 }
 
-/// Network, prefix length, interface and way of a route.
-pub(crate) type Place = (Ipv4Addr, u8, u32, Way);
+/// The identity of a pool route.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct RouteKey {
+    pub(crate) network: Ipv4Addr,
+    pub(crate) prefix_len: u8,
+    pub(crate) interface: u32,
+    kind: RouteKind,
+}
 
 impl Via<'_> {
     /// The two routes of a pool.
-    pub(crate) fn places(&self) -> [Place; 2] {
-        // The one that forwards last: it replaces what a former version left in its place.
-        [Way::Direct, Way::Hop]
-            .map(|way| (self.pool.network, self.pool.prefix_len, self.interface, way))
+    pub(crate) fn route_keys(&self) -> [RouteKey; 2] {
+        // Install the forwarding route last: it replaces the route that older releases installed.
+        [RouteKind::Direct, RouteKind::NextHop].map(|kind| RouteKey {
+            network: self.pool.network,
+            prefix_len: self.pool.prefix_len,
+            interface: self.interface,
+            kind,
+        })
     }
 }
 
@@ -82,7 +94,7 @@ impl Routes {
             .execute()
             .await
             .map_err(|e| failed("set the loopback interface up".to_owned(), &e))?;
-        Ok(Self { handle, task, loopback, own: Mutex::default() })
+        Ok(Self { handle, task, loopback, local_core_addresses: Mutex::default() })
     }
 
     /// Puts the gateways on the loopback interface and routes each pool to its port.
@@ -101,8 +113,8 @@ impl Routes {
                 .map_err(|e| failed(format!("add gateway address {gateway}"), &e))?;
         }
         for via in vias {
-            for place in via.places() {
-                self.put_way(group, via.pool, place)
+            for key in via.route_keys() {
+                self.put_route(group, via.pool, key)
                     .await
                     .map_err(|e| failed(format!("route {}", network(via.pool)), &e))?;
             }
@@ -110,11 +122,11 @@ impl Routes {
         Ok(())
     }
 
-    async fn put_way(
+    async fn put_route(
         &self,
         group: &GroupConfig,
         pool: &PoolRoute,
-        place: Place,
+        key: RouteKey,
     ) -> Result<(), rtnetlink::Error> {
         let put = async |message: RouteMessageBuilder<Ipv4Addr>| {
             let mut message = message.build();
@@ -124,39 +136,43 @@ impl Routes {
             message.attributes.push(locked_mtu(pool.mtu));
             self.handle.route().add(message).replace().execute().await
         };
-        match place.3 {
-            Way::Direct => put(message(place).scope(RouteScope::Link)).await,
-            Way::Hop => match put(by(message(place), self.next_hop(group))).await {
+        match key.kind {
+            RouteKind::Direct => put(message(key).scope(RouteScope::Link)).await,
+            RouteKind::NextHop => match put(via_onlink(message(key), self.next_hop(group))).await {
                 Err(rtnetlink::Error::NetlinkError(e)) if e.raw_code() == -libc::EINVAL => {
                     warn!(
                         address = %group.core_address, group = %group.id,
-                        "the core address of a group is this machine's own; its subscribers are reached all the same"
+                        "the group's core address is local to this host; using a dummy next hop for its subscribers"
                     );
-                    lock(&self.own).insert(group.core_address);
-                    put(by(message(place), DUMMY)).await
+                    lock(&self.local_core_addresses).insert(group.core_address);
+                    put(via_onlink(message(key), DUMMY)).await
                 }
                 done => done,
             },
         }
     }
 
-    /// The next hop towards all subscribers of a group. Routing daemons that take the routes over announce it: towards the core
-    /// the group is behind its core address, whoever owns it.
+    /// Returns the next hop towards a group's subscribers. Routing daemons that redistribute the routes announce it, so
+    /// the core reaches the group at its core address whichever node is active.
     pub(crate) fn next_hop(&self, group: &GroupConfig) -> Ipv4Addr {
-        if lock(&self.own).contains(&group.core_address) { DUMMY } else { group.core_address }
+        if lock(&self.local_core_addresses).contains(&group.core_address) {
+            DUMMY
+        } else {
+            group.core_address
+        }
     }
 
-    /// Removes gateways and pool routes; what is not there is fine.
+    /// Removes gateways and pool routes, ignoring missing ones.
     pub(crate) async fn remove(
         &self,
         gateways: &[Ipv4Addr],
         vias: &[Via<'_>],
     ) -> Result<(), DataplaneError> {
         for via in vias {
-            for place in via.places() {
-                let message = message(place).scope(RouteScope::NoWhere).build();
+            for key in via.route_keys() {
+                let message = message(key).scope(RouteScope::NoWhere).build();
                 let deleted = self.handle.route().del(message).execute().await;
-                absent_is_fine(deleted)
+                ignore_missing(deleted)
                     .map_err(|e| failed(format!("remove route {}", network(via.pool)), &e))?;
             }
         }
@@ -166,26 +182,26 @@ impl Routes {
                 .address(gateway, 32)
                 .build();
             let deleted = self.handle.address().del(address).execute().await;
-            absent_is_fine(deleted)
+            ignore_missing(deleted)
                 .map_err(|e| failed(format!("remove gateway address {gateway}"), &e))?;
         }
         Ok(())
     }
 
-    /// Returns the places of our routes to pools that the kernel has, and its routes to single subscribers, ours or not.
-    pub(crate) async fn there(&self) -> Result<(BTreeSet<Place>, OwnRoutes), DataplaneError> {
-        let (mut found, mut own) = (BTreeSet::new(), OwnRoutes::new());
+    /// Lists our pool routes, and all host routes that look like ours.
+    pub(crate) async fn list(&self) -> Result<(BTreeSet<RouteKey>, HostRoutes), DataplaneError> {
+        let (mut found, mut own) = (BTreeSet::new(), HostRoutes::new());
         for protocol in [ROUTE_PROTOCOL, host_routes::PROTOCOL] {
             let query = RouteMessageBuilder::<Ipv4Addr>::new().protocol(protocol).build();
             let mut routes = self.handle.route().get(query).execute();
             while let Some(route) =
                 routes.try_next().await.map_err(|e| failed("list routes".to_owned(), &e))?
             {
-                // Before Linux 4.20 the kernel lists all.
+                // Before Linux 4.20 the kernel ignores the dump filter.
                 if route.header.protocol == ROUTE_PROTOCOL {
-                    found.extend(place_of(&route));
+                    found.extend(route_key(&route));
                 }
-                own.extend(host_routes::own(&route));
+                own.extend(host_routes::parse(&route));
             }
         }
         Ok((found, own))
@@ -208,48 +224,51 @@ impl Routes {
     }
 }
 
-/// The largest packet of a route, in octets, whatever path MTU discovery finds.
+/// Returns a route MTU attribute that path MTU discovery cannot change.
 pub(crate) fn locked_mtu(mtu: u16) -> RouteAttribute {
     RouteAttribute::Metrics(vec![RouteMetric::Lock(LOCK_MTU), RouteMetric::Mtu(u32::from(mtu))])
 }
 
-fn message((network, prefix_len, interface, way): Place) -> RouteMessageBuilder<Ipv4Addr> {
+fn message(
+    RouteKey { network, prefix_len, interface, kind }: RouteKey,
+) -> RouteMessageBuilder<Ipv4Addr> {
     let message = RouteMessageBuilder::<Ipv4Addr>::new()
         .destination_prefix(network, prefix_len)
         .output_interface(interface)
         .protocol(ROUTE_PROTOCOL);
-    match way {
-        Way::Direct => message.priority(LAST),
-        Way::Hop => message,
+    match kind {
+        RouteKind::Direct => message.priority(LAST_METRIC),
+        RouteKind::NextHop => message,
     }
 }
 
-/// Leads a route by a next hop that need not be there.
-pub(crate) fn by(
+/// Adds an `onlink` next hop, which need not be reachable.
+pub(crate) fn via_onlink(
     message: RouteMessageBuilder<Ipv4Addr>,
     next_hop: Ipv4Addr,
 ) -> RouteMessageBuilder<Ipv4Addr> {
     message.gateway(next_hop).onlink()
 }
 
-pub(crate) fn place_of(route: &RouteMessage) -> Option<Place> {
-    let (mut network, mut interface, mut way) = (None, None, Way::Direct);
+pub(crate) fn route_key(route: &RouteMessage) -> Option<RouteKey> {
+    let (mut network, mut interface, mut kind) = (None, None, RouteKind::Direct);
     for attribute in &route.attributes {
         if let RouteAttribute::Destination(RouteAddress::Inet(address)) = attribute {
             network = Some(*address);
         } else if let RouteAttribute::Oif(index) = attribute {
             interface = Some(*index);
         } else if let RouteAttribute::Gateway(_) = attribute {
-            way = Way::Hop;
+            kind = RouteKind::NextHop;
         }
     }
-    Some((network?, route.header.destination_prefix_length, interface?, way))
+    let prefix_len = route.header.destination_prefix_length;
+    Some(RouteKey { network: network?, prefix_len, interface: interface?, kind })
 }
 
-/// Returns the source of what the kernel itself tells the subscribers of a pool, such as ICMP errors.
+/// Returns the source address for packets that the kernel sends to a pool's subscribers, such as ICMP errors.
 pub(crate) fn source_of(group: &GroupConfig, pool: &PoolRoute) -> Option<Ipv4Addr> {
     let own = group.gateways.iter().find(|g| contains(pool, **g));
-    // Behind routers no address is ours.
+    // A pool behind routers contains none of our gateways.
     own.or(group.gateways.first()).copied()
 }
 

@@ -1,9 +1,9 @@
-//! Routes of subscribers' IPv6 networks, and the address that all nodes have in them.
+//! IPv6 pool routes and their gateway addresses.
 
 use crate::config::Ipv6Route;
 use crate::error::DataplaneError;
 use crate::routing::pools::{ROUTE_PROTOCOL, Routes, locked_mtu};
-use crate::sys::rtnl::{absent_is_fine, failed};
+use crate::sys::rtnl::{failed, ignore_missing};
 use futures::TryStreamExt as _;
 use model::Ipv6Net;
 use netlink_packet_route::address::AddressHeaderFlags;
@@ -12,12 +12,12 @@ use rtnetlink::{AddressMessageBuilder, RouteMessageBuilder};
 use std::collections::BTreeSet;
 use std::net::Ipv6Addr;
 
-/// Next hop towards all subscribers. Nobody has it: `access_egress` knows where a packet goes. Without it the kernel
-/// would remember a neighbour for each address that it sends to.
+/// Dummy next hop for all subscribers; `access_egress` addresses the frame. Without it the kernel would keep a
+/// neighbour entry per destination.
 const NEXT_HOP: Ipv6Addr = Ipv6Addr::new(0xfe80, 0, 0, 0, 0, 0, 0, 1);
 
 impl Routes {
-    /// Puts the router's address on the loopback interface, and the route to an access port.
+    /// Adds the gateway address to the loopback interface and routes the pool to its access port.
     pub(crate) async fn put_ipv6(
         &self,
         route: &Ipv6Route,
@@ -25,7 +25,7 @@ impl Routes {
     ) -> Result<(), DataplaneError> {
         let Ipv6Route { network, router, mtu, .. } = *route;
         let mut address = self.handle.address().add(self.loopback, router.into(), 128).replace();
-        // Else the kernel would not take it as a source at once.
+        // Skip duplicate address detection, so that the address is usable as a source at once.
         address.message_mut().header.flags = AddressHeaderFlags::Nodad;
         let added = address.execute().await;
         added.map_err(|e| failed(format!("add gateway address {router}"), &e))?;
@@ -42,18 +42,18 @@ impl Routes {
         interface: u32,
     ) -> Result<(), DataplaneError> {
         let deleted = self.handle.route().del(message(network, interface)).execute().await;
-        absent_is_fine(deleted).map_err(|e| failed(format!("remove route {network}"), &e))
+        ignore_missing(deleted).map_err(|e| failed(format!("remove route {network}"), &e))
     }
 
     pub(crate) async fn remove_router(&self, router: Ipv6Addr) -> Result<(), DataplaneError> {
         let address = AddressMessageBuilder::<Ipv6Addr>::new().index(self.loopback);
         let deleted = self.handle.address().del(address.address(router, 128).build()).execute();
-        absent_is_fine(deleted.await)
+        ignore_missing(deleted.await)
             .map_err(|e| failed(format!("remove gateway address {router}"), &e))
     }
 
-    /// Our IPv6 routes that the kernel has, with their interfaces.
-    pub(crate) async fn there_ipv6(&self) -> Result<BTreeSet<(Ipv6Net, u32)>, DataplaneError> {
+    /// Lists our IPv6 routes with their interfaces.
+    pub(crate) async fn list_ipv6(&self) -> Result<BTreeSet<(Ipv6Net, u32)>, DataplaneError> {
         let query = RouteMessageBuilder::<Ipv6Addr>::new().protocol(ROUTE_PROTOCOL).build();
         let mut routes = self.handle.route().get(query).execute();
         let mut found = BTreeSet::new();
@@ -61,7 +61,7 @@ impl Routes {
             routes.try_next().await.map_err(|e| failed("list routes".to_owned(), &e))?
         {
             if route.header.protocol == ROUTE_PROTOCOL {
-                found.extend(place_of(&route));
+                found.extend(key_of(&route));
             }
         }
         Ok(found)
@@ -77,7 +77,7 @@ fn message(network: Ipv6Net, interface: u32) -> RouteMessage {
         .build()
 }
 
-fn place_of(route: &RouteMessage) -> Option<(Ipv6Net, u32)> {
+fn key_of(route: &RouteMessage) -> Option<(Ipv6Net, u32)> {
     let len = route.header.destination_prefix_length;
     let network = route.attributes.iter().find_map(|attribute| {
         let RouteAttribute::Destination(RouteAddress::Inet6(address)) = attribute else {
@@ -99,7 +99,7 @@ mod tests {
     #[test]
     fn a_route_is_found_by_its_network_and_interface() {
         let network: Ipv6Net = "2001:db8:7000::/40".parse().unwrap();
-        assert_eq!(place_of(&message(network, 7)), Some((network, 7)));
-        assert_eq!(place_of(&RouteMessageBuilder::<Ipv6Addr>::new().build()), None);
+        assert_eq!(key_of(&message(network, 7)), Some((network, 7)));
+        assert_eq!(key_of(&RouteMessageBuilder::<Ipv6Addr>::new().build()), None);
     }
 }

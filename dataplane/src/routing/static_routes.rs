@@ -1,12 +1,12 @@
-//! Static routes in this machine's kernel: those of the operator, and those to subscribers whose group another node owns.
+//! Static routes: the operator's, and inter-group routes to subscribers whose group is active on another node.
 //!
-//! They carry protocol numbers of their own, so that nobody else's route is ever changed: where another one
-//! stands in the place, the kernel refuses ours.
+//! Both have their own protocol numbers, so routes of other software are never changed. If one of those conflicts, the
+//! kernel rejects ours.
 
 use crate::config::Drift;
 use crate::error::{DataplaneError, chain};
 use crate::interfaces::setup::Links;
-use crate::sys::rtnl::{STATIC_ROUTE_PROTOCOL, absent_is_fine, connect_strictly, failed};
+use crate::sys::rtnl::{STATIC_ROUTE_PROTOCOL, connect_strictly, failed, ignore_missing};
 use futures::TryStreamExt as _;
 use model::{Ipv4Net, StaticRoute};
 use netlink_packet_route::route::{
@@ -19,12 +19,12 @@ use rtnetlink::{Handle, RouteMessageBuilder};
 use std::collections::BTreeSet;
 use std::net::Ipv4Addr;
 
-/// Marks the routes to subscribers whose group another node owns.
-const ELSEWHERE_PROTOCOL: u8 = 184;
-/// The routing table for them, which is looked at for packets from access ports alone, and the place of its rules among others.
-pub const ELSEWHERE_TABLE: u32 = 18_400;
+/// Protocol number of inter-group routes.
+const INTERGROUP_PROTOCOL: u8 = 184;
+/// Routing table for inter-group routes, and the priority of the policy rules that select it for subscriber traffic.
+pub const INTERGROUP_TABLE: u32 = 18_400;
 
-/// Puts static routes into the kernel of the network namespace that it was opened in.
+/// Installs static routes in the network namespace where it was opened.
 #[derive(Debug)]
 pub struct StaticRoutes {
     protocol: u8,
@@ -38,21 +38,20 @@ impl Drop for StaticRoutes {
     }
 }
 
-/// What [`StaticRoutes::set`] found.
+/// The outcome of [`StaticRoutes::set`].
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct RoutesSet {
-    /// What had to be changed.
+pub struct RoutesReport {
+    /// The changes that were needed.
     pub drift: Drift,
-    /// Routes that the kernel refuses, such as those through a router that no interface leads to, with its
-    /// words.
+    /// Rejected routes with the kernel's error, for example those with an unreachable gateway.
     pub refused: Vec<(StaticRoute, String)>,
 }
 
 impl StaticRoutes {
-    /// The gateway of what a table leaves to those that are asked after it.
+    /// Gateway value for a `throw` route, which continues the lookup in the next table.
     pub const NEXT_TABLE: Ipv4Addr = Ipv4Addr::UNSPECIFIED;
 
-    /// For the operator's routes. Must run in a tokio runtime.
+    /// Opens a handle for the operator's routes. Must run in a tokio runtime.
     ///
     /// # Errors
     /// [`DataplaneError::Netlink`].
@@ -60,16 +59,16 @@ impl StaticRoutes {
         Self::of(STATIC_ROUTE_PROTOCOL)
     }
 
-    /// For routes in [`ELSEWHERE_TABLE`]; see [`set_rules`](Self::set_rules).
+    /// Opens a handle for routes in [`INTERGROUP_TABLE`]; see [`set_rules`](Self::set_rules).
     ///
     /// # Errors
     /// [`DataplaneError::Netlink`].
-    pub fn open_elsewhere() -> Result<Self, DataplaneError> {
-        Self::of(ELSEWHERE_PROTOCOL)
+    pub fn open_intergroup() -> Result<Self, DataplaneError> {
+        Self::of(INTERGROUP_PROTOCOL)
     }
 
-    /// Makes packets from these interfaces look into [`ELSEWHERE_TABLE`] first, and the machine's own ICMP errors for packets
-    /// that came from there.
+    /// Adds policy rules that consult [`INTERGROUP_TABLE`] first for packets from these interfaces and for locally
+    /// generated ICMP.
     ///
     /// # Errors
     /// [`DataplaneError::Netlink`].
@@ -77,7 +76,7 @@ impl StaticRoutes {
         let from = access.iter().map(|name| (name.as_str(), None));
         for (name, protocol) in from.chain([("lo", Some(IpProtocol::Icmp))]) {
             let rule = self.handle.rule().add().v4().input_interface(name);
-            let rule = rule.table_id(ELSEWHERE_TABLE).priority(ELSEWHERE_TABLE);
+            let rule = rule.table_id(INTERGROUP_TABLE).priority(INTERGROUP_TABLE);
             let mut rule = rule.action(RuleAction::ToTable);
             rule.message_mut().attributes.extend(protocol.map(RuleAttribute::IpProtocol));
             match rule.execute().await {
@@ -89,29 +88,32 @@ impl StaticRoutes {
     }
 
     fn of(protocol: u8) -> Result<Self, DataplaneError> {
-        // There is a route to many a subscriber: the kernel has to leave them out by itself.
+        // There may be many host routes, so let the kernel filter the dumps.
         let (handle, task) = connect_strictly()?;
         Ok(Self { protocol, handle, task })
     }
 
-    /// Makes these routes, and no others, those of the operator. One that is refused does not keep the rest
-    /// out; repeating the call tries it again.
+    /// Replaces this handle's routes. A rejected route does not block the others, and the next call retries it.
     ///
     /// # Errors
-    /// [`DataplaneError::Netlink`] when the kernel's routes cannot be read.
-    pub async fn set(&self, wanted: &BTreeSet<StaticRoute>) -> Result<RoutesSet, DataplaneError> {
-        let there = self.there().await?;
-        let there: BTreeSet<_> = there.into_iter().map(|route| as_wanted(route, wanted)).collect();
-        let mut done = RoutesSet::default();
-        for route in there.difference(wanted) {
-            // With its interface the route went too.
+    /// [`DataplaneError::Netlink`] if the routes cannot be listed.
+    pub async fn set(
+        &self,
+        wanted: &BTreeSet<StaticRoute>,
+    ) -> Result<RoutesReport, DataplaneError> {
+        let installed = self.list().await?;
+        let installed: BTreeSet<_> =
+            installed.into_iter().map(|route| normalize(route, wanted)).collect();
+        let mut done = RoutesReport::default();
+        for route in installed.difference(wanted) {
+            // The route was deleted along with its interface.
             let Ok(message) = message(route, self.protocol) else { continue };
             let deleted = self.handle.route().del(message).execute().await;
-            absent_is_fine(deleted)
+            ignore_missing(deleted)
                 .map_err(|e| failed(format!("remove route {}", route.destination), &e))?;
             done.drift.stale += 1;
         }
-        for route in wanted.difference(&there) {
+        for route in wanted.difference(&installed) {
             match self.add(route).await {
                 Ok(()) => done.drift.missing += 1,
                 Err(why) => done.refused.push((route.clone(), why)),
@@ -125,11 +127,11 @@ impl StaticRoutes {
         self.handle.route().add(message).execute().await.map_err(|e| chain(&e))
     }
 
-    /// Those that the kernel has.
+    /// Lists this handle's routes in the kernel.
     ///
     /// # Errors
     /// [`DataplaneError::Netlink`].
-    pub async fn there(&self) -> Result<BTreeSet<StaticRoute>, DataplaneError> {
+    pub async fn list(&self) -> Result<BTreeSet<StaticRoute>, DataplaneError> {
         let query = RouteMessageBuilder::<Ipv4Addr>::new()
             .table_id(0) // all
             .protocol(RouteProtocol::Other(self.protocol))
@@ -145,10 +147,10 @@ impl StaticRoutes {
     }
 }
 
-/// A route of the kernel as `wanted` says it: one for which nobody chose the interface has that of its gateway.
-fn as_wanted(there: StaticRoute, wanted: &BTreeSet<StaticRoute>) -> StaticRoute {
-    let free = StaticRoute { interface: None, ..there.clone() };
-    if wanted.contains(&free) { free } else { there }
+/// Normalizes a kernel route for comparison: drops the interface if `wanted` left its choice to the kernel.
+fn normalize(installed: StaticRoute, wanted: &BTreeSet<StaticRoute>) -> StaticRoute {
+    let unbound = StaticRoute { interface: None, ..installed.clone() };
+    if wanted.contains(&unbound) { unbound } else { installed }
 }
 
 fn message(route: &StaticRoute, protocol: u8) -> Result<RouteMessage, DataplaneError> {

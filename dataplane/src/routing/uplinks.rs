@@ -1,10 +1,10 @@
-//! Several ways out in this machine's kernel: rules that choose a routing table, and a default route in each table.
+//! Multi-WAN: policy routing rules that select a table, and a default route in each table.
 //!
-//! Both carry a protocol number of their own, so that nobody else's are ever changed.
+//! Both have their own protocol number, so rules and routes of other software are never changed.
 
 use crate::error::{DataplaneError, chain};
 use crate::interfaces::setup::{Links, read_sysctl, sysctl};
-use crate::sys::rtnl::{absent_is_fine, connect_strictly, failed};
+use crate::sys::rtnl::{connect_strictly, failed, ignore_missing};
 use futures::TryStreamExt as _;
 use ipnet::IpNet;
 use model::firewall::PortRange;
@@ -15,51 +15,51 @@ use rtnetlink::{Handle, IpVersion, RouteMessageBuilder};
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr};
 
-/// Marks these rules and routes.
+/// Protocol number of multi-WAN rules and routes.
 pub(crate) const PROTOCOL: RouteProtocol = RouteProtocol::Other(185);
-/// The first of the tables for gateways and groups, and the place of the first rule.
+/// First routing table for gateways and gateway groups, and the priority of the first rule.
 pub const FIRST_TABLE: u32 = 18_500;
-/// The place of the last rule, which does nothing.
+/// Priority of the last rule, a no-op that serves as a `goto` target.
 const END: u32 = 18_999;
-/// In the table of an instance, a default route of the operator's goes before.
+/// High metric, so that an operator's default route in a routing instance's table takes precedence.
 const METRIC: u32 = 18_500;
 
-/// Which packets look into which table; what is `None` may be anything.
+/// A policy routing rule. A selector that is `None` matches anything.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Rule {
-    /// Rules with a lower one are asked first; below 499.
+    /// Evaluation order, lowest first; below 499.
     pub rank: u32,
     /// IP version.
     pub is_v6: bool,
-    /// What they come in by.
+    /// Ingress interface.
     pub interface: Option<String>,
-    /// The mark of their socket.
+    /// Socket mark (fwmark).
     pub mark: Option<u32>,
-    /// Number of the protocol above IP.
+    /// IP protocol number.
     pub protocol: Option<u8>,
     /// Source and destination.
     pub networks: [Option<IpNet>; 2],
-    /// The same.
+    /// Source and destination ports.
     pub ports: [Option<PortRange>; 2],
-    /// `None` leaves them to the machine's own rules. So does the last table that has no route for them.
+    /// Table to look up. `None` skips to the host's own rules, as happens when no matching table has a route.
     pub table: Option<u32>,
 }
 
 /// A next hop of a default route.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Hop {
-    /// The router.
+    /// Gateway address.
     pub address: IpAddr,
-    /// The interface that leads to it.
+    /// Egress interface.
     pub interface: String,
-    /// Its share.
+    /// Load-balancing weight.
     pub weight: u32,
 }
 
 /// Default routes by table and whether they are for IPv6.
 pub type Defaults = BTreeMap<(u32, bool), Vec<Hop>>;
 
-/// Puts them into the kernel of the network namespace that it was opened in.
+/// Installs multi-WAN rules and routes in the network namespace where it was opened.
 #[derive(Debug)]
 pub struct UplinkRoutes {
     handle: Handle,
@@ -79,7 +79,7 @@ fn family(is_v6: bool) -> AddressFamily {
 
 impl Rule {
     fn message(&self) -> RuleMessage {
-        // The kernel takes no range with the last port.
+        // The kernel rejects ranges that include port 65535.
         let range = |ports: PortRange| RulePortRange {
             start: ports.first.min(u16::MAX - 1),
             end: ports.last.min(u16::MAX - 1),
@@ -107,9 +107,9 @@ impl Rule {
     }
 }
 
-/// What tells a rule from another, whether it is ours as it was sent or as the kernel lists it.
+/// Returns a comparison key that is the same for a rule as we send it and as the kernel lists it.
 fn key(rule: &RuleMessage) -> String {
-    let counts = |attribute: &&RuleAttribute| {
+    let is_significant = |attribute: &&RuleAttribute| {
         !matches!(
             attribute,
             RuleAttribute::Table(0)
@@ -119,12 +119,12 @@ fn key(rule: &RuleMessage) -> String {
         )
     };
     let all: BTreeSet<_> =
-        rule.attributes.iter().filter(counts).map(|one| format!("{one:?}")).collect();
+        rule.attributes.iter().filter(is_significant).map(|one| format!("{one:?}")).collect();
     let header = &rule.header;
     format!("{:?}", (header.family, header.action, header.src_len, header.dst_len, all))
 }
 
-fn route((table, is_v6): (u32, bool), hops: &[Hop]) -> Result<RouteMessage, DataplaneError> {
+fn route(table: u32, is_v6: bool, hops: &[Hop]) -> Result<RouteMessage, DataplaneError> {
     let heaviest = hops.iter().map(|hop| hop.weight).max().unwrap_or(0).max(256);
     let next = |hop: &Hop| {
         let mut next = RouteNextHop::default();
@@ -143,7 +143,7 @@ fn route((table, is_v6): (u32, bool), hops: &[Hop]) -> Result<RouteMessage, Data
 }
 
 impl UplinkRoutes {
-    /// Must run in a tokio runtime.
+    /// Opens a netlink socket. Must run in a tokio runtime.
     ///
     /// # Errors
     /// [`DataplaneError::Netlink`].
@@ -152,18 +152,18 @@ impl UplinkRoutes {
         Ok(Self { handle, task, written: Defaults::new() })
     }
 
-    /// Makes these rules ours, and no others; returns whether the kernel had others.
+    /// Replaces our policy rules; returns whether anything changed.
     ///
     /// # Errors
     /// [`DataplaneError::Netlink`].
     pub async fn set_rules(&self, rules: &[Rule]) -> Result<bool, DataplaneError> {
         let failed = |e| failed("set the rules for uplinks".to_owned(), &e);
-        let mut there = BTreeMap::new();
+        let mut installed = BTreeMap::new();
         for version in [IpVersion::V4, IpVersion::V6] {
             let mut all = self.handle.rule().get(version).execute();
             while let Some(rule) = all.try_next().await.map_err(failed)? {
                 if rule.attributes.contains(&RuleAttribute::Protocol(PROTOCOL)) {
-                    there.insert(key(&rule), rule);
+                    installed.insert(key(&rule), rule);
                 }
             }
         }
@@ -175,27 +175,27 @@ impl UplinkRoutes {
         };
         let versions: BTreeSet<_> = rules.iter().map(|rule| rule.is_v6).collect();
         let (mut is_changed, mut seen) = (false, BTreeSet::new());
-        // What is new comes first, so that no packet meets neither.
+        // Add before deleting, so that every packet matches an old or a new rule.
         for rule in versions.into_iter().map(end).chain(rules.iter().map(Rule::message)) {
             let key = key(&rule);
-            if there.remove(&key).is_none() & seen.insert(key) {
-                // Without `replace` an older rule that says more would count as the same one.
+            if installed.remove(&key).is_none() & seen.insert(key) {
+                // Without `replace`, the kernel would treat a more specific existing rule as a duplicate.
                 let mut request = self.handle.rule().add().replace();
                 *request.message_mut() = rule;
                 request.execute().await.map_err(failed)?;
                 is_changed = true;
             }
         }
-        is_changed |= !there.is_empty();
-        for mut rule in there.into_values() {
-            // What the kernel says of its state is no part of a request.
+        is_changed |= !installed.is_empty();
+        for mut rule in installed.into_values() {
+            // State flags from the dump are invalid in a request.
             rule.header.flags = Default::default();
-            absent_is_fine(self.handle.rule().del(rule).execute().await).map_err(failed)?;
+            ignore_missing(self.handle.rule().del(rule).execute().await).map_err(failed)?;
         }
         Ok(is_changed)
     }
 
-    /// Makes these default routes ours, and no others; returns why the kernel refuses some, by table. Each changes in one step.
+    /// Replaces our default routes, each atomically. Returns the kernel's errors by table.
     ///
     /// # Errors
     /// [`DataplaneError::Netlink`].
@@ -204,7 +204,7 @@ impl UplinkRoutes {
         wanted: &Defaults,
     ) -> Result<BTreeMap<u32, String>, DataplaneError> {
         let failed = |e| failed("set the routes of uplinks".to_owned(), &e);
-        let mut there = BTreeMap::new();
+        let mut installed = BTreeMap::new();
         for is_v6 in [false, true] {
             let query = RouteMessageBuilder::<Ipv4Addr>::new().table_id(0).protocol(PROTOCOL);
             let mut query = query.build();
@@ -216,41 +216,41 @@ impl UplinkRoutes {
                 });
                 if route.header.protocol == PROTOCOL && route.header.address_family == family(is_v6)
                 {
-                    there.extend(table.map(|table| ((table, is_v6), route)));
+                    installed.extend(table.map(|table| ((table, is_v6), route)));
                 }
             }
         }
         let mut refused = BTreeMap::new();
-        for (place, hops) in wanted {
-            if there.remove(place).is_some() && self.written.get(place) == Some(hops) {
+        for (id @ &(table, is_v6), hops) in wanted {
+            if installed.remove(id).is_some() && self.written.get(id) == Some(hops) {
                 continue;
             }
-            let written = match route(*place, hops) {
+            let written = match route(table, is_v6, hops) {
                 Ok(route) => {
                     self.handle.route().add(route).replace().execute().await.map_err(|e| chain(&e))
                 }
                 Err(error) => Err(error.to_string()),
             };
-            refused.extend(written.err().map(|why| (place.0, why)));
+            refused.extend(written.err().map(|why| (table, why)));
         }
         self.written.clone_from(wanted);
         self.written.retain(|(table, _), _| !refused.contains_key(table));
-        for mut route in there.into_values() {
-            // Without its hops a request means all of them.
+        for mut route in installed.into_values() {
+            // A delete request without next hops removes all of them.
             route.attributes.retain(|attribute| {
                 matches!(attribute, RouteAttribute::Table(_) | RouteAttribute::Priority(_))
             });
             route.header.flags = Default::default();
-            absent_is_fine(self.handle.route().del(route).execute().await).map_err(failed)?;
+            ignore_missing(self.handle.route().del(route).execute().await).map_err(failed)?;
         }
         Ok(refused)
     }
 }
 
-/// Has the kernel choose among next hops by the source alone, or takes that back. Another choice of the machine's own stays.
+/// Turns multipath hashing by source address on or off. Turning it off leaves any other hash policy alone.
 ///
 /// # Errors
-/// [`DataplaneError::Sysctl`], as before Linux 5.14.
+/// [`DataplaneError::Sysctl`], for example before Linux 5.14.
 pub fn share_by_source(is_wanted: bool) -> Result<(), DataplaneError> {
     for version in ["ipv4", "ipv6"] {
         let [policy, fields] =

@@ -62,7 +62,7 @@ fn a_put_and_a_remove_in_one_batch_leave_nothing() {
 }
 
 #[test]
-fn a_freed_index_rests_before_it_is_used_again() {
+fn a_freed_index_is_not_reused_at_once() {
     let mut table = Table::default();
     let s = session(1, [10, 0, 0, 1]);
     table.apply(&[SessionChange::Put(s), SessionChange::Remove(s)]).unwrap();
@@ -77,29 +77,29 @@ fn a_full_table_refuses_and_stays_as_it_was() {
     let more = [SessionChange::Put(session(2, [10, 0, 0, 2]))];
     assert!(matches!(table.apply(&more), Err(DataplaneError::TooManySessions { .. })));
     assert_eq!(table.len(), 1);
-    // As after a long absence: those that went make room for those that came.
+    // As after a long disconnection: removals in the batch make room for additions.
     let gone = SessionChange::Remove(session(1, [10, 0, 0, 1]));
     table.apply(&[gone, more[0]]).unwrap();
     assert!(table.len() == 1 && table.get(SessionId(2)).is_some());
 }
 
 #[test]
-fn a_session_that_comes_again_is_told_from_those_that_are_new() {
+fn readded_sessions_are_counted_and_new_ones_are_not() {
     let put = |id: u8| SessionChange::Put(session(id.into(), [10, 0, 0, id]));
-    let mut table = Table::restore([Placed { entry: session(5, [10, 0, 0, 5]), index: 9 }]);
-    let mut returns = |changes: &[SessionChange]| {
+    let mut table = Table::restore([IndexedSession { entry: session(5, [10, 0, 0, 5]), index: 9 }]);
+    let mut readded = |changes: &[SessionChange]| {
         table.apply(changes).unwrap();
-        table.returns
+        table.readded
     };
-    assert_eq!(returns(&[put(8), put(7), put(5)]), 0);
-    assert_eq!(returns(&[SessionChange::Remove(session(8, [10, 0, 0, 8]))]), 0);
-    assert_eq!(returns(&[put(8), put(9)]), 1);
-    assert_eq!(returns(&[put(9), put(10)]), 1);
+    assert_eq!(readded(&[put(8), put(7), put(5)]), 0);
+    assert_eq!(readded(&[SessionChange::Remove(session(8, [10, 0, 0, 8]))]), 0);
+    assert_eq!(readded(&[put(8), put(9)]), 1);
+    assert_eq!(readded(&[put(9), put(10)]), 1);
 }
 
 #[test]
 fn a_restored_table_continues_after_the_highest_index() {
-    let placed = Placed { entry: session(5, [10, 0, 0, 5]), index: 9 };
+    let placed = IndexedSession { entry: session(5, [10, 0, 0, 5]), index: 9 };
     let mut table = Table::restore([placed]);
     table.apply(&[SessionChange::Put(session(6, [10, 0, 0, 6]))]).unwrap();
     assert_eq!(table.get(SessionId(5)).unwrap().index, 9);

@@ -1,3 +1,5 @@
+//! Kernel clocks.
+
 use model::Tick;
 use nix::time::{ClockId, clock_gettime};
 
@@ -9,7 +11,7 @@ pub fn boottime_now() -> Tick {
     read_clock(ClockId::CLOCK_BOOTTIME)
 }
 
-/// Returns wall time as nanoseconds since 1970, to turn kernel receive stamps into [`Tick`].
+/// Returns wall time in nanoseconds since 1970, for converting kernel receive timestamps to [`Tick`].
 pub(crate) fn realtime_ns() -> u64 {
     read_clock(ClockId::CLOCK_REALTIME).as_ns()
 }

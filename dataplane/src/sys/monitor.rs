@@ -1,7 +1,7 @@
-//! Tells at once when others take out of the kernel what this daemon put there, by the kernel's own messages.
+//! Netlink monitor that detects when another program deletes or changes this daemon's kernel state.
 //!
-//! Each message carries the number of the socket that asked for the change: what this process and its tools do is left out, so that a repair does not
-//! call for another one. A change that slips through costs one comparison, which finds nothing.
+//! Each notification carries the netlink port ID of the requester. Changes by this process and its tools are ignored,
+//! so that one repair does not trigger the next. A false positive costs only one comparison.
 
 mod message;
 
@@ -22,32 +22,32 @@ use std::sync::Mutex;
 use std::time::Duration;
 use tokio::io::unix::AsyncFd;
 
-/// After the first message, how long others may follow that belong to the same deed.
+/// Time after the first notification during which further ones are coalesced.
 const BURST: Duration = Duration::from_millis(30);
-/// After a failure that is not to be expected.
+/// Delay after an unexpected read error.
 const PAUSE: Duration = Duration::from_secs(1);
-/// Octets of one read; the kernel puts no more into one message of nftables.
-const READ_OCTETS: usize = 64 << 10;
-/// Octets that may wait in a socket: a flush of many routes comes at once.
-const RECEIVE_BUFFER_OCTETS: usize = 4 << 20;
-/// Tools whose messages may not have been read yet.
+/// Read buffer size. No nftables message is larger.
+const READ_BYTES: usize = 64 << 10;
+/// Socket receive buffer size, large enough for a flush of many routes.
+const RECEIVE_BUFFER_BYTES: usize = 4 << 20;
+/// Number of recent child process IDs to remember, since their notifications may still be unread.
 const TOOLS_MAX: usize = 1024;
 
-/// What others have changed.
+/// The kinds of kernel objects that another program changed.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Taken {
-    /// Addresses, routes or the rules that choose a routing table.
+pub struct ExternalChanges {
+    /// Addresses, routes or policy routing rules.
     pub routes: bool,
-    /// Rules of nftables.
+    /// nftables rules.
     pub rules: bool,
-    /// Queues, classes or programs of interfaces.
+    /// Qdiscs, classes or attached programs.
     pub queues: bool,
-    /// The program that did it, or the number of its process.
+    /// Name or PID of the program responsible.
     pub by: Option<String>,
 }
 
-impl Taken {
-    /// Whatever there is.
+impl ExternalChanges {
+    /// Marks every kind as changed.
     #[must_use]
     pub fn all() -> Self {
         Self { routes: true, rules: true, queues: true, by: None }
@@ -58,20 +58,21 @@ impl Taken {
     }
 }
 
-/// Sockets of this process and of the tools that it runs, by the numbers that the kernel gave them.
-struct Own {
+/// Netlink port IDs of this process and of the tools that it runs.
+struct OwnPorts {
     sockets: BTreeSet<u32>,
     tools: VecDeque<u32>,
 }
 
-static OWN: Mutex<Own> = Mutex::new(Own { sockets: BTreeSet::new(), tools: VecDeque::new() });
+static OWN: Mutex<OwnPorts> =
+    Mutex::new(OwnPorts { sockets: BTreeSet::new(), tools: VecDeque::new() });
 
-/// Changes by this socket are our own.
+/// Registers a netlink port ID as ours.
 pub(crate) fn own_socket(port: u32) {
     lock(&OWN).sockets.insert(port);
 }
 
-/// Changes by this process are our own: the first socket of a process has its number.
+/// Registers a child process as ours. The first netlink socket of a process has its PID as port ID.
 pub(crate) fn own_tool(process: u32) {
     let mut own = lock(&OWN);
     own.tools.push_back(process);
@@ -80,62 +81,63 @@ pub(crate) fn own_tool(process: u32) {
     }
 }
 
-/// Whether a change is nobody's or our own. The kernel has no number: what it does follows from another change.
+/// Whether a change came from us or from the kernel. Kernel changes (port 0) are side effects of other changes.
 fn is_own(port: u32) -> bool {
     let own = lock(&OWN);
     port == 0 || own.sockets.contains(&port) || own.tools.contains(&port)
 }
 
-/// Follows the changes in the network namespace that it was opened in.
+/// Watches for external changes in the network namespace where it was opened.
 #[derive(Debug)]
 pub struct Monitor {
     routing: AsyncFd<OwnedFd>,
     nftables: Option<AsyncFd<OwnedFd>>,
-    /// Interfaces whose queues count.
+    /// Interfaces whose qdiscs are watched.
     interfaces: Vec<String>,
-    /// Tables of nftables that count.
+    /// Watched nftables tables.
     tables: Vec<String>,
 }
 
 impl Monitor {
-    /// Follows routes, rules and addresses alone. Must run in a tokio runtime.
+    /// Watches only routes, policy rules and addresses. Must run in a tokio runtime.
     ///
     /// # Errors
     /// [`DataplaneError::Netlink`].
     pub fn open() -> Result<Self, DataplaneError> {
         let routing = message::ROUTING_GROUPS;
         let routing = listen(SockProtocol::NetlinkRoute, &routing, Some(message::FILTER))
-            .map_err(|e| failed("follow changes of routes".to_owned(), &e))?;
+            .map_err(|e| failed("subscribe to route changes".to_owned(), &e))?;
         Ok(Self { routing, nftables: None, interfaces: Vec::new(), tables: Vec::new() })
     }
 
-    /// Follows queues of these interfaces and these tables of nftables too.
+    /// Also watches the qdiscs of these interfaces and these nftables tables.
     pub(crate) fn open_all(
         interfaces: Vec<String>,
         tables: Vec<String>,
     ) -> Result<Self, DataplaneError> {
         let nftables = listen(SockProtocol::NetlinkNetFilter, &[message::NFTABLES_GROUP], None)
-            .map_err(|e| failed("follow changes of nftables".to_owned(), &e))?;
+            .map_err(|e| failed("subscribe to nftables changes".to_owned(), &e))?;
         Ok(Self { nftables: Some(nftables), interfaces, tables, ..Self::open()? })
     }
 
-    /// Waits until somebody else has changed something, and for what belongs to it. May be dropped and called again.
-    pub async fn next(&mut self) -> Taken {
-        let mut taken = Taken::default();
-        while !taken.is_any() {
-            self.read(&mut taken).await;
+    /// Waits for an external change and the notifications that follow it. The future may be dropped and the call
+    /// repeated.
+    pub async fn next(&mut self) -> ExternalChanges {
+        let mut found = ExternalChanges::default();
+        while !found.is_any() {
+            self.read(&mut found).await;
         }
         let rest = async {
             loop {
-                self.read(&mut taken).await;
+                self.read(&mut found).await;
             }
         };
-        // However long it goes on, the first of it is waited for.
+        // The timeout ends the batch even if changes keep coming.
         let _ = tokio::time::timeout(BURST, rest).await;
-        taken
+        found
     }
 
-    async fn read(&self, taken: &mut Taken) {
+    async fn read(&self, found: &mut ExternalChanges) {
         let nftables = async {
             match &self.nftables {
                 Some(socket) => receive(socket).await,
@@ -143,35 +145,35 @@ impl Monitor {
             }
         };
         let changes = tokio::select! {
-            octets = receive(&self.routing) => octets.map(|octets| message::routing(&octets)),
-            octets = nftables => octets.map(|octets| message::nftables(&octets)),
+            bytes = receive(&self.routing) => bytes.map(|bytes| message::routing(&bytes)),
+            bytes = nftables => bytes.map(|bytes| message::nftables(&bytes)),
         };
         match changes {
-            Ok(changes) => changes.into_iter().for_each(|change| self.note(change, taken)),
-            // The kernel had more to tell than there was room for.
+            Ok(changes) => changes.into_iter().for_each(|change| self.note(change, found)),
+            // The socket overflowed, so assume that everything changed.
             Err(error) if error.raw_os_error() == Some(libc::ENOBUFS) => {
-                *taken = Taken { by: taken.by.take(), ..Taken::all() };
+                *found = ExternalChanges { by: found.by.take(), ..ExternalChanges::all() };
             }
             Err(error) => {
-                tracing::warn!(%error, "a message of the kernel cannot be read");
+                tracing::warn!(%error, "cannot read a netlink notification");
                 tokio::time::sleep(PAUSE).await;
             }
         }
     }
 
-    fn note(&self, Change { port, subject, by }: Change, taken: &mut Taken) {
+    fn note(&self, Change { port, subject, by }: Change, found: &mut ExternalChanges) {
         if is_own(port) {
             return;
         }
         match subject {
-            Subject::Route => taken.routes = true,
-            Subject::Queue(index) if self.has_interface(index) => taken.queues = true,
-            Subject::Table(name) if self.tables.contains(&name) => taken.rules = true,
-            // The name of who did it comes last.
-            Subject::End if taken.rules => {}
+            Subject::Route => found.routes = true,
+            Subject::Queue(index) if self.has_interface(index) => found.queues = true,
+            Subject::Table(name) if self.tables.contains(&name) => found.rules = true,
+            // The last message of a transaction carries the process name.
+            Subject::End if found.rules => {}
             Subject::Queue(_) | Subject::Table(_) | Subject::End => return,
         }
-        taken.by = by.or_else(|| name_of(port)).or_else(|| taken.by.take());
+        found.by = by.or_else(|| process_name(port)).or_else(|| found.by.take());
     }
 
     fn has_interface(&self, index: u32) -> bool {
@@ -179,10 +181,10 @@ impl Monitor {
     }
 }
 
-/// The program with a socket of this number: the first one of a process has the number of the process, further ones are negative.
-fn name_of(port: u32) -> Option<String> {
+/// Returns the process behind a netlink port ID. A process's first socket has its PID; later ones are negative.
+fn process_name(port: u32) -> Option<String> {
     let process = i32::try_from(port).ok()?;
-    // The name is hidden from a daemon that may not see other users' processes, and gone with a short one.
+    // The name is unavailable if the process has exited or `/proc` hides other users' processes.
     let name = std::fs::read_to_string(format!("/proc/{process}/comm"));
     Some(name.map_or_else(|_| format!("process {process}"), |name| name.trim().to_owned()))
 }
@@ -193,14 +195,14 @@ fn listen(
     filter: Option<&[syscall::CbpfInsn]>,
 ) -> io::Result<AsyncFd<OwnedFd>> {
     let prepare = |fd: &OwnedFd| {
-        // Without the right to go above the system's bound the default has to do.
-        let _ = setsockopt(fd, sockopt::RcvBufForce, &RECEIVE_BUFFER_OCTETS);
+        // Without the privilege to exceed the system limit, the default size is used.
+        let _ = setsockopt(fd, sockopt::RcvBufForce, &RECEIVE_BUFFER_BYTES);
         filter.map_or(Ok(()), |filter| syscall::attach_filter(fd, filter))
     };
     syscall::register(subscribe(protocol, groups, prepare)?)
 }
 
-/// A socket that gets the messages of these groups, once it is prepared.
+/// Opens a netlink socket, runs `prepare` on it and joins these multicast groups.
 pub(crate) fn subscribe(
     protocol: SockProtocol,
     groups: &[u32],
@@ -214,16 +216,16 @@ pub(crate) fn subscribe(
     Ok(fd)
 }
 
-/// Receives one message, or the word that some were lost.
+/// Receives one datagram. Fails with `ENOBUFS` if messages were lost.
 async fn receive(socket: &AsyncFd<OwnedFd>) -> io::Result<Vec<u8>> {
-    let mut octets = vec![0; READ_OCTETS];
+    let mut bytes = vec![0; READ_BYTES];
     loop {
         let mut ready = socket.readable().await?;
         let read =
-            |fd: &AsyncFd<OwnedFd>| Ok(recv(fd.as_raw_fd(), &mut octets, MsgFlags::MSG_DONTWAIT)?);
+            |fd: &AsyncFd<OwnedFd>| Ok(recv(fd.as_raw_fd(), &mut bytes, MsgFlags::MSG_DONTWAIT)?);
         if let Ok(len) = ready.try_io(read) {
-            octets.truncate(len?);
-            return Ok(octets);
+            bytes.truncate(len?);
+            return Ok(bytes);
         }
     }
 }

@@ -1,6 +1,8 @@
+//! Mutex helper.
+
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
-/// Locks a mutex whose data stays meaningful when a holder panicked.
+/// Locks a mutex and ignores poisoning. Use it only for data that stays valid after a panic.
 pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

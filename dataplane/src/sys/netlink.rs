@@ -1,10 +1,10 @@
-//! Attributes of netlink messages, where no library knows what they mean.
+//! Raw netlink attributes, for message types that no dependency decodes.
 
 const TYPE_MASK: u16 = 0x3fff;
 /// Alignment of messages and attributes.
-const ALIGN_OCTETS: usize = 4;
+const ALIGN_BYTES: usize = 4;
 
-/// Type, value, and the whole with header and padding, of each attribute; ends at the first broken one.
+/// Iterator over attributes: type, value, and raw bytes with header and padding. Stops at the first malformed one.
 pub(crate) struct Attributes<'a>(pub(crate) &'a [u8]);
 
 impl<'a> Iterator for Attributes<'a> {
@@ -26,7 +26,7 @@ pub(crate) fn find(attributes: &[u8], wanted: u16) -> Option<&[u8]> {
     Attributes(attributes).find(|(kind, _, _)| *kind == wanted).map(|(_, value, _)| value)
 }
 
-/// Writes an attribute; values are short.
+/// Encodes an attribute. The value must fit a 16-bit length.
 pub(crate) fn attribute(kind: u16, value: &[u8]) -> Vec<u8> {
     let len = u16::try_from(4 + value.len()).unwrap_or(u16::MAX);
     let mut a = [len.to_ne_bytes(), kind.to_ne_bytes()].concat();
@@ -36,5 +36,5 @@ pub(crate) fn attribute(kind: u16, value: &[u8]) -> Vec<u8> {
 }
 
 pub(crate) fn aligned(len: usize) -> usize {
-    len.next_multiple_of(ALIGN_OCTETS)
+    len.next_multiple_of(ALIGN_BYTES)
 }

@@ -1,9 +1,9 @@
-//! Whether somebody keeps the wall clock right.
+//! NTP synchronisation status of the system clock.
 
-/// Returns whether the kernel says that its clock is synchronised, as NTP daemons tell it.
+/// Returns whether an NTP daemon has marked the kernel clock as synchronised.
 #[must_use]
 pub fn clock_is_synchronised() -> bool {
-    // SAFETY: plain integers, for which all zeroes is a value; zero modes change nothing.
+    // SAFETY: all-zero is a valid timex, and `modes` = 0 makes the call read-only.
     let mut clock: libc::timex = unsafe { std::mem::zeroed() };
     // SAFETY: `clock` lives through the call, which fills it.
     let state = unsafe { libc::adjtimex(&raw mut clock) };

@@ -1,9 +1,11 @@
+//! `AF_PACKET` sockets for control frames, with their classic BPF filters.
+
 mod adverts;
 
-pub use adverts::Adverts;
+pub use adverts::VrrpListener;
 
 use crate::sys::clock::{boottime_now, realtime_ns};
-use crate::sys::syscall::{self, CbpfInsn, MACS_OCTETS, PacketOption, RawReceived, TAG_OCTETS};
+use crate::sys::syscall::{self, CbpfInsn, MACS_BYTES, PacketOption, RawReceived, TAG_BYTES};
 use model::Tick;
 use nix::sys::socket::{getsockopt, sockopt};
 use std::io;
@@ -12,19 +14,19 @@ use std::time::Duration;
 use tokio::io::Interest;
 use tokio::io::unix::AsyncFd;
 
-/// Receive queue of a socket, in octets: some 8,000 PADI at once after a power cut in a quarter.
-const RECEIVE_BUFFER_OCTETS: i32 = 16 << 20;
-/// Send queue of a socket, in octets.
-const SEND_BUFFER_OCTETS: i32 = 4 << 20;
+/// Receive buffer size: holds about 8,000 PADIs, as after a power cut in a district.
+const RECEIVE_BUFFER_BYTES: i32 = 16 << 20;
+/// Send buffer size.
+const SEND_BUFFER_BYTES: i32 = 4 << 20;
 /// The smallest buffer that [`PacketSocket::recv`] takes: two addresses and a tag.
-const BUFFER_OCTETS_MIN: usize = MACS_OCTETS + TAG_OCTETS;
+const BUFFER_BYTES_MIN: usize = MACS_BYTES + TAG_BYTES;
 
-/// A received frame: the octets lie at the start of the caller's buffer.
+/// Metadata of a received frame, which is at the start of the caller's buffer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Received {
-    /// Octets of the frame, its outer VLAN tag included; cut to the buffer.
+    /// Frame length including the outer VLAN tag, truncated to the buffer.
     pub len: usize,
-    /// When the kernel got it, on the clock of [`boottime_now`]; see [`PacketSocket::stamp`].
+    /// Arrival time on the [`boottime_now`] clock; see [`PacketSocket::stamp`].
     pub at: Option<Tick>,
     /// Whether this host sent it.
     pub outgoing: bool,
@@ -41,19 +43,19 @@ pub struct PacketSocket {
 }
 
 impl PacketSocket {
-    /// Opens a socket for the control frames of an access port, at any VLAN depth: PPPoE, ARP, UDP to port 67,
-    /// and of IPv6 neighbour discovery and DHCPv6. All others stay in the kernel.
+    /// Opens a socket for the control frames of an access port, with up to two VLAN tags: PPPoE, ARP, DHCP, IPv6
+    /// neighbour discovery and DHCPv6.
     ///
-    /// `access_xdp` takes the packets of sessions out of their PPPoE frames: what still is in one is control, or of a
-    /// session that the kernel does not know.
+    /// `access_xdp` decapsulates session traffic, so the remaining PPPoE frames are control frames or belong to unknown
+    /// sessions.
     ///
     /// # Errors
-    /// When the interface does not exist, or the process lacks `CAP_NET_RAW`.
+    /// If the interface does not exist, or the process lacks `CAP_NET_RAW`.
     pub fn open_access(interface: &str) -> io::Result<Self> {
         Self::open(interface, Some(&ACCESS_FILTER), Outgoing::Ignore)
     }
 
-    /// Opens a socket for the questions of a core interface: ARP, and neighbour solicitations.
+    /// Opens a socket for ARP and neighbour solicitations on a core interface.
     ///
     /// # Errors
     /// As [`open_access`](Self::open_access).
@@ -82,11 +84,11 @@ impl PacketSocket {
     }
 
     fn open(interface: &str, filter: Option<&[CbpfInsn]>, outgoing: Outgoing) -> io::Result<Self> {
-        // Protocol 0 keeps the socket deaf until the filter is in place.
+        // With protocol 0 the socket receives nothing until the filter is in place.
         let fd = syscall::packet_socket()?;
         syscall::set_packet_option(&fd, PacketOption::Auxdata)?;
-        syscall::set_packet_option(&fd, PacketOption::ReceiveBuffer(RECEIVE_BUFFER_OCTETS))?;
-        syscall::set_packet_option(&fd, PacketOption::SendBuffer(SEND_BUFFER_OCTETS))?;
+        syscall::set_packet_option(&fd, PacketOption::ReceiveBuffer(RECEIVE_BUFFER_BYTES))?;
+        syscall::set_packet_option(&fd, PacketOption::SendBuffer(SEND_BUFFER_BYTES))?;
         if outgoing == Outgoing::Ignore {
             syscall::set_packet_option(&fd, PacketOption::IgnoreOutgoing)?;
         }
@@ -97,13 +99,13 @@ impl PacketSocket {
         Ok(Self { fd: syscall::register(fd)?, interface: interface.to_owned() })
     }
 
-    /// Goes on with the interface that has the name now: one that was made anew is another to the kernel.
+    /// Rebinds the socket by interface name, after the interface was recreated.
     ///
     /// # Errors
-    /// When there is none.
-    pub fn follow(&self) -> io::Result<()> {
+    /// If the interface does not exist.
+    pub fn rebind(&self) -> io::Result<()> {
         syscall::bind_packet(self.fd.get_ref(), &self.interface)?;
-        // What became of the former one is no reason to lose the next frame.
+        // Clear the pending error from the old interface, so that the next call does not fail.
         getsockopt(&self.fd, sockopt::SocketError)?;
         Ok(())
     }
@@ -116,7 +118,7 @@ impl PacketSocket {
     /// Makes each [`Received::at`] carry the kernel's time of arrival.
     ///
     /// # Errors
-    /// When the kernel refuses the socket option.
+    /// If the kernel refuses the socket option.
     pub fn stamp(&self) -> io::Result<()> {
         syscall::set_packet_option(self.fd.get_ref(), PacketOption::Timestamps)
     }
@@ -158,7 +160,7 @@ impl PacketSocket {
     /// `WouldBlock` when the queue is full, `ENETDOWN`, `EMSGSIZE` above the interface's MTU.
     pub fn send(&self, frame: &[u8]) -> io::Result<()> {
         match syscall::send(self.fd.as_raw_fd(), frame) {
-            // The qdisc dropped it, as a wire may.
+            // The qdisc dropped it; treat that as packet loss.
             Err(e) if e.raw_os_error() == Some(libc::ENOBUFS) => Ok(()),
             other => other,
         }
@@ -175,14 +177,14 @@ impl PacketSocket {
     /// Sends frames with few system calls, without waiting; returns how many the kernel took.
     ///
     /// # Errors
-    /// When not even the first could be sent, as [`send`](Self::send).
+    /// If not even the first could be sent, as [`send`](Self::send).
     pub fn send_batch(&self, frames: &[&[u8]]) -> io::Result<usize> {
         let mut sent = 0;
         while sent < frames.len() {
             match syscall::send_batch(self.fd.as_raw_fd(), &frames[sent..]) {
                 Ok(0) => break,
                 Ok(n) => sent += n,
-                // The qdisc dropped this frame, as a wire may, or it fits none; the others are not to blame.
+                // This frame was dropped by the qdisc or is too large; continue with the rest.
                 Err(e) if matches!(e.raw_os_error(), Some(libc::ENOBUFS | libc::EMSGSIZE)) => {
                     sent += 1;
                 }
@@ -205,7 +207,7 @@ fn too_small() -> io::Error {
 }
 
 fn receive(fd: &OwnedFd, buf: &mut [u8]) -> io::Result<Received> {
-    if buf.len() <= BUFFER_OCTETS_MIN {
+    if buf.len() <= BUFFER_BYTES_MIN {
         return Err(too_small());
     }
     let raw = syscall::receive(fd.as_raw_fd(), buf)?;
@@ -214,7 +216,7 @@ fn receive(fd: &OwnedFd, buf: &mut [u8]) -> io::Result<Received> {
 
 fn receive_batch(fd: &OwnedFd, bufs: &mut [Vec<u8>], out: &mut Vec<Received>) -> io::Result<usize> {
     out.clear();
-    if bufs.iter().any(|b| b.len() <= BUFFER_OCTETS_MIN) {
+    if bufs.iter().any(|b| b.len() <= BUFFER_BYTES_MIN) {
         return Err(too_small());
     }
     let raws = syscall::receive_batch(fd.as_raw_fd(), bufs)?;
@@ -222,30 +224,30 @@ fn receive_batch(fd: &OwnedFd, bufs: &mut [Vec<u8>], out: &mut Vec<Received>) ->
     Ok(out.len())
 }
 
-/// Puts the tag into the gap that the receive left in `buf`, or closes the gap.
+/// Writes the VLAN tag into the gap reserved in `buf`, or closes the gap if the frame is untagged.
 fn finish(raw: RawReceived, buf: &mut [u8]) -> Received {
     let len = match raw.tag {
         Some((tpid, tci)) => {
-            buf[MACS_OCTETS..MACS_OCTETS + 2].copy_from_slice(&tpid.to_be_bytes());
-            buf[MACS_OCTETS + 2..MACS_OCTETS + 4].copy_from_slice(&tci.to_be_bytes());
-            raw.len + TAG_OCTETS
+            buf[MACS_BYTES..MACS_BYTES + 2].copy_from_slice(&tpid.to_be_bytes());
+            buf[MACS_BYTES + 2..MACS_BYTES + 4].copy_from_slice(&tci.to_be_bytes());
+            raw.len + TAG_BYTES
         }
-        None if raw.len > MACS_OCTETS => {
-            buf.copy_within(MACS_OCTETS + TAG_OCTETS..raw.len + TAG_OCTETS, MACS_OCTETS);
+        None if raw.len > MACS_BYTES => {
+            buf.copy_within(MACS_BYTES + TAG_BYTES..raw.len + TAG_BYTES, MACS_BYTES);
             raw.len
         }
         None => raw.len,
     };
     let at = raw.realtime_ns.map(|ns| {
-        // Only the age is taken from the wall clock, so that a step of it matters for no longer.
+        // Only the frame's age comes from the wall clock, so a clock step affects only frames in flight.
         let (boottime, realtime) = clocks_together();
         boottime - Duration::from_nanos(realtime.saturating_sub(ns))
     });
     Received { len, at, outgoing: raw.outgoing }
 }
 
-/// Reads both clocks at nearly one time. A thread that loses the processor between the two reads would
-/// shift the stamp by as long, so such a pair is read again, a few times.
+/// Reads both clocks at nearly the same instant. Preemption between the reads would skew the timestamp, so a slow pair
+/// is retried a few times.
 fn clocks_together() -> (Tick, u64) {
     const TRIES: usize = 4;
     const APART_MAX: Duration = Duration::from_micros(5);
@@ -263,7 +265,7 @@ fn clocks_together() -> (Tick, u64) {
     (best.1, best.2)
 }
 
-// Classic BPF, linux/filter.h: load half-word absolute and indexed, load octet, jumps, return.
+// Classic BPF, linux/filter.h: load half-word absolute and indexed, load byte, jumps, return.
 const LDX_IMM: u16 = 0x01;
 const LDH_ABS: u16 = 0x28;
 const LDB_ABS: u16 = 0x30;
@@ -278,10 +280,10 @@ const JEQ: u16 = 0x15;
 const JGE: u16 = 0x35;
 const JSET: u16 = 0x45;
 const RET: u16 = 0x06;
-/// Octets of a frame that pass the filter: all of it.
+/// Filter return value that accepts the whole frame.
 const WHOLE: u32 = 0x4_0000;
 
-/// Passes ARP and neighbour solicitations, of untagged frames.
+/// Passes untagged ARP and neighbour solicitations.
 const CORE_FILTER: [CbpfInsn; 9] = [
     (LDH_ABS, 0, 0, 12),
     (JEQ, 6, 0, 0x0806),
@@ -294,8 +296,8 @@ const CORE_FILTER: [CbpfInsn; 9] = [
     (RET, 0, 0, WHOLE),
 ];
 
-/// Passes the control frames of an access port. X holds the octets of the tags still in the frame:
-/// the kernel strips the outer one before it runs the filter.
+/// Passes the control frames of an access port. X holds the length of the tags still in the frame: the kernel strips
+/// the outer one before it runs the filter.
 const ACCESS_FILTER: [CbpfInsn; 41] = [
     (LDX_IMM, 0, 0, 0),
     (LDH_ABS, 0, 0, 12),

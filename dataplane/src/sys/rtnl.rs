@@ -1,4 +1,4 @@
-//! Sockets of rtnetlink, and what the kernel answers there.
+//! Connections and error handling for rtnetlink.
 
 use crate::error::{DataplaneError, chain};
 use crate::sys::monitor;
@@ -8,7 +8,7 @@ use rtnetlink::proto::Connection;
 use rtnetlink::sys::AsyncSocket as _;
 use tokio::task::JoinHandle;
 
-/// Marks these routes in the kernel (`/etc/iproute2/rt_protos`); pools have 182.
+/// Protocol number of the operator's static routes and addresses (`/etc/iproute2/rt_protos`). Pool routes use 182.
 pub const STATIC_ROUTE_PROTOCOL: u8 = 183;
 
 /// Opens a netlink socket in this network namespace; the task serves it.
@@ -16,7 +16,7 @@ pub(crate) fn connect() -> Result<(Handle, JoinHandle<()>), DataplaneError> {
     serve(rtnetlink::new_connection())
 }
 
-/// The same for lists that the kernel is to filter: there may be a million routes of others.
+/// Opens a socket with strict checking, so that the kernel filters dumps. Other daemons may have a million routes.
 pub(crate) fn connect_strictly() -> Result<(Handle, JoinHandle<()>), DataplaneError> {
     serve(rtnetlink::new_connection_with_strict_check())
 }
@@ -39,7 +39,7 @@ pub(crate) fn failed(action: String, error: &(dyn std::error::Error + 'static)) 
 }
 
 /// Turns "no such route, address or interface" into success.
-pub(crate) fn absent_is_fine(result: Result<(), rtnetlink::Error>) -> Result<(), rtnetlink::Error> {
+pub(crate) fn ignore_missing(result: Result<(), rtnetlink::Error>) -> Result<(), rtnetlink::Error> {
     match result {
         Err(rtnetlink::Error::NetlinkError(message))
             if [libc::ESRCH, libc::EADDRNOTAVAIL, libc::ENODEV].contains(&-message.raw_code()) =>

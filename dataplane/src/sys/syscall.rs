@@ -18,10 +18,10 @@ const AF_PACKET: u16 = 17;
 const ETH_P_ALL: u16 = 0x0003;
 const ETH_P_8021Q: u16 = 0x8100;
 const PACKET_MR_PROMISC: u16 = 1;
-/// Octets of an 802.1Q tag.
-pub(crate) const TAG_OCTETS: usize = 4;
-/// Octets of the two Ethernet addresses, before the place of a tag.
-pub(crate) const MACS_OCTETS: usize = 12;
+/// Bytes of an 802.1Q tag.
+pub(crate) const TAG_BYTES: usize = 4;
+/// Size of the two MAC addresses that precede a VLAN tag.
+pub(crate) const MACS_BYTES: usize = 12;
 /// Most frames given to one `recvmmsg` or `sendmmsg`.
 pub(crate) const BATCH_MAX: usize = 64;
 
@@ -43,7 +43,7 @@ pub(crate) fn packet_socket() -> io::Result<OwnedFd> {
     let fd = check(unsafe {
         libc::socket(libc::AF_PACKET, libc::SOCK_RAW | libc::SOCK_NONBLOCK | libc::SOCK_CLOEXEC, 0)
     })?;
-    // SAFETY: `fd` is open and belongs to nobody else.
+    // SAFETY: `fd` is open and has no other owner.
     Ok(unsafe { OwnedFd::from_raw_fd(fd) })
 }
 
@@ -58,7 +58,7 @@ pub(crate) fn control_socket() -> io::Result<OwnedFd> {
     // SAFETY: no pointers; the result is checked before it becomes an owned descriptor.
     let fd =
         check(unsafe { libc::socket(libc::AF_INET, libc::SOCK_DGRAM | libc::SOCK_CLOEXEC, 0) })?;
-    // SAFETY: `fd` is open and belongs to nobody else.
+    // SAFETY: `fd` is open and has no other owner.
     Ok(unsafe { OwnedFd::from_raw_fd(fd) })
 }
 
@@ -95,13 +95,13 @@ pub(crate) fn set_packet_option(fd: &OwnedFd, option: PacketOption) -> io::Resul
             set_option(fd, libc::SOL_PACKET, PACKET_IGNORE_OUTGOING, &one)
         }
         PacketOption::Timestamps => set_option(fd, libc::SOL_SOCKET, libc::SO_TIMESTAMPNS, &one),
-        PacketOption::ReceiveBuffer(octets) => {
-            set_option(fd, libc::SOL_SOCKET, libc::SO_RCVBUFFORCE, &octets)
-                .or_else(|_| set_option(fd, libc::SOL_SOCKET, libc::SO_RCVBUF, &octets))
+        PacketOption::ReceiveBuffer(bytes) => {
+            set_option(fd, libc::SOL_SOCKET, libc::SO_RCVBUFFORCE, &bytes)
+                .or_else(|_| set_option(fd, libc::SOL_SOCKET, libc::SO_RCVBUF, &bytes))
         }
-        PacketOption::SendBuffer(octets) => {
-            set_option(fd, libc::SOL_SOCKET, libc::SO_SNDBUFFORCE, &octets)
-                .or_else(|_| set_option(fd, libc::SOL_SOCKET, libc::SO_SNDBUF, &octets))
+        PacketOption::SendBuffer(bytes) => {
+            set_option(fd, libc::SOL_SOCKET, libc::SO_SNDBUFFORCE, &bytes)
+                .or_else(|_| set_option(fd, libc::SOL_SOCKET, libc::SO_SNDBUF, &bytes))
         }
         PacketOption::Promiscuous(index) => {
             // SAFETY: all-zero is a valid packet_mreq.
@@ -113,7 +113,7 @@ pub(crate) fn set_packet_option(fd: &OwnedFd, option: PacketOption) -> io::Resul
     }
 }
 
-/// What may be set on a packet socket.
+/// A packet socket option.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum PacketOption {
     /// Report the stripped VLAN tag with each frame.
@@ -122,9 +122,9 @@ pub(crate) enum PacketOption {
     IgnoreOutgoing,
     /// Stamp frames with the wall time of their arrival.
     Timestamps,
-    /// Receive queue, in octets.
+    /// Receive queue, in bytes.
     ReceiveBuffer(c_int),
-    /// Send queue, in octets.
+    /// Send queue, in bytes.
     SendBuffer(c_int),
     /// Promiscuous while the socket lives; carries the interface index.
     Promiscuous(u32),
@@ -142,14 +142,14 @@ pub(crate) fn attach_filter(fd: &OwnedFd, program: &[CbpfInsn]) -> io::Result<()
     set_option(fd.as_raw_fd(), libc::SOL_SOCKET, libc::SO_ATTACH_FILTER, &program)
 }
 
-/// What the kernel said about one received frame.
+/// Kernel metadata of one received frame.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct RawReceived {
-    /// Octets received, without the tag.
+    /// Bytes received, without the tag.
     pub len: usize,
     /// The stripped tag: TPID and TCI.
     pub tag: Option<(u16, u16)>,
-    /// Wall time of arrival in ns, when stamps were asked for.
+    /// Wall time of arrival in ns, if timestamps are enabled.
     pub realtime_ns: Option<u64>,
     /// Whether this host sent it.
     pub outgoing: bool,
@@ -168,8 +168,8 @@ struct Slot {
 
 /// Points the two vectors of `slot` into `buf`, leaving room for a tag between them.
 fn split(slot: &mut Slot, buf: &mut [u8]) {
-    let (macs, rest) = buf.split_at_mut(MACS_OCTETS);
-    let rest = &mut rest[TAG_OCTETS..];
+    let (macs, rest) = buf.split_at_mut(MACS_BYTES);
+    let rest = &mut rest[TAG_BYTES..];
     slot.iov = [
         libc::iovec { iov_base: macs.as_mut_ptr().cast(), iov_len: macs.len() },
         libc::iovec { iov_base: rest.as_mut_ptr().cast(), iov_len: rest.len() },
@@ -232,7 +232,7 @@ fn describe(header: &libc::msghdr, addr: &libc::sockaddr_ll, len: usize) -> RawR
     got
 }
 
-/// Receives one frame into `buf`, leaving octets 12 to 16 free for the tag that the kernel stripped.
+/// Receives one frame into `buf`, leaving bytes 12 to 16 free for the tag that the kernel stripped.
 pub(crate) fn receive(fd: RawFd, buf: &mut [u8]) -> io::Result<RawReceived> {
     let mut slot = empty_slot();
     split(&mut slot, buf);
@@ -347,7 +347,7 @@ pub(crate) fn clear_interface_flags(fd: &OwnedFd, interface: &str, flags: i32) -
     interface_ioctl(fd, libc::SIOCSIFFLAGS, &mut req)
 }
 
-/// Returns the MTU in octets.
+/// Returns the MTU in bytes.
 pub(crate) fn interface_mtu(fd: &OwnedFd, interface: &str) -> io::Result<i32> {
     let mut req = ifreq(interface)?;
     interface_ioctl(fd, libc::SIOCGIFMTU, &mut req)?;
@@ -355,14 +355,14 @@ pub(crate) fn interface_mtu(fd: &OwnedFd, interface: &str) -> io::Result<i32> {
     Ok(unsafe { req.ifr_ifru.ifru_mtu })
 }
 
-/// Sets the MTU in octets.
+/// Sets the MTU in bytes.
 pub(crate) fn set_interface_mtu(fd: &OwnedFd, interface: &str, mtu: i32) -> io::Result<()> {
     let mut req = ifreq(interface)?;
     req.ifr_ifru.ifru_mtu = mtu;
     interface_ioctl(fd, libc::SIOCSIFMTU, &mut req)
 }
 
-/// Returns the hardware address.
+/// Returns the MAC address.
 pub(crate) fn interface_mac(fd: &OwnedFd, interface: &str) -> io::Result<[u8; 6]> {
     let mut req = ifreq(interface)?;
     interface_ioctl(fd, libc::SIOCGIFHWADDR, &mut req)?;
@@ -385,9 +385,9 @@ const ETHTOOL_SGRO: u32 = 0x2c;
 const ETHTOOL_GSTRINGS: u32 = 0x1b;
 const ETHTOOL_GSSET_INFO: u32 = 0x37;
 const ETHTOOL_SFEATURES: u32 = 0x3b;
-/// The set of the names of features, and octets of a name.
+/// String set ID of the feature names, and the size of one name.
 const ETH_SS_FEATURES: u32 = 4;
-const ETH_GSTRING_OCTETS: usize = 32;
+const ETH_GSTRING_BYTES: usize = 32;
 /// `ETH_FLAG_*` bits: hardware VLAN insertion, VLAN stripping, large receive offload.
 const ETH_FLAG_RXVLAN: u32 = 1 << 8;
 const ETH_FLAG_LRO: u32 = 1 << 15;
@@ -405,25 +405,25 @@ fn ethtool(fd: &OwnedFd, interface: &str, value: &mut EthtoolValue) -> io::Resul
     interface_ioctl(fd, SIOCETHTOOL, &mut req)
 }
 
-/// Sends an ethtool command whose structure has no fixed size; `octets` holds all of it, with room for the answer.
-fn ethtool_octets(fd: &OwnedFd, interface: &str, octets: &mut [u8]) -> io::Result<()> {
+/// Sends a variable-length ethtool command. `bytes` holds the request and has room for the reply.
+fn ethtool_raw(fd: &OwnedFd, interface: &str, bytes: &mut [u8]) -> io::Result<()> {
     let mut req = ifreq(interface)?;
-    req.ifr_ifru.ifru_data = octets.as_mut_ptr().cast();
+    req.ifr_ifru.ifru_data = bytes.as_mut_ptr().cast();
     interface_ioctl(fd, SIOCETHTOOL, &mut req)
 }
 
-/// Switches off all that merges received packets into larger ones: LRO, GRO, and GRO by the card.
-pub(crate) fn disable_merging(fd: &OwnedFd, interface: &str) -> io::Result<()> {
+/// Disables all receive coalescing: LRO, GRO and hardware GRO.
+pub(crate) fn disable_rx_coalescing(fd: &OwnedFd, interface: &str) -> io::Result<()> {
     ethtool(fd, interface, &mut EthtoolValue { cmd: ETHTOOL_SGRO, data: 0 })?;
     disable_flags(fd, interface, ETH_FLAG_LRO)?;
     disable_feature(fd, interface, b"rx-gro-hw")
 }
 
-/// Has the kernel finish the packets that this node itself sends: cards know neither the checksum nor the segments of what is within PPPoE.
-pub(crate) fn disable_unfinished(fd: &OwnedFd, interface: &str) -> io::Result<()> {
+/// Disables transmit checksum and segmentation offloads, which NICs cannot apply inside PPPoE.
+pub(crate) fn disable_tx_offloads(fd: &OwnedFd, interface: &str) -> io::Result<()> {
     for cmd in [ETHTOOL_STXCSUM, ETHTOOL_STSO, ETHTOOL_SGSO] {
         match ethtool(fd, interface, &mut EthtoolValue { cmd, data: 0 }) {
-            // A device without it.
+            // The device lacks this offload.
             Err(error) if error.raw_os_error() == Some(libc::EOPNOTSUPP) => {}
             done => done?,
         }
@@ -431,7 +431,7 @@ pub(crate) fn disable_unfinished(fd: &OwnedFd, interface: &str) -> io::Result<()
     Ok(())
 }
 
-/// Switches off VLAN stripping, which would hide the outer tag from XDP.
+/// Disables VLAN stripping, which would hide the outer tag from XDP.
 pub(crate) fn disable_vlan_stripping(fd: &OwnedFd, interface: &str) -> io::Result<()> {
     disable_flags(fd, interface, ETH_FLAG_RXVLAN)
 }
@@ -446,21 +446,21 @@ fn disable_flags(fd: &OwnedFd, interface: &str, unwanted: u32) -> io::Result<()>
     ethtool(fd, interface, &mut EthtoolValue { cmd: ETHTOOL_SFLAGS, data })
 }
 
-/// Switches off a feature that only has a name; does nothing where the kernel does not know it, or it cannot be changed.
+/// Disables an ethtool feature by name. Does nothing if it is unknown or fixed.
 fn disable_feature(fd: &OwnedFd, interface: &str, name: &[u8]) -> io::Result<()> {
     let words = |words: &[u32]| words.iter().flat_map(|w| w.to_ne_bytes()).collect::<Vec<u8>>();
     let mut info = words(&[ETHTOOL_GSSET_INFO, 0]);
     info.extend((1_u64 << ETH_SS_FEATURES).to_ne_bytes());
     info.extend([0; 4]);
-    ethtool_octets(fd, interface, &mut info)?;
+    ethtool_raw(fd, interface, &mut info)?;
     let count = info.last_chunk::<4>().map_or(0, |count| u32::from_ne_bytes(*count));
 
     let mut names = words(&[ETHTOOL_GSTRINGS, ETH_SS_FEATURES, count]);
     let at = names.len();
-    names.resize(at + count as usize * ETH_GSTRING_OCTETS, 0);
-    ethtool_octets(fd, interface, &mut names)?;
-    let mut known = names[at..].chunks(ETH_GSTRING_OCTETS);
-    let is_it = |known: &[u8]| known.split(|octet| *octet == 0).next() == Some(name);
+    names.resize(at + count as usize * ETH_GSTRING_BYTES, 0);
+    ethtool_raw(fd, interface, &mut names)?;
+    let mut known = names[at..].chunks(ETH_GSTRING_BYTES);
+    let is_it = |known: &[u8]| known.split(|byte| *byte == 0).next() == Some(name);
     let Some(feature) = known.position(is_it) else { return Ok(()) };
 
     let blocks = count.div_ceil(u32::BITS);
@@ -468,8 +468,8 @@ fn disable_feature(fd: &OwnedFd, interface: &str, name: &[u8]) -> io::Result<()>
     for block in 0..blocks as usize {
         let is_here = feature / u32::BITS as usize == block;
         let changed = if is_here { 1 << (feature % u32::BITS as usize) } else { 0 };
-        // What is changed, and what of it is to be on.
+        // The `valid` mask, then the `requested` bits.
         set.extend(words(&[changed, 0]));
     }
-    ethtool_octets(fd, interface, &mut set)
+    ethtool_raw(fd, interface, &mut set)
 }

@@ -1,4 +1,4 @@
-//! Runs tools of the system with a script on standard input.
+//! Runs system tools with a script on standard input.
 
 use crate::error::DataplaneError;
 use crate::sys::monitor;
@@ -8,17 +8,17 @@ use std::time::Duration;
 use tokio::io::AsyncWriteExt;
 use tokio::process::Command;
 
-/// Where Debian puts programs.
+/// Debian's program directories.
 const PATH: &str = "/usr/sbin:/usr/bin:/sbin:/bin:/usr/local/sbin:/usr/local/bin";
-/// A batch must finish within this; 10,000 HTB classes on veth take 5 s, and that is the slow end.
+/// Timeout of one run. The slowest case, 10,000 HTB classes on veth, takes 5 s.
 const TOOL_TIMEOUT_S: u64 = 60;
-/// Octets of a tool's complaint that go into an error.
-const DETAIL_OCTETS_MAX: usize = 600;
+/// Maximum length of a tool's error output in an error.
+const DETAIL_BYTES_MAX: usize = 600;
 
 /// A program and the Debian package that has it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Tool {
-    /// Its name, to be looked for where Debian puts programs.
+    /// Program name, looked up in Debian's program directories.
     pub program: &'static str,
     /// The package.
     pub package: &'static str,
@@ -26,31 +26,33 @@ pub struct Tool {
 
 pub(crate) const TC: Tool = Tool { program: "tc", package: "iproute2" };
 pub(crate) const IP: Tool = Tool { program: "ip", package: "iproute2" };
-/// The shell of FRR.
+/// FRR's command shell.
 pub const VTYSH: Tool = Tool { program: "vtysh", package: "frr" };
 pub(crate) const HOSTNAMECTL: Tool = Tool { program: "hostnamectl", package: "systemd" };
 pub(crate) const TIMEDATECTL: Tool = Tool { program: "timedatectl", package: "systemd" };
 pub(crate) const NFT: Tool = Tool { program: "nft", package: "nftables" };
 
 impl Tool {
-    /// Finds its file, if it is installed.
+    /// Returns the path of the program, if it is installed.
     fn path(self) -> Option<PathBuf> {
         PATH.split(':')
-            .map(|folder| Path::new(folder).join(self.program))
+            .map(|directory| Path::new(directory).join(self.program))
             .find(|path| path.is_file())
     }
 
-    /// Runs the tool, feeds it `script` and returns what it printed.
+    /// Runs the tool with `script` on standard input and returns its standard output.
     ///
     /// # Errors
-    /// [`DataplaneError::ToolMissing`], [`DataplaneError::ToolSlow`], and [`DataplaneError::Tool`] with what it complained of.
+    /// [`DataplaneError::ToolMissing`], [`DataplaneError::ToolSlow`], or [`DataplaneError::Tool`] with its error
+    /// output.
     pub async fn run(self, args: &[&str], script: &str) -> Result<String, DataplaneError> {
         let missing = |source| DataplaneError::ToolMissing {
             program: self.program,
             package: self.package,
             source,
         };
-        // A bare name with a `PATH` of its own is started by `fork`, which holds all threads of the daemon while it copies their page tables.
+        // Resolve the path here. A bare name with a custom `PATH` makes std use `fork`, which stalls all threads while
+        // it copies the page tables.
         let path = self.path().ok_or_else(|| missing(nix::errno::Errno::ENOENT.into()))?;
         let mut child = Command::new(path)
             .arg0(self.program)
@@ -66,7 +68,7 @@ impl Tool {
         let mut stdin = child.stdin.take();
         let feed = async {
             if let Some(pipe) = stdin.as_mut() {
-                // A tool that stopped reading says why on its standard error.
+                // If the tool stops reading, its standard error has the reason.
                 let _ = pipe.write_all(script.as_bytes()).await;
             }
             drop(stdin);
@@ -83,7 +85,7 @@ impl Tool {
             return Ok(String::from_utf8_lossy(&output.stdout).into_owned());
         }
         let mut detail = String::from_utf8_lossy(&output.stderr).trim().to_owned();
-        let mut cut = detail.len().min(DETAIL_OCTETS_MAX);
+        let mut cut = detail.len().min(DETAIL_BYTES_MAX);
         while !detail.is_char_boundary(cut) {
             cut -= 1;
         }
@@ -117,7 +119,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_tool_that_is_not_there_names_its_package() {
+    async fn a_missing_tool_names_its_package() {
         for program in ["no-such-tool", "/usr/lib/no-such-tool"] {
             let error = Tool { program, package: "tools" }.run(&[], "").await.unwrap_err();
             assert!(

@@ -1,44 +1,44 @@
-//! What other programs take out of the kernel is noticed by its own messages, and put back.
+//! Drift repair: deletions by other programs are detected through netlink and undone.
 
-use crate::frame::{Wrap, read_udp, udp};
+use crate::frame::{Encap, read_udp, udp};
 use crate::lab::{ADDRESS, GATEWAY, Lab, ROUTER_MAC, SERVER, Setup, VMAC, receive, run, session};
-use dataplane::{Drift, Mended, SessionEntry, Shaper, StaticRoutes, Taken};
+use dataplane::{Drift, ExternalChanges, Repaired, SessionEntry, Shaper, StaticRoutes};
 use model::{NatBlock, Rate};
 use std::time::Duration;
 
-/// What was taken has to be back by then.
+/// Deadline for a repair.
 const WITHIN: Duration = Duration::from_secs(1);
-/// Nobody may have been told by then.
+/// Time without a notification that counts as quiet.
 const QUIET: Duration = Duration::from_millis(200);
 
-/// One subscriber of everything: a block of ports, a route and classes of its own.
+/// A subscriber with a port block, a host route and HTB classes.
 fn subscriber() -> SessionEntry {
     let rate = Rate { down_bps: 10_485_760, up_bps: 8_000_000 };
     let nat =
         NatBlock { public: "203.0.113.5".parse().unwrap(), first_port: 2048, last_port: 2111 };
-    SessionEntry { rate, mtu: Some(1400), nat: Some(nat), ..session(Wrap::PLAIN) }
+    SessionEntry { rate, mtu: Some(1400), nat: Some(nat), ..session(Encap::PLAIN) }
 }
 
 async fn is_reached(lab: &Lab, marker: u32) {
     let packet = udp((SERVER, 53), (ADDRESS, 4000), marker, 40);
-    lab.core.send(&Wrap::PLAIN.data(VMAC, ROUTER_MAC, &packet)).unwrap();
+    lab.core.send(&Encap::PLAIN.data(VMAC, ROUTER_MAC, &packet)).unwrap();
     let is_it = |frame: &[u8]| read_udp(frame).is_some_and(|datagram| datagram.2 == marker);
     receive(&lab.client, "packet at the subscriber", is_it).await;
 }
 
 #[test]
-fn what_others_take_is_noticed_and_back_within_a_second() {
+fn external_deletions_are_repaired_within_a_second() {
     let setup = Setup { shaper: Shaper::Htb, ..Setup::default() };
-    run("taken", setup, async |lab: &mut Lab| {
+    run("repair", setup, async |lab: &mut Lab| {
         lab.open_fence();
         lab.put(subscriber()).await;
         let all = [subscriber()];
         assert!(lab.dp().reconcile(&all).await.unwrap().is_none());
         let mut monitor = lab.dp().monitor().unwrap().unwrap();
-        let routes = |mended: &Mended| mended.routes;
-        let rules = |mended: &Mended| mended.rules;
-        let queues = |mended: &Mended| mended.queues;
-        type Row<'a> = (&'a str, &'a str, fn(&Mended) -> Drift);
+        let routes = |repaired: &Repaired| repaired.routes;
+        let rules = |repaired: &Repaired| repaired.rules;
+        let queues = |repaired: &Repaired| repaired.queues;
+        type Row<'a> = (&'a str, &'a str, fn(&Repaired) -> Drift);
         let rows: [Row<'_>; 8] = [
             ("ip", "route flush proto 182", routes),
             ("ip", "route flush table main dev acc0", routes),
@@ -54,19 +54,19 @@ fn what_others_take_is_noticed_and_back_within_a_second() {
             let own = listed.split_whitespace().find(|word| word.starts_with("tandem_")).unwrap();
             lab.node_command(program, &args.replace("{own}", own));
             let back = async {
-                let taken = monitor.next().await;
-                (lab.dp().mend(&taken).await.unwrap(), taken)
+                let changes = monitor.next().await;
+                (lab.dp().repair(&changes).await.unwrap(), changes)
             };
             let what = format!("{program} {args}");
-            let (mended, taken) = tokio::time::timeout(WITHIN, back).await.expect(&what);
-            assert!(!kind(&mended).is_none(), "{what}: {taken:?}, {mended:?}");
+            let (repaired, changes) = tokio::time::timeout(WITHIN, back).await.expect(&what);
+            assert!(!kind(&repaired).is_none(), "{what}: {changes:?}, {repaired:?}");
             if program == "nft" {
-                assert_eq!(taken.by.as_deref(), Some("nft"), "{what}");
+                assert_eq!(changes.by.as_deref(), Some("nft"), "{what}");
             }
             is_reached(lab, marker).await;
-            // The repair itself is no reason for another one that finds something.
-            let again = lab.dp().mend(&Taken::all()).await.unwrap();
-            assert_eq!(again, Mended::default(), "after {what}");
+            // After the repair, another one finds nothing.
+            let again = lab.dp().repair(&ExternalChanges::all()).await.unwrap();
+            assert_eq!(again, Repaired::default(), "after {what}");
             assert!(lab.dp().reconcile(&all).await.unwrap().is_none(), "after {what}");
             while tokio::time::timeout(QUIET, monitor.next()).await.is_ok() {}
         }
@@ -74,7 +74,7 @@ fn what_others_take_is_noticed_and_back_within_a_second() {
 }
 
 #[test]
-fn own_changes_and_those_of_no_concern_are_not_told() {
+fn own_and_unrelated_changes_are_not_reported() {
     let setup = Setup { shaper: Shaper::Htb, ..Setup::default() };
     run("own", setup, async |lab: &mut Lab| {
         let mut monitor = lab.dp().monitor().unwrap().unwrap();
@@ -90,7 +90,7 @@ fn own_changes_and_those_of_no_concern_are_not_told() {
         lab.node_command("nft", "delete table inet other");
         lab.node_command("tc", "qdisc add dev lo clsact");
         lab.node_command("tc", "qdisc del dev lo clsact");
-        let told = tokio::time::timeout(QUIET, monitor.next()).await;
-        assert!(told.is_err(), "{told:?}");
+        let reported = tokio::time::timeout(QUIET, monitor.next()).await;
+        assert!(reported.is_err(), "{reported:?}");
     });
 }

@@ -1,4 +1,6 @@
-use crate::frame::{ACK, FIN, SYN, Wrap, read_tcp, read_udp, tcp, udp};
+//! Firewall and NAT rules in nftables.
+
+use crate::frame::{ACK, Encap, FIN, SYN, read_tcp, read_udp, tcp, udp};
 use crate::lab::{
     ADDRESS, CLIENT_MAC, Lab, NODE_ADDRESS, ROUTER_MAC, SERVER, Setup, VMAC, drain_udp, group,
     receive, run, session,
@@ -13,12 +15,12 @@ use model::{MacAddr, NatBlock, NatPool, UnixMs};
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr, UdpSocket};
 
-/// A member on the core network.
+/// A cluster member on the core network.
 const MEMBER: Ipv4Addr = Ipv4Addr::new(192, 0, 2, 12);
 const PUBLIC: Ipv4Addr = Ipv4Addr::new(203, 0, 113, 5);
 /// An address that is forwarded to the subscriber.
 const FORWARDED: Ipv4Addr = Ipv4Addr::new(203, 0, 113, 80);
-const WRAP: Wrap = Wrap::PLAIN;
+const ENCAP: Encap = Encap::PLAIN;
 
 pub(crate) fn rule(id: &str, verdict: Verdict, traffic: Traffic) -> FilterRule {
     FilterRule {
@@ -56,8 +58,8 @@ pub(crate) async fn set(lab: &Lab, firewall: &Firewall) {
     lab.dp().set_firewall(firewall, &cluster(), UnixMs(0)).await.unwrap();
 }
 
-/// Packets that the rule of that name has decided about.
-pub(crate) fn decided(lab: &Lab, id: &str) -> u64 {
+/// Returns the packet counter of the rule with this ID.
+pub(crate) fn rule_hits(lab: &Lab, id: &str) -> u64 {
     let listed = lab.node_command("nft", "list ruleset");
     let line = listed.lines().find(|line| line.contains(&format!("comment \"{id}\""))).unwrap();
     let mut words = line.split_whitespace();
@@ -66,11 +68,11 @@ pub(crate) fn decided(lab: &Lab, id: &str) -> u64 {
 }
 
 pub(crate) fn up(from: u16, to: (Ipv4Addr, u16), marker: u32) -> Vec<u8> {
-    WRAP.data(VMAC, CLIENT_MAC, &udp((ADDRESS, from), to, marker, 20))
+    ENCAP.data(VMAC, CLIENT_MAC, &udp((ADDRESS, from), to, marker, 20))
 }
 
 pub(crate) fn down(from: (Ipv4Addr, u16), to: (Ipv4Addr, u16), marker: u32) -> Vec<u8> {
-    WRAP.data(VMAC, ROUTER_MAC, &udp(from, to, marker, 20))
+    ENCAP.data(VMAC, ROUTER_MAC, &udp(from, to, marker, 20))
 }
 
 async fn at_core(lab: &Lab, marker: u32) -> (Ipv4Addr, u16) {
@@ -86,10 +88,10 @@ async fn at_client(lab: &Lab, marker: u32) -> (Ipv4Addr, u16) {
 }
 
 #[test]
-fn the_first_rule_that_matches_decides_and_answers_pass() {
+fn the_first_matching_rule_wins_and_replies_pass() {
     run("fw-filter", Setup::default(), async |lab: &mut Lab| {
         lab.open_fence();
-        lab.put(session(WRAP)).await;
+        lab.put(session(ENCAP)).await;
         let from_access = FilterRule {
             interface: Some(Interface::Access),
             direction: Direction::In,
@@ -105,14 +107,14 @@ fn the_first_rule_that_matches_decides_and_answers_pass() {
         assert_eq!(at_core(lab, 1).await, (ADDRESS, 4000));
         lab.core.send(&down((SERVER, 53), (ADDRESS, 4000), 2)).unwrap();
         at_client(lab, 2).await;
-        // Another port, another server, and what nobody asked for.
+        // Another port, another server, and an unsolicited packet.
         lab.client.send(&up(4000, (SERVER, 54), 3)).unwrap();
         lab.client.send(&up(4000, (PUBLIC, 53), 4)).unwrap();
         lab.core.send(&down((SERVER, 53), (ADDRESS, 4001), 5)).unwrap();
-        lab.wait("three drops", || decided(lab, "rest") == 3).await;
+        lab.wait("three drops", || rule_hits(lab, "rest") == 3).await;
         assert_eq!((drain_udp(&lab.core), drain_udp(&lab.client)), (vec![], vec![]));
 
-        // Out of force, they pass; and without any rule nothing is tracked or dropped.
+        // They pass outside the rule's schedule, and without rules nothing is tracked or dropped.
         let never = Schedule { days: [false; 7], ranges: vec![(0, 60)] };
         let off =
             FilterRule { schedule: Some(never), ..rule("rest", Verdict::Drop, Traffic::default()) };
@@ -125,9 +127,9 @@ fn the_first_rule_that_matches_decides_and_answers_pass() {
     });
 }
 
-/// A rule costs a connection nothing once it has let it pass: packets go past the stack again, which sees the end.
+/// Once the firewall accepts a connection it takes the fast path. The stack sees only its start and end.
 #[test]
-fn connections_that_rules_let_pass_go_past_the_stack_until_they_end() {
+fn accepted_connections_take_the_fast_path_until_they_end() {
     run("fw-fast", Setup::default(), async |lab: &mut Lab| {
         nat::open(lab).await;
         lab.put(nat::subscriber()).await;
@@ -135,7 +137,7 @@ fn connections_that_rules_let_pass_go_past_the_stack_until_they_end() {
         set(lab, &filter(vec![rule("smtp", Verdict::Drop, smtp)])).await;
 
         let (inside, outside) = nat::tcp_established(lab, 4000).await;
-        assert_eq!(lab.fast(), [0, 0], "the handshake is for the rules");
+        assert_eq!(lab.fast(), [0, 0], "the handshake passes the firewall");
         let segment = |to, flags| nat::from_client(&tcp(inside, to, flags, (109, 501), 8));
         let goes_out = async |flags| {
             lab.client.send(&segment((SERVER, 80), flags)).unwrap();
@@ -147,9 +149,9 @@ fn connections_that_rules_let_pass_go_past_the_stack_until_they_end() {
         receive(&lab.client, "answer", nat::is_data).await;
         assert_eq!(lab.fast(), [1, 1]);
 
-        // Another far end, and the end of this one, are news to the rules.
+        // A new remote endpoint and a FIN both go through the firewall.
         lab.client.send(&segment((SERVER, 25), ACK)).unwrap();
-        lab.wait("a drop", || decided(lab, "smtp") == 1).await;
+        lab.wait("a drop", || rule_hits(lab, "smtp") == 1).await;
         goes_out(ACK | FIN).await;
         assert_eq!(lab.fast(), [1, 1]);
         let flows = lab.dp().flows(0, 10).await.unwrap();
@@ -159,7 +161,7 @@ fn connections_that_rules_let_pass_go_past_the_stack_until_they_end() {
 }
 
 #[test]
-fn a_rule_against_everything_leaves_the_cluster_its_way() {
+fn a_drop_all_rule_exempts_cluster_traffic() {
     run("fw-node", Setup::default(), async |lab: &mut Lab| {
         let node_mac: MacAddr = {
             let shown = lab.node_command("ip", "-o link show core0");
@@ -167,18 +169,18 @@ fn a_rule_against_everything_leaves_the_cluster_its_way() {
         };
         let lease = UdpSocket::bind((NODE_ADDRESS, 7401)).unwrap();
         lease.set_nonblocking(true).unwrap();
-        let send = |ip: &[u8]| lab.core.send(&WRAP.data(node_mac, ROUTER_MAC, ip)).unwrap();
+        let send = |ip: &[u8]| lab.core.send(&ENCAP.data(node_mac, ROUTER_MAC, ip)).unwrap();
         let mut buffer = [0; 64];
-        let mut heard = || lease.recv_from(&mut buffer).ok().map(|(_, from)| from.ip());
+        let mut received = || lease.recv_from(&mut buffer).ok().map(|(_, from)| from.ip());
         let to_lease = |from, marker| udp((from, 7401), (NODE_ADDRESS, 7401), marker, 20);
 
-        // What is only for what passes through leaves the node alone altogether.
+        // A rule for forwarded traffic does not affect the node itself.
         let through = rule("through", Verdict::Drop, Traffic::default());
         set(lab, &filter(vec![through.clone()])).await;
         send(&to_lease(SERVER, 1));
         let mut from = None;
-        lab.wait("a stranger's packet", || {
-            from = heard();
+        lab.wait("an outside host's packet", || {
+            from = received();
             from.is_some()
         })
         .await;
@@ -186,30 +188,30 @@ fn a_rule_against_everything_leaves_the_cluster_its_way() {
 
         let node = rule("node", Verdict::Drop, to(Addresses::Node, Ports::Any));
         set(lab, &filter(vec![node, through])).await;
-        // As another port: the flow of before goes on.
+        // Use another source port, because the earlier flow is established.
         send(&udp((SERVER, 7402), (NODE_ADDRESS, 7401), 2, 20));
-        lab.wait("the drop of a stranger's packet", || decided(lab, "node") == 1).await;
+        lab.wait("the drop of an outside host's packet", || rule_hits(lab, "node") == 1).await;
         send(&to_lease(MEMBER, 3));
         lab.wait("a member's packet", || {
-            from = heard();
+            from = received();
             from.is_some()
         })
         .await;
-        assert_eq!(from, Some(MEMBER.into()), "and none of the stranger");
-        // Nobody listens: a refusal is an answer.
+        assert_eq!(from, Some(MEMBER.into()), "only the member's packet arrives");
+        // Nothing listens on these ports, so the reply is a RST.
         for port in [22, 8443] {
             send(&tcp((SERVER, 999), (NODE_ADDRESS, port), SYN, (1, 0), 0));
             let is_answer = |f: &[u8]| read_tcp(f).is_some_and(|t| t.0 == (NODE_ADDRESS, port));
             receive(&lab.core, &format!("answer of port {port}"), is_answer).await;
         }
         send(&tcp((SERVER, 999), (NODE_ADDRESS, 7400), SYN, (1, 0), 0));
-        lab.wait("the drop of a stranger's SYN", || decided(lab, "node") == 2).await;
-        // What the node sends is no matter of rules, and its answers come.
+        lab.wait("the drop of an outside host's SYN", || rule_hits(lab, "node") == 2).await;
+        // Rules do not apply to the node's outbound traffic or to its replies.
         lease.send_to(&[0, 0, 0, 9, 0, 0], (SERVER, 7)).unwrap();
         at_core(lab, 9).await;
         send(&udp((SERVER, 7), (NODE_ADDRESS, 7401), 4, 20));
         lab.wait("the answer", || {
-            from = heard();
+            from = received();
             from.is_some()
         })
         .await;
@@ -221,14 +223,14 @@ fn nat(id: &str, translation: Translation, traffic: Traffic) -> NatRule {
 }
 
 #[test]
-fn translation_serves_subscribers_and_leaves_them_their_port_blocks() {
+fn nat_rules_apply_to_subscribers_and_preserve_port_blocks() {
     run("fw-nat", Setup::default(), async |lab: &mut Lab| {
         let pool =
             NatPool { public: "203.0.113.1-203.0.113.9".parse().unwrap(), ports_per_block: 64 };
         lab.dp().put_group(&group(Some(pool))).await.unwrap();
         lab.open_fence();
         let block = NatBlock { public: PUBLIC, first_port: 2048, last_port: 2111 };
-        let entry = SessionEntry { nat: Some(block), ..session(WRAP) };
+        let entry = SessionEntry { nat: Some(block), ..session(ENCAP) };
         lab.put(entry).await;
         let network = |address: Ipv4Addr| Addresses::Network(IpAddr::V4(address).into());
         let forward = nat(
@@ -243,15 +245,22 @@ fn translation_serves_subscribers_and_leaves_them_their_port_blocks() {
         lab.core.send(&down((SERVER, 999), (FORWARDED, 8080), 1)).unwrap();
         assert_eq!(at_client(lab, 1).await, (ADDRESS, 80));
         lab.client.send(&up(80, (SERVER, 999), 2)).unwrap();
-        assert_eq!(at_core(lab, 2).await, (FORWARDED, 8080), "as the one that was asked");
+        assert_eq!(
+            at_core(lab, 2).await,
+            (FORWARDED, 8080),
+            "the reply comes from the forwarded address"
+        );
         lab.client.send(&up(4000, (SERVER, 53), 3)).unwrap();
         let (address, port) = at_core(lab, 3).await;
         assert!(address == PUBLIC && (2048..=2111).contains(&port), "{address}:{port}");
-        assert!(lab.dp().reconcile(&[entry]).await.unwrap().is_none(), "nobody's flow is drift");
+        assert!(
+            lab.dp().reconcile(&[entry]).await.unwrap().is_none(),
+            "flows do not count as drift"
+        );
 
-        // A pool without blocks has what operators say, and the node keeps its own address.
+        // A pool without port blocks follows the operator's NAT rules, and the node keeps its own address.
         lab.dp().put_group(&group(None)).await.unwrap();
-        lab.put(session(WRAP)).await;
+        lab.put(session(ENCAP)).await;
         let other = Translation::Source(FORWARDED.into(), None);
         set(
             lab,
@@ -272,10 +281,10 @@ fn translation_serves_subscribers_and_leaves_them_their_port_blocks() {
 }
 
 #[test]
-fn rules_that_somebody_removed_or_changed_are_drift() {
+fn externally_changed_rules_count_as_drift() {
     run("fw-drift", Setup::default(), async |lab: &mut Lab| {
         lab.open_fence();
-        let entry = session(WRAP);
+        let entry = session(ENCAP);
         lab.put(entry).await;
         set(lab, &filter(vec![rule("all", Verdict::Drop, Traffic::default())])).await;
         let tables = lab.node_command("nft", "list tables");
@@ -294,9 +303,9 @@ fn rules_that_somebody_removed_or_changed_are_drift() {
             assert_eq!(lab.dp().reconcile(&[entry]).await.unwrap(), drift, "{what}");
             assert!(lab.dp().reconcile(&[entry]).await.unwrap().is_none(), "{what}");
             lab.client.send(&up(5000 + n, (SERVER, 53), 1)).unwrap();
-            lab.wait(&format!("a drop after {what}"), || decided(lab, "all") == 1).await;
+            lab.wait(&format!("a drop after {what}"), || rule_hits(lab, "all") == 1).await;
         }
-        // A daemon that starts again takes the rules over with the first word about them.
+        // A restarted daemon keeps the old table until the first `set_firewall`.
         lab.reopen().await;
         assert!(lab.node_command("nft", "list tables").contains(table));
         set(lab, &Firewall::default()).await;
@@ -305,12 +314,12 @@ fn rules_that_somebody_removed_or_changed_are_drift() {
 }
 
 #[test]
-fn a_check_asks_the_kernel_and_changes_nothing() {
+fn validation_uses_the_kernel_and_changes_nothing() {
     run("fw-check", Setup::default(), async |lab: &mut Lab| {
         let good = filter(vec![rule("good", Verdict::Drop, Traffic::default())]);
         lab.dp().check_firewall(&good, &cluster()).await.unwrap();
         assert!(!lab.node_command("nft", "list tables").contains("firewall"));
-        // Longer than the kernel lets a line of its log begin.
+        // The ID exceeds the kernel's limit for a log prefix.
         let long = rule(&"x".repeat(200), Verdict::Drop, Traffic::default());
         let bad = filter(vec![FilterRule { log: true, ..long }]);
         let refused = lab.dp().check_firewall(&bad, &cluster()).await;
@@ -318,19 +327,19 @@ fn a_check_asks_the_kernel_and_changes_nothing() {
         set(lab, &good).await;
         let refused = lab.dp().set_firewall(&bad, &cluster(), UnixMs(0)).await;
         assert!(refused.is_err());
-        assert_eq!(decided(lab, "good"), 0, "the former rules stay");
+        assert_eq!(rule_hits(lab, "good"), 0, "the previous rules stay");
     });
 }
 
-/// What the kernel has of the operators' rules, by chain: those stand in the order in which they were made.
+/// Returns the firewall table as a set of chains, since the kernel lists them in creation order.
 fn listed(lab: &Lab) -> BTreeSet<String> {
     let table = lab.node_command("nft", "-s list ruleset");
     let table = table.split("table inet ").find(|table| table.contains("_firewall {")).unwrap();
     table.split("\n\n").map(|chain| chain.trim_end_matches(['\n', '}', '\t']).to_owned()).collect()
 }
 
-/// The newest number that the kernel has given to a rule or chain of the operators' table.
-fn newest(lab: &Lab) -> u32 {
+/// Returns the highest handle in the firewall table.
+fn highest_handle(lab: &Lab) -> u32 {
     let listed = lab.node_command("nft", "-a list ruleset");
     let table = listed.split("table inet ").find(|table| table.contains("_firewall {")).unwrap();
     let numbers = table.lines().skip(1).filter_map(|line| line.split("# handle ").nth(1));
@@ -339,19 +348,19 @@ fn newest(lab: &Lab) -> u32 {
 
 fn numbered(n: usize) -> FilterRule {
     let port = port(u16::try_from(n % 60_000 + 1).unwrap());
-    // Some are for the node itself, which is another hook.
+    // Some rules are for the node itself and go to the input hook.
     let addresses = if n.is_multiple_of(5) { Addresses::Node } else { Addresses::Any };
     let verdict = [Verdict::Drop, Verdict::Pass, Verdict::Reject][n % 3];
     FilterRule { log: n.is_multiple_of(7), ..rule(&format!("r{n}"), verdict, to(addresses, port)) }
 }
 
 #[test]
-fn rules_that_came_one_by_one_are_those_of_a_whole_load() {
+fn incremental_updates_match_a_full_load() {
     run("fw-steps", Setup::default(), async |lab: &mut Lab| {
         let seed = std::env::var("SEED").ok().and_then(|seed| seed.parse().ok()).unwrap_or(13);
         println!("SEED={seed}");
         let mut random = random_below(seed);
-        let entry = session(WRAP);
+        let entry = session(ENCAP);
         lab.put(entry).await;
         let mut firewall = filter((0..120).map(numbered).collect());
         let mut next = firewall.rules.len();
@@ -394,7 +403,7 @@ fn rules_that_came_one_by_one_are_those_of_a_whole_load() {
     });
 }
 
-/// Numbers below a bound, the same for the same seed: xorshift.
+/// Returns a seeded xorshift generator of numbers below a bound.
 fn random_below(seed: u64) -> impl FnMut(usize) -> usize {
     let mut x = seed.wrapping_mul(0x9e37_79b9_7f4a_7c15) | 1;
     move |below| {
@@ -406,28 +415,28 @@ fn random_below(seed: u64) -> impl FnMut(usize) -> usize {
 }
 
 #[test]
-fn the_thousandth_rule_is_sent_with_a_few_others() {
+fn editing_one_of_a_thousand_rules_rewrites_only_a_few() {
     run("fw-many", Setup::default(), async |lab: &mut Lab| {
         let mut firewall = filter((0..1000).map(numbered).collect());
         set(lab, &firewall).await;
-        assert!(newest(lab) > 1000);
+        assert!(highest_handle(lab) > 1000);
         let mut sent = Vec::new();
         for n in 1000..1020_usize {
-            let before = newest(lab);
+            let before = highest_handle(lab);
             let place = if n.is_multiple_of(2) { firewall.rules.len() } else { n * 37 % 1000 };
             firewall.rules.remove(n % 7 * 100);
             firewall.rules.insert(place - 1, numbered(n));
             set(lab, &firewall).await;
-            sent.push(newest(lab) - before);
+            sent.push(highest_handle(lab) - before);
         }
         println!("rules and chains sent for each change: {sent:?}");
         assert!(sent.iter().all(|sent| (1..250).contains(sent)), "{sent:?}");
 
-        // Nothing is left to build on: the next change brings all.
+        // The table is gone, so the next change reloads everything.
         lab.node_command("nft", "flush ruleset");
         firewall.rules.pop();
         set(lab, &firewall).await;
-        assert!(newest(lab) > 1000);
-        assert_eq!(decided(lab, &firewall.rules.last().unwrap().id), 0);
+        assert!(highest_handle(lab) > 1000);
+        assert_eq!(rule_hits(lab, &firewall.rules.last().unwrap().id), 0);
     });
 }

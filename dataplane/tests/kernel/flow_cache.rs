@@ -1,7 +1,9 @@
-//! What the programs have noted of a flow (`bpf/known.h`) never outlives what it was made from.
+//! The flow cache (`bpf/flow_cache.h`) never outlives the state that it was built from.
 
 use crate::frame::{ICMP, udp};
-use crate::lab::{ADDRESS, GROUP, Lab, SERVER, Setup, drain_udp, receive, run_unruled_both_ways};
+use crate::lab::{
+    ADDRESS, GROUP, Lab, SERVER, Setup, drain_udp, receive, run_nft_optional_both_paths,
+};
 use crate::nat::{block, from_client, from_router, is_data, open, public_source_to, subscriber};
 use dataplane::{SessionChange, SessionEntry};
 use model::{Ban, BanScope, Tick, UnixMs};
@@ -17,8 +19,8 @@ fn down(outside: (Ipv4Addr, u16), marker: u32) -> Vec<u8> {
     from_router(&udp((SERVER, PORTS.1), outside, marker, 40))
 }
 
-/// Sends some packets of one flow both ways, so that the later ones are like those before; returns its outside end.
-async fn known(lab: &Lab) -> (Ipv4Addr, u16) {
+/// Sends a few packets of one flow both ways to fill the cache; returns its outside endpoint.
+async fn warm_cache(lab: &Lab) -> (Ipv4Addr, u16) {
     let mut outside = None;
     for marker in 1..=3 {
         let seen = public_source_to(lab, PORTS, marker).await;
@@ -29,7 +31,7 @@ async fn known(lab: &Lab) -> (Ipv4Addr, u16) {
     outside.unwrap()
 }
 
-/// Sends one packet each way, which are dropped for these reasons.
+/// Sends one packet each way and expects drops for these reasons.
 async fn drops(lab: &Lab, outside: (Ipv4Addr, u16), reasons: [&str; 2]) {
     for (reason, is_up) in reasons.into_iter().zip([true, false]) {
         let before = lab.dropped(reason);
@@ -45,27 +47,27 @@ async fn drops(lab: &Lab, outside: (Ipv4Addr, u16), reasons: [&str; 2]) {
 }
 
 #[test]
-fn a_flow_that_is_known_feels_each_change_with_its_next_packet() {
-    run_unruled_both_ways("known", Setup::default(), async |lab: &mut Lab| {
+fn every_change_applies_to_the_next_packet_of_a_cached_flow() {
+    run_nft_optional_both_paths("cache", Setup::default(), async |lab: &mut Lab| {
         open(lab).await;
         lab.put(subscriber()).await;
-        let outside = known(lab).await;
+        let outside = warm_cache(lab).await;
         let (network, scope) = (SERVER.to_string().parse().unwrap(), BanScope::All);
         lab.dp().set_bans(&[Ban { network, scope, since: UnixMs(0) }]).unwrap();
         drops(lab, outside, ["banned", "banned"]).await;
         lab.dp().set_bans(&[]).unwrap();
 
-        assert_eq!(known(lab).await, outside);
+        assert_eq!(warm_cache(lab).await, outside);
         lab.dp().set_fence(GROUP, Tick::ZERO).unwrap();
         drops(lab, outside, ["fence_shut", "fence_shut"]).await;
         lab.open_fence();
 
-        assert_eq!(known(lab).await, outside);
+        assert_eq!(warm_cache(lab).await, outside);
         lab.put(SessionEntry { allowed: false, ..subscriber() }).await;
         drops(lab, outside, ["disallowed", "disallowed"]).await;
 
         lab.put(SessionEntry { nat: block(4096), ..subscriber() }).await;
-        let moved = known(lab).await;
+        let moved = warm_cache(lab).await;
         assert!((4096..4160).contains(&moved.1), "{moved:?}");
 
         lab.apply(&[SessionChange::Remove(subscriber())]).await;
@@ -74,11 +76,11 @@ fn a_flow_that_is_known_feels_each_change_with_its_next_packet() {
 }
 
 #[test]
-fn the_stack_gets_a_packet_of_a_known_flow_that_needs_it() {
-    run_unruled_both_ways("known-ttl", Setup::default(), async |lab: &mut Lab| {
+fn an_expiring_packet_of_a_cached_flow_goes_to_the_stack() {
+    run_nft_optional_both_paths("cache-ttl", Setup::default(), async |lab: &mut Lab| {
         open(lab).await;
         lab.put(subscriber()).await;
-        known(lab).await;
+        warm_cache(lab).await;
         let mut last_hop = udp((ADDRESS, PORTS.0), (SERVER, PORTS.1), 4, 40);
         last_hop[8] = 1;
         last_hop[10..12].copy_from_slice(&[0, 0]);

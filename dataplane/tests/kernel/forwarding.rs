@@ -1,7 +1,9 @@
-use crate::frame::{self, Wrap, read_udp, source_mac, udp};
+//! IPv4 forwarding: encapsulations, anti-spoofing and MTU.
+
+use crate::frame::{self, Encap, read_udp, source_mac, udp};
 use crate::lab::{
     ADDRESS, CLIENT_MAC, GATEWAY, Lab, ROUTER_MAC, SERVER, Setup, VMAC, drain_udp, receive,
-    run_both_ways, run_unruled, run_unruled_both_ways, session, vlans,
+    run_both_paths, run_nft_optional, run_nft_optional_both_paths, session, vlans,
 };
 use dataplane::{Drift, Networks6, SessionChange, SessionEntry, XdpMode};
 use model::{Attachment, Ipv6Net, MacAddr, PortId};
@@ -16,14 +18,14 @@ fn down(marker: u32) -> Vec<u8> {
 }
 
 pub(crate) fn from_router(ip: &[u8]) -> Vec<u8> {
-    Wrap::PLAIN.data(VMAC, ROUTER_MAC, ip)
+    Encap::PLAIN.data(VMAC, ROUTER_MAC, ip)
 }
 
-pub(crate) async fn both_ways(lab: &Lab, wrap: Wrap) {
-    both_ways_as(lab, wrap, session(wrap)).await;
+pub(crate) async fn both_ways(lab: &Lab, encap: Encap) {
+    both_ways_as(lab, encap, session(encap)).await;
 }
 
-/// `packet` (IPv4) as a router passes it on: one less to live, and the checksum of that.
+/// Returns an IPv4 packet after one hop: TTL decremented and checksum updated.
 fn routed(mut packet: Vec<u8>) -> Vec<u8> {
     packet[8] -= 1;
     packet[10..12].copy_from_slice(&[0, 0]);
@@ -32,17 +34,17 @@ fn routed(mut packet: Vec<u8>) -> Vec<u8> {
     packet
 }
 
-async fn both_ways_as(lab: &Lab, wrap: Wrap, entry: SessionEntry) {
+async fn both_ways_as(lab: &Lab, encap: Encap, entry: SessionEntry) {
     lab.put(entry).await;
     let before = lab.dp().counters(entry.id).unwrap();
     let fast = lab.fast();
 
-    lab.client.send(&wrap.data(VMAC, CLIENT_MAC, &up(7))).unwrap();
+    lab.client.send(&encap.data(VMAC, CLIENT_MAC, &up(7))).unwrap();
     let (got, _) = receive(&lab.core, "packet at the core", |f| read_udp(f).is_some()).await;
-    assert_eq!(source_mac(&got), VMAC, "{wrap:?}");
-    assert_eq!(got[..6], ROUTER_MAC.0, "{wrap:?}");
+    assert_eq!(source_mac(&got), VMAC, "{encap:?}");
+    assert_eq!(got[..6], ROUTER_MAC.0, "{encap:?}");
     let want = routed(up(7));
-    assert_eq!(got[14..14 + want.len()], want, "{wrap:?}: only the TTL changes");
+    assert_eq!(got[14..14 + want.len()], want, "{encap:?}: only the TTL changes");
 
     lab.core.send(&from_router(&down(8))).unwrap();
     let (got, _) = receive(&lab.client, "frame at the subscriber", |f| {
@@ -50,27 +52,27 @@ async fn both_ways_as(lab: &Lab, wrap: Wrap, entry: SessionEntry) {
     })
     .await;
     let want = routed(down(8));
-    assert_eq!(got, wrap.data(CLIENT_MAC, VMAC, &want), "{wrap:?}");
+    assert_eq!(got, encap.data(CLIENT_MAC, VMAC, &want), "{encap:?}");
 
     let after = lab.dp().counters(entry.id).unwrap();
-    assert_eq!(after.packets_up - before.packets_up, 1, "{wrap:?}");
-    assert_eq!(after.packets_down - before.packets_down, 1, "{wrap:?}");
-    assert_eq!(after.bytes_up - before.bytes_up, 128, "{wrap:?}");
-    assert_eq!(after.bytes_down - before.bytes_down, 128, "{wrap:?}");
-    // In the driver alone it takes a kernel that says which cards take frames.
-    let is_fast = lab.dp().forwarding(entry.id).unwrap().way == "fast";
-    assert!(is_fast == lab.cfg.fast || lab.cfg.xdp == XdpMode::Native, "{wrap:?}");
-    assert_eq!(lab.fast(), fast.map(|packets| packets + u64::from(is_fast)), "{wrap:?}");
+    assert_eq!(after.packets_up - before.packets_up, 1, "{encap:?}");
+    assert_eq!(after.packets_down - before.packets_down, 1, "{encap:?}");
+    assert_eq!(after.bytes_up - before.bytes_up, 128, "{encap:?}");
+    assert_eq!(after.bytes_down - before.bytes_down, 128, "{encap:?}");
+    // In native mode the fast path needs a kernel that reports XDP redirect support.
+    let is_fast = lab.dp().forwarding(entry.id).unwrap().path == "fast";
+    assert!(is_fast == lab.cfg.fast || lab.cfg.xdp == XdpMode::Native, "{encap:?}");
+    assert_eq!(lab.fast(), fast.map(|packets| packets + u64::from(is_fast)), "{encap:?}");
 }
 
-pub(crate) const WRAPS: [Wrap; 7] = [
-    Wrap::PLAIN,
-    Wrap { vlans: vlans_of(100, 0), outer_tpid: 0x8100, pppoe_sid: None },
-    Wrap { vlans: vlans_of(100, 200), outer_tpid: 0x88a8, pppoe_sid: None },
-    Wrap { vlans: vlans_of(0, 0), outer_tpid: 0x8100, pppoe_sid: Some(0x1234) },
-    Wrap { vlans: vlans_of(100, 0), outer_tpid: 0x8100, pppoe_sid: Some(1) },
-    Wrap { vlans: vlans_of(100, 200), outer_tpid: 0x88a8, pppoe_sid: Some(2) },
-    Wrap { vlans: vlans_of(100, 200), outer_tpid: 0x8100, pppoe_sid: Some(3) },
+pub(crate) const ENCAPS: [Encap; 7] = [
+    Encap::PLAIN,
+    Encap { vlans: vlans_of(100, 0), outer_tpid: 0x8100, pppoe_sid: None },
+    Encap { vlans: vlans_of(100, 200), outer_tpid: 0x88a8, pppoe_sid: None },
+    Encap { vlans: vlans_of(0, 0), outer_tpid: 0x8100, pppoe_sid: Some(0x1234) },
+    Encap { vlans: vlans_of(100, 0), outer_tpid: 0x8100, pppoe_sid: Some(1) },
+    Encap { vlans: vlans_of(100, 200), outer_tpid: 0x88a8, pppoe_sid: Some(2) },
+    Encap { vlans: vlans_of(100, 200), outer_tpid: 0x8100, pppoe_sid: Some(3) },
 ];
 
 const fn vlans_of(outer: u16, inner: u16) -> model::Vlans {
@@ -79,62 +81,62 @@ const fn vlans_of(outer: u16, inner: u16) -> model::Vlans {
 
 #[test]
 fn packets_flow_both_ways_in_every_encapsulation() {
-    run_unruled_both_ways("wrap", Setup::default(), async |lab: &mut Lab| {
+    run_nft_optional_both_paths("wrap", Setup::default(), async |lab: &mut Lab| {
         lab.open_fence();
-        for wrap in WRAPS {
-            both_ways(lab, wrap).await;
+        for encap in ENCAPS {
+            both_ways(lab, encap).await;
         }
     });
 }
 
 #[test]
-fn the_outer_tag_is_of_the_kind_that_its_port_is_set_to() {
+fn the_outer_tpid_follows_the_port_setting() {
     let setup = Setup { service_tag: Some(false), ..Setup::default() };
-    run_both_ways("outer", setup, async |lab: &mut Lab| {
+    run_both_paths("outer", setup, async |lab: &mut Lab| {
         lab.open_fence();
-        let wrap = Wrap { vlans: vlans_of(100, 200), outer_tpid: 0x8100, pppoe_sid: Some(3) };
-        // What a replicated session with two tags says.
-        both_ways_as(lab, wrap, SessionEntry { s_tag: true, ..session(wrap) }).await;
-        assert!(lab.dp().reconcile(&[session(wrap)]).await.unwrap().is_none());
+        let encap = Encap { vlans: vlans_of(100, 200), outer_tpid: 0x8100, pppoe_sid: Some(3) };
+        // A replicated QinQ session defaults to an S-tag.
+        both_ways_as(lab, encap, SessionEntry { s_tag: true, ..session(encap) }).await;
+        assert!(lab.dp().reconcile(&[session(encap)]).await.unwrap().is_none());
     });
 }
 
 #[test]
-fn the_outer_tag_is_of_the_kind_that_was_heard_when_its_port_is_not_set() {
-    run_unruled_both_ways("heard", Setup::default(), async |lab: &mut Lab| {
+fn the_outer_tpid_is_learned_if_the_port_does_not_set_it() {
+    run_nft_optional_both_paths("heard", Setup::default(), async |lab: &mut Lab| {
         lab.open_fence();
-        let wrap = Wrap { vlans: vlans_of(100, 200), outer_tpid: 0x8100, pppoe_sid: Some(3) };
-        let replicated = SessionEntry { s_tag: true, ..session(wrap) };
+        let encap = Encap { vlans: vlans_of(100, 200), outer_tpid: 0x8100, pppoe_sid: Some(3) };
+        let replicated = SessionEntry { s_tag: true, ..session(encap) };
         lab.put(replicated).await;
         assert!(lab.dp().set_service_tag(replicated.attachment.port, false));
         let repaired = lab.dp().reconcile(&[replicated]).await.unwrap();
         assert!(!repaired.is_none(), "it was under a service tag");
-        both_ways_as(lab, wrap, replicated).await;
+        both_ways_as(lab, encap, replicated).await;
     });
 }
 
 #[test]
 fn a_subscriber_at_the_second_port_of_a_group_is_reached_there() {
-    run_unruled_both_ways("port", Setup::default(), async |lab: &mut Lab| {
+    run_nft_optional_both_paths("port", Setup::default(), async |lab: &mut Lab| {
         let there = lab.add_port(PortId(2)).await;
         lab.open_fence();
-        for wrap in WRAPS {
-            let at = session(wrap).attachment;
+        for encap in ENCAPS {
+            let at = session(encap).attachment;
             let attachment = Attachment { port: PortId(2), ..at };
-            lab.put(SessionEntry { attachment, ..session(wrap) }).await;
+            lab.put(SessionEntry { attachment, ..session(encap) }).await;
             lab.core.send(&from_router(&down(8))).unwrap();
             let is_it = |f: &[u8]| f.ends_with(&down(8)[20..]) && f[..6] == CLIENT_MAC.0;
             let (got, _) = receive(&there, "frame at the subscriber", is_it).await;
             let want = routed(down(8));
-            assert_eq!(got, wrap.data(CLIENT_MAC, VMAC, &want), "{wrap:?}");
+            assert_eq!(got, encap.data(CLIENT_MAC, VMAC, &want), "{encap:?}");
         }
         assert_eq!(drain_udp(&lab.client), [], "nothing at the first port");
     });
 }
 
 #[test]
-fn cards_below_a_bridge_merge_no_packets_either() {
-    run_unruled("below", Setup::default(), async |lab: &mut Lab| {
+fn gro_is_disabled_on_nics_below_a_bridge() {
+    run_nft_optional("below", Setup::default(), async |lab: &mut Lab| {
         lab.node_command("ip", "link add corebr type bridge");
         lab.node_command("ip", "link set core0 master corebr");
         lab.node_command("ethtool", "-K core0 gro on");
@@ -147,72 +149,73 @@ fn cards_below_a_bridge_merge_no_packets_either() {
 
 #[test]
 fn packets_flow_both_ways_with_native_xdp() {
-    run_unruled(
+    run_nft_optional(
         "native",
         Setup { xdp: XdpMode::Native, ..Setup::default() },
         async |lab: &mut Lab| {
-            lab.take_frames().await;
+            lab.enable_xdp_redirect().await;
             lab.open_fence();
-            for wrap in WRAPS {
-                both_ways(lab, wrap).await;
+            for encap in ENCAPS {
+                both_ways(lab, encap).await;
             }
         },
     );
 }
 
 #[test]
-fn a_session_that_moves_is_served_at_its_new_place_only() {
-    run_unruled_both_ways("move", Setup::default(), async |lab: &mut Lab| {
+fn a_moved_session_is_served_only_at_its_new_attachment() {
+    run_nft_optional_both_paths("move", Setup::default(), async |lab: &mut Lab| {
         lab.open_fence();
-        both_ways(lab, Wrap::pppoe(5)).await;
-        both_ways(lab, Wrap::pppoe(6)).await;
+        both_ways(lab, Encap::pppoe(5)).await;
+        both_ways(lab, Encap::pppoe(6)).await;
         let before = lab.dropped("spoofed_source");
-        lab.client.send(&Wrap::pppoe(5).data(VMAC, CLIENT_MAC, &up(1))).unwrap();
+        lab.client.send(&Encap::pppoe(5).data(VMAC, CLIENT_MAC, &up(1))).unwrap();
         lab.wait_dropped("spoofed_source", before, 1).await;
         assert_eq!(drain_udp(&lab.core), []);
     });
 }
 
 #[test]
-fn a_frame_that_is_not_the_sessions_own_is_dropped() {
-    run_unruled_both_ways("spoof", Setup::default(), async |lab: &mut Lab| {
+fn spoofed_and_malformed_frames_are_dropped() {
+    run_nft_optional_both_paths("spoof", Setup::default(), async |lab: &mut Lab| {
         lab.open_fence();
-        let wrap = Wrap { vlans: vlans(100, 0), ..Wrap::pppoe(9) };
-        lab.put(session(wrap)).await;
+        let encap = Encap { vlans: vlans(100, 0), ..Encap::pppoe(9) };
+        lab.put(session(encap)).await;
         let other_mac = MacAddr([2, 0, 0, 0, 0, 0x66]);
         let foreign = udp((Ipv4Addr::new(100, 64, 0, 10), 1), (SERVER, 53), 1, 20);
         let mut bad_version = up(1);
         bad_version[0] = 0x75;
-        // What access_xdp writes for a packet of slot 0 that it has accepted; port 67 passes it unchecked.
+        // The signature that access_xdp writes for an accepted packet of slot 0. UDP port 67 bypasses the session
+        // check.
         let accepted = MacAddr([0x55, 0x54, 0x00, 0x00, 0x00, 0x40]);
         let to_dhcp = udp((Ipv4Addr::new(100, 64, 0, 10), 68), (SERVER, 67), 1, 20);
-        let mut long = wrap.data(VMAC, CLIENT_MAC, &up(1));
+        let mut long = encap.data(VMAC, CLIENT_MAC, &up(1));
         long.truncate(60);
         let rows: Vec<(&str, Vec<u8>, &str)> = vec![
-            ("address of another", wrap.data(VMAC, CLIENT_MAC, &foreign), "spoofed_source"),
-            ("other MAC", wrap.data(VMAC, other_mac, &up(1)), "spoofed_source"),
+            ("address of another", encap.data(VMAC, CLIENT_MAC, &foreign), "spoofed_source"),
+            ("other MAC", encap.data(VMAC, other_mac, &up(1)), "spoofed_source"),
             (
                 "other VLAN",
-                Wrap { vlans: vlans(101, 0), ..wrap }.data(VMAC, CLIENT_MAC, &up(1)),
+                Encap { vlans: vlans(101, 0), ..encap }.data(VMAC, CLIENT_MAC, &up(1)),
                 "spoofed_source",
             ),
-            ("no VLAN", Wrap::pppoe(9).data(VMAC, CLIENT_MAC, &up(1)), "spoofed_source"),
+            ("no VLAN", Encap::pppoe(9).data(VMAC, CLIENT_MAC, &up(1)), "spoofed_source"),
             (
                 "other session",
-                Wrap { pppoe_sid: Some(10), ..wrap }.data(VMAC, CLIENT_MAC, &up(1)),
+                Encap { pppoe_sid: Some(10), ..encap }.data(VMAC, CLIENT_MAC, &up(1)),
                 "spoofed_source",
             ),
             (
                 "without PPPoE",
-                Wrap { pppoe_sid: None, ..wrap }.data(VMAC, CLIENT_MAC, &up(1)),
+                Encap { pppoe_sid: None, ..encap }.data(VMAC, CLIENT_MAC, &up(1)),
                 "spoofed_source",
             ),
-            ("nobody's address", Wrap::PLAIN.data(VMAC, other_mac, &foreign), "no_session"),
-            ("to another station", wrap.data(ROUTER_MAC, CLIENT_MAC, &up(1)), "other_mac"),
-            ("no IP", Wrap::PLAIN.frame(VMAC, CLIENT_MAC, 0x88cc, &[0; 60]), "not_ipv4"),
-            ("bad version", wrap.data(VMAC, CLIENT_MAC, &bad_version), "malformed"),
+            ("unassigned address", Encap::PLAIN.data(VMAC, other_mac, &foreign), "no_session"),
+            ("to another station", encap.data(ROUTER_MAC, CLIENT_MAC, &up(1)), "other_mac"),
+            ("no IP", Encap::PLAIN.frame(VMAC, CLIENT_MAC, 0x88cc, &[0; 60]), "not_ipv4"),
+            ("bad version", encap.data(VMAC, CLIENT_MAC, &bad_version), "malformed"),
             ("cut short", long, "malformed"),
-            ("a forged acceptance", Wrap::PLAIN.data(VMAC, accepted, &to_dhcp), "malformed"),
+            ("a forged acceptance", Encap::PLAIN.data(VMAC, accepted, &to_dhcp), "malformed"),
         ];
         for (name, frame, reason) in rows {
             let before = lab.dropped(reason);
@@ -220,20 +223,20 @@ fn a_frame_that_is_not_the_sessions_own_is_dropped() {
             lab.wait(&format!("{name}: {reason}"), || lab.dropped(reason) == before + 1).await;
         }
         assert_eq!(drain_udp(&lab.core), []);
-        assert_eq!(lab.dp().counters(session(wrap).id).unwrap().packets_up, 0);
+        assert_eq!(lab.dp().counters(session(encap).id).unwrap().packets_up, 0);
     });
 }
 
 #[test]
 fn the_gateway_answers_pings_and_nothing_else() {
-    run_both_ways("gateway", Setup::default(), async |lab: &mut Lab| {
+    run_both_paths("gateway", Setup::default(), async |lab: &mut Lab| {
         lab.open_fence();
-        let wrap = Wrap::pppoe(77);
-        lab.put(session(wrap)).await;
+        let encap = Encap::pppoe(77);
+        lab.put(session(encap)).await;
         // To a closed port: the kernel would answer with an ICMP error.
         let closed = udp((ADDRESS, 1), (GATEWAY, 9), 1, 20);
-        lab.client.send(&wrap.data(VMAC, CLIENT_MAC, &closed)).unwrap();
-        lab.client.send(&wrap.data(VMAC, CLIENT_MAC, &frame::ping(ADDRESS, GATEWAY))).unwrap();
+        lab.client.send(&encap.data(VMAC, CLIENT_MAC, &closed)).unwrap();
+        lab.client.send(&encap.data(VMAC, CLIENT_MAC, &frame::ping(ADDRESS, GATEWAY))).unwrap();
         let (got, _) = receive(&lab.client, "first answer", |f| f[12..14] == [0x88, 0x64]).await;
         assert_eq!(source_mac(&got), VMAC);
         assert_eq!(got[22 + 12..22 + 16], GATEWAY.octets());
@@ -241,13 +244,13 @@ fn the_gateway_answers_pings_and_nothing_else() {
     });
 }
 
-/// Checks that packets of so many octets reach the subscriber, that senders of larger ones are told, and TCP before it
-/// sends any.
-async fn largest_is(lab: &Lab, mtu: u16) {
+/// Checks that packets of `mtu` bytes reach the subscriber, larger ones cause an ICMP error, and the TCP MSS is
+/// clamped.
+async fn assert_mtu(lab: &Lab, mtu: u16) {
     let is_pppoe = |f: &[u8]| f[12..14] == [0x88, 0x64];
-    let packet = |octets: u16| udp((SERVER, 53), (ADDRESS, 4000), 1, usize::from(octets) - 28);
+    let packet = |bytes: u16| udp((SERVER, 53), (ADDRESS, 4000), 1, usize::from(bytes) - 28);
     lab.core.send(&from_router(&packet(mtu))).unwrap();
-    let (got, _) = receive(&lab.client, &format!("{mtu} octets"), is_pppoe).await;
+    let (got, _) = receive(&lab.client, &format!("{mtu} bytes"), is_pppoe).await;
     assert_eq!(got.len(), 14 + 8 + usize::from(mtu));
 
     lab.core.send(&from_router(&packet(mtu + 1))).unwrap();
@@ -255,7 +258,7 @@ async fn largest_is(lab: &Lab, mtu: u16) {
     assert_eq!(got[34..36], [3, 4], "destination unreachable, fragmentation needed");
     assert_eq!(u16::from_be_bytes([got[40], got[41]]), mtu);
 
-    // Ports, numbers, six words of header, SYN, window; and an MSS of 1460.
+    // Ports, sequence numbers, data offset 6, SYN, window; then an MSS option of 1460.
     let mut syn =
         vec![0, 80, 15, 160, 0, 0, 0, 1, 0, 0, 0, 0, 0x60, frame::SYN, 255, 255, 0, 0, 0, 0];
     syn.extend([2, 4, 0x05, 0xb4]);
@@ -266,13 +269,13 @@ async fn largest_is(lab: &Lab, mtu: u16) {
 }
 
 #[test]
-fn a_subscriber_gets_packets_as_large_as_its_link_takes_and_senders_hear_of_it() {
-    run_both_ways("mtu", Setup::default(), async |lab: &mut Lab| {
+fn the_negotiated_mtu_is_enforced_and_reported_to_senders() {
+    run_both_paths("mtu", Setup::default(), async |lab: &mut Lab| {
         lab.open_fence();
-        let with = |mtu| SessionEntry { mtu, ..session(Wrap::pppoe(78)) };
+        let with = |mtu| SessionEntry { mtu, ..session(Encap::pppoe(78)) };
         for (agreed, mtu) in [(None, 1492), (Some(1400), 1400), (Some(1500), 1500)] {
             lab.put(with(agreed)).await;
-            largest_is(lab, mtu).await;
+            assert_mtu(lab, mtu).await;
         }
 
         let entry = with(Some(1400));
@@ -283,29 +286,29 @@ fn a_subscriber_gets_packets_as_large_as_its_link_takes_and_senders_hear_of_it()
         assert_eq!(drift, Drift { missing: 1, ..Drift::default() });
         lab.reopen().await;
         assert!(lab.dp().reconcile(&[entry]).await.unwrap().is_none(), "a restart keeps it");
-        largest_is(lab, 1400).await;
+        assert_mtu(lab, 1400).await;
         lab.dp().apply(&[SessionChange::Remove(entry)]).await.unwrap();
         assert!(!lab.node_command("ip", "route").contains("100.64.0.9"));
     });
 }
 
 #[test]
-fn a_network_behind_a_subscriber_is_reached_through_its_session_and_speaks_for_nobody_else() {
-    run_unruled_both_ways("behind", Setup::default(), async |lab: &mut Lab| {
+fn a_routed_network_works_only_through_its_session() {
+    run_nft_optional_both_paths("behind", Setup::default(), async |lab: &mut Lab| {
         lab.open_fence();
-        // One that the pools do not have: any address of a pool leads to the access port.
+        // A network outside the pools. Any pool address works as a gateway to the access port.
         lab.node_command("ip", "route add 203.0.113.0/24 via 100.64.200.1 dev acc0");
         let behind = Ipv4Addr::new(203, 0, 113, 19);
         let mapped = "::ffff:203.0.113.16".parse().unwrap();
         let network = Ipv6Net::around(mapped, 96 + 28).unwrap();
-        for wrap in [Wrap::PLAIN, Wrap::pppoe(7)] {
+        for encap in [Encap::PLAIN, Encap::pppoe(7)] {
             let networks6 = Networks6::from_iter([network]);
-            lab.put(SessionEntry { networks6, ..session(wrap) }).await;
+            lab.put(SessionEntry { networks6, ..session(encap) }).await;
             let up = udp((behind, 4000), (SERVER, 53), 7, 100);
-            lab.client.send(&wrap.data(VMAC, CLIENT_MAC, &up)).unwrap();
+            lab.client.send(&encap.data(VMAC, CLIENT_MAC, &up)).unwrap();
             let (got, _) =
                 receive(&lab.core, "packet at the core", |f| read_udp(f).is_some()).await;
-            assert_eq!(read_udp(&got).map(|(src, ..)| src.0), Some(behind), "{wrap:?}");
+            assert_eq!(read_udp(&got).map(|(src, ..)| src.0), Some(behind), "{encap:?}");
             let down = udp((SERVER, 53), (behind, 4000), 8, 100);
             lab.core.send(&from_router(&down)).unwrap();
             let is_ours = |f: &[u8]| f.ends_with(&down[20..]) && f[..6] == CLIENT_MAC.0;
@@ -313,11 +316,11 @@ fn a_network_behind_a_subscriber_is_reached_through_its_session_and_speaks_for_n
 
             let before = lab.dropped("spoofed_source");
             let other_mac = MacAddr([2, 0, 0, 0, 0, 0x66]);
-            lab.client.send(&wrap.data(VMAC, other_mac, &up)).unwrap();
+            lab.client.send(&encap.data(VMAC, other_mac, &up)).unwrap();
             lab.wait_dropped("spoofed_source", before, 1).await;
             let before = lab.dropped("no_session");
-            let stranger = udp((SERVER, 53), (Ipv4Addr::new(203, 0, 113, 40), 1), 9, 100);
-            lab.core.send(&from_router(&stranger)).unwrap();
+            let unassigned = udp((SERVER, 53), (Ipv4Addr::new(203, 0, 113, 40), 1), 9, 100);
+            lab.core.send(&from_router(&unassigned)).unwrap();
             lab.wait_dropped("no_session", before, 1).await;
         }
     });

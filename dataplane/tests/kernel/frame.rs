@@ -1,4 +1,4 @@
-//! Frames built and read by hand, so that nothing of the code under test vouches for itself.
+//! Frame builders and parsers that are independent of the code under test.
 
 use model::{MacAddr, Vlans};
 use std::net::{Ipv4Addr, Ipv6Addr};
@@ -8,16 +8,16 @@ pub(crate) const ICMP: u8 = 1;
 pub(crate) const TCP: u8 = 6;
 pub(crate) const ICMPV6: u8 = 58;
 
-/// How a subscriber's packets are wrapped.
+/// Encapsulation of a subscriber's packets.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Wrap {
+pub(crate) struct Encap {
     pub(crate) vlans: Vlans,
     /// TPID of the outer tag.
     pub(crate) outer_tpid: u16,
     pub(crate) pppoe_sid: Option<u16>,
 }
 
-impl Wrap {
+impl Encap {
     pub(crate) const PLAIN: Self = Self { vlans: Vlans::NONE, outer_tpid: 0x8100, pppoe_sid: None };
 
     pub(crate) fn pppoe(sid: u16) -> Self {
@@ -64,9 +64,9 @@ impl Wrap {
 }
 
 /// The one's complement sum of RFC 1071.
-pub(crate) fn checksum(octets: &[u8]) -> u16 {
+pub(crate) fn checksum(bytes: &[u8]) -> u16 {
     let mut sum = 0_u32;
-    for pair in octets.chunks(2) {
+    for pair in bytes.chunks(2) {
         sum += u32::from(pair[0]) << 8 | u32::from(pair.get(1).copied().unwrap_or(0));
     }
     while sum > 0xffff {
@@ -88,7 +88,7 @@ pub(crate) fn ipv4(protocol: u8, src: Ipv4Addr, dst: Ipv4Addr, payload: &[u8]) -
     p
 }
 
-/// A UDP packet without a checksum; `marker` is the start of its payload of `len` octets.
+/// A UDP packet without a checksum; `marker` is the start of its payload of `len` bytes.
 pub(crate) fn udp(src: (Ipv4Addr, u16), dst: (Ipv4Addr, u16), marker: u32, len: usize) -> Vec<u8> {
     let mut u = Vec::new();
     u.extend(src.1.to_be_bytes());
@@ -100,7 +100,7 @@ pub(crate) fn udp(src: (Ipv4Addr, u16), dst: (Ipv4Addr, u16), marker: u32, len: 
     ipv4(UDP, src.0, dst.0, &u)
 }
 
-/// An IPv6 packet with hop limit 64, or 255 for what stays on its link.
+/// An IPv6 packet with hop limit 64, or 255 for link-local ICMPv6.
 pub(crate) fn ipv6(next_header: u8, src: Ipv6Addr, dst: Ipv6Addr, payload: &[u8]) -> Vec<u8> {
     let hops = if next_header == ICMPV6 && dst.octets()[0] >= 0xfe { 255 } else { 64 };
     let mut p = vec![0x60, 0, 0, 0];
@@ -112,7 +112,7 @@ pub(crate) fn ipv6(next_header: u8, src: Ipv6Addr, dst: Ipv6Addr, payload: &[u8]
     p
 }
 
-/// A UDP packet over IPv6 with its checksum; `marker` is the start of its payload of `len` octets.
+/// A UDP packet over IPv6 with its checksum; `marker` is the start of its payload of `len` bytes.
 pub(crate) fn udp6(src: (Ipv6Addr, u16), dst: (Ipv6Addr, u16), marker: u32, len: usize) -> Vec<u8> {
     let mut u = Vec::new();
     u.extend(src.1.to_be_bytes());
@@ -197,7 +197,7 @@ pub(crate) fn arp_request(src: MacAddr, sender: Ipv4Addr, target: Ipv4Addr) -> V
     payload.extend(sender.octets());
     payload.extend([0; 6]);
     payload.extend(target.octets());
-    Wrap::PLAIN.frame(MacAddr::BROADCAST, src, 0x0806, &payload)
+    Encap::PLAIN.frame(MacAddr::BROADCAST, src, 0x0806, &payload)
 }
 
 pub(crate) fn source_mac(frame: &[u8]) -> MacAddr {

@@ -1,14 +1,13 @@
-//! Interfaces that go away and come back under their name, as `ifreload`, `netplan apply` or a driver that is loaded anew
-//! leave them.
+//! Interfaces that are deleted and recreated under the same name, as by `ifreload`, `netplan apply` or a driver reload.
 
-use crate::forwarding::{WRAPS, both_ways};
-use crate::lab::{Lab, ROUTER_MAC, Setup, ip, run_unruled, session};
-use dataplane::{DataplaneError, LinkNews, PacketSocket};
+use crate::forwarding::{ENCAPS, both_ways};
+use crate::lab::{Lab, ROUTER_MAC, Setup, ip, run_nft_optional, session};
+use dataplane::{DataplaneError, LinkChange, PacketSocket};
 use nix::sched::{CloneFlags, setns};
 use std::fs::File;
 
-/// Makes a pair of interfaces anew, and opens a socket at the far end.
-fn again(ours: &str, theirs: &str, far: &str) -> PacketSocket {
+/// Recreates a veth pair and opens a socket at the far end.
+fn recreate(ours: &str, theirs: &str, far: &str) -> PacketSocket {
     let far = format!("tdp-{}-{far}", std::process::id());
     ip(&format!("link add {ours} type veth peer name {theirs} netns {far}")).unwrap();
     ip(&format!("link set {ours} mtu 1600 up")).unwrap();
@@ -23,53 +22,59 @@ fn again(ours: &str, theirs: &str, far: &str) -> PacketSocket {
 async fn attach(lab: &Lab) {
     lab.dp().attach_links().await.unwrap();
     lab.dp().put_group(&crate::lab::group(None)).await.unwrap();
-    lab.dp().reconcile(&[session(WRAPS[0])]).await.unwrap();
-    assert_eq!(lab.dp().link_news().await.unwrap(), LinkNews::Nothing);
+    lab.dp().reconcile(&[session(ENCAPS[0])]).await.unwrap();
+    assert_eq!(lab.dp().link_change().await.unwrap(), LinkChange::Unchanged);
 }
 
 #[test]
-fn an_access_interface_that_was_made_anew_is_served_again() {
-    run_unruled("anew", Setup::default(), async |lab: &mut Lab| {
+fn a_recreated_access_interface_is_served_again() {
+    run_nft_optional("reacc", Setup::default(), async |lab: &mut Lab| {
         lab.open_fence();
-        both_ways(lab, WRAPS[0]).await;
+        both_ways(lab, ENCAPS[0]).await;
         let daemon = PacketSocket::open_access("acc0").unwrap();
         ip("link del acc0").unwrap();
-        let gone = lab.dp().link_news().await;
+        let gone = lab.dp().link_change().await;
         assert!(matches!(gone, Err(DataplaneError::InterfaceMissing { .. })), "{gone:?}");
 
-        lab.client = again("acc0", "sub0", "anew-c");
-        assert_eq!(lab.dp().link_news().await.unwrap(), LinkNews::Anew(vec!["acc0".into()]));
-        // Nothing is led to an interface that nothing guards.
+        lab.client = recreate("acc0", "sub0", "reacc-c");
+        assert_eq!(
+            lab.dp().link_change().await.unwrap(),
+            LinkChange::Recreated(vec!["acc0".into()])
+        );
+        // No route may point at an interface before the programs are attached.
         let early = lab.dp().put_group(&crate::lab::group(None)).await;
-        assert!(matches!(early, Err(DataplaneError::InterfaceAnew { .. })), "{early:?}");
+        assert!(matches!(early, Err(DataplaneError::InterfaceRecreated { .. })), "{early:?}");
         attach(lab).await;
-        for wrap in WRAPS {
-            both_ways(lab, wrap).await;
+        for encap in ENCAPS {
+            both_ways(lab, encap).await;
         }
 
-        daemon.follow().unwrap();
+        daemon.rebind().unwrap();
         let padi =
-            WRAPS[0].frame(model::MacAddr::BROADCAST, crate::lab::CLIENT_MAC, 0x8863, &[0; 46]);
+            ENCAPS[0].frame(model::MacAddr::BROADCAST, crate::lab::CLIENT_MAC, 0x8863, &[0; 46]);
         lab.client.send(&padi).unwrap();
         crate::lab::receive(&daemon, "the PADI", |f| f == padi).await;
     });
 }
 
 #[test]
-fn a_core_interface_that_was_made_anew_is_served_again() {
-    run_unruled("anewc", Setup::default(), async |lab: &mut Lab| {
+fn a_recreated_core_interface_is_served_again() {
+    run_nft_optional("recore", Setup::default(), async |lab: &mut Lab| {
         lab.open_fence();
-        both_ways(lab, WRAPS[0]).await;
+        both_ways(lab, ENCAPS[0]).await;
         ip("link del core0").unwrap();
-        lab.core = again("core0", "net0", "anewc-r");
+        lab.core = recreate("core0", "net0", "recore-r");
         // As ifupdown does.
         ip("addr add 192.0.2.11/24 dev core0").unwrap();
         ip("route add default via 192.0.2.254").unwrap();
         ip(&format!("neigh add 192.0.2.254 lladdr {ROUTER_MAC} dev core0 nud permanent")).unwrap();
-        assert_eq!(lab.dp().link_news().await.unwrap(), LinkNews::Anew(vec!["core0".into()]));
+        assert_eq!(
+            lab.dp().link_change().await.unwrap(),
+            LinkChange::Recreated(vec!["core0".into()])
+        );
         attach(lab).await;
-        for wrap in WRAPS {
-            both_ways(lab, wrap).await;
+        for encap in ENCAPS {
+            both_ways(lab, encap).await;
         }
     });
 }

@@ -1,5 +1,7 @@
+//! Interface settings: addresses and VLAN devices.
+
 use crate::lab::{ip, run_bare};
-use dataplane::{Drift, Interfaces, InterfacesSet, Link};
+use dataplane::{Drift, Interfaces, InterfacesReport, Link};
 use model::{LinkSettings, VlanLink};
 
 fn settings(name: &str, addresses: &[&str]) -> LinkSettings {
@@ -13,59 +15,64 @@ fn vlan(name: &str, parent: &str, id: u16, addresses: &[&str]) -> LinkSettings {
 }
 
 async fn find(interfaces: &Interfaces, name: &str) -> Option<Link> {
-    interfaces.there().await.unwrap().into_iter().find(|link| link.name == name)
+    interfaces.list().await.unwrap().into_iter().find(|link| link.name == name)
 }
 
-/// Addresses of an interface but link-local ones, which the kernel makes.
+/// Returns an interface's addresses, except the kernel's link-local ones.
 async fn addresses(interfaces: &Interfaces, name: &str) -> Vec<String> {
     let link = find(interfaces, name).await.unwrap();
     let texts = link.addresses.keys().map(ToString::to_string);
     texts.filter(|text| !text.starts_with("fe80")).collect()
 }
 
-fn drift(missing: u64, stale: u64, changed: u64) -> InterfacesSet {
+fn drift(missing: u64, stale: u64, changed: u64) -> InterfacesReport {
     let drift = Drift { missing, stale, changed };
-    InterfacesSet { drift, ..InterfacesSet::default() }
+    InterfacesReport { drift, ..InterfacesReport::default() }
 }
 
 #[test]
-fn addresses_are_set_repaired_and_taken_back_and_those_of_others_stay() {
+fn addresses_are_added_repaired_and_removed_and_foreign_ones_stay() {
     run_bare("links", async || {
         let interfaces = Interfaces::open().unwrap();
         let own = "192.0.2.11/24";
         let two = ["203.0.113.5/24", "203.0.113.6/24", "2001:db8::5/64"];
         let wanted = [LinkSettings { mtu: Some(1400), ..settings("core0", &two) }];
         assert_eq!(interfaces.set(&wanted).await.unwrap(), drift(3, 0, 1));
-        assert_eq!(interfaces.set(&wanted).await.unwrap(), InterfacesSet::default());
+        assert_eq!(interfaces.set(&wanted).await.unwrap(), InterfacesReport::default());
         assert_eq!(addresses(&interfaces, "core0").await, [own, two[0], two[1], two[2]]);
 
         ip("addr del 2001:db8::5/64 dev core0").unwrap();
         ip("link set core0 mtu 1500").unwrap();
         assert_eq!(interfaces.set(&wanted).await.unwrap(), drift(1, 0, 1));
 
-        // A daemon that starts anew knows what it had set. The first address takes the second along, which comes back.
+        // A restarted daemon recognizes its addresses. Deleting the primary also deletes the secondary, which is
+        // restored.
         drop(interfaces);
         let interfaces = Interfaces::open().unwrap();
         interfaces.set(&[settings("core0", &two[1..])]).await.unwrap();
         assert_eq!(addresses(&interfaces, "core0").await, [own, two[1], two[2]]);
-        assert_eq!(find(&interfaces, "core0").await.unwrap().mtu, 1400, "nobody says another");
+        assert_eq!(
+            find(&interfaces, "core0").await.unwrap().mtu,
+            1400,
+            "an unset MTU is left alone"
+        );
 
         let off = [LinkSettings { up: Some(false), ..settings("core0", &two[1..]) }];
         interfaces.set(&off).await.unwrap();
         interfaces.set(&off).await.unwrap();
-        assert_eq!(interfaces.set(&off).await.unwrap(), InterfacesSet::default());
+        assert_eq!(interfaces.set(&off).await.unwrap(), InterfacesReport::default());
         assert!(!find(&interfaces, "core0").await.unwrap().up);
 
         let refused = interfaces.set(&[settings("eth9", &["203.0.113.9/24"])]).await.unwrap();
         assert_eq!(refused.drift.stale, 2);
-        let told: Vec<_> = refused.refused.iter().map(|(name, _)| name.as_str()).collect();
-        assert_eq!(told, ["eth9"]);
+        let rejected: Vec<_> = refused.refused.iter().map(|(name, _)| name.as_str()).collect();
+        assert_eq!(rejected, ["eth9"]);
         assert_eq!(addresses(&interfaces, "core0").await, [own]);
     });
 }
 
 #[test]
-fn vlan_devices_are_made_repaired_and_removed_and_those_of_others_stay() {
+fn vlan_devices_are_created_repaired_and_removed_and_foreign_ones_stay() {
     run_bare("vlans", async || {
         if let Err(why) = ip("link add link core0 name core0.8 type vlan id 8") {
             println!("SKIPPED: no VLAN devices here: {why}");
@@ -78,7 +85,7 @@ fn vlan_devices_are_made_repaired_and_removed_and_those_of_others_stay() {
         let core = find(&interfaces, "core0").await.unwrap().index;
         let made = find(&interfaces, "core0.7").await.unwrap();
         assert_eq!((made.vlan, made.up, made.ours), (Some((core, 7)), true, true));
-        assert_eq!(interfaces.set(&wanted).await.unwrap(), InterfacesSet::default());
+        assert_eq!(interfaces.set(&wanted).await.unwrap(), InterfacesReport::default());
 
         ip("link del core0.7").unwrap();
         drop(interfaces);
@@ -86,7 +93,7 @@ fn vlan_devices_are_made_repaired_and_removed_and_those_of_others_stay() {
         assert_eq!(interfaces.set(&wanted).await.unwrap(), drift(2, 0, 1));
         assert_eq!(addresses(&interfaces, "core0.7").await, [address]);
 
-        // Another tag is another device; the name of somebody else's is taken, and so is a tag.
+        // A new VLAN ID recreates the device. A foreign device's name and a missing parent are rejected.
         let wanted = [
             vlan("core0.7", "core0", 9, &[address]),
             vlan("core0.8", "core0", 8, &[]),
@@ -94,8 +101,8 @@ fn vlan_devices_are_made_repaired_and_removed_and_those_of_others_stay() {
         ];
         let done = interfaces.set(&wanted).await.unwrap();
         assert_eq!(find(&interfaces, "core0.7").await.unwrap().vlan, Some((core, 9)));
-        let told: Vec<_> = done.refused.iter().map(|(name, _)| name.as_str()).collect();
-        assert_eq!(told, ["core0.8", "eth9.5"], "{:?}", done.refused);
+        let rejected: Vec<_> = done.refused.iter().map(|(name, _)| name.as_str()).collect();
+        assert_eq!(rejected, ["core0.8", "eth9.5"], "{:?}", done.refused);
 
         interfaces.set(&[]).await.unwrap();
         assert_eq!(find(&interfaces, "core0.7").await, None);

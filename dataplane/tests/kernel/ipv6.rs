@@ -1,7 +1,9 @@
-use crate::frame::{ICMPV6, UDP, Wrap, icmpv6, source_mac, udp6};
+//! IPv6 forwarding, anti-spoofing and control frames.
+
+use crate::frame::{Encap, ICMPV6, UDP, icmpv6, source_mac, udp6};
 use crate::lab::{
     CLIENT_MAC, GROUP, Lab, PORT, ROUTER_MAC, Setup, VMAC, drain, group, receive, run,
-    run_both_ways, session, vlans,
+    run_both_paths, session, vlans,
 };
 use dataplane::{
     Drift, GroupConfig, Ipv6Route, Networks6, PacketSocket, SessionChange, SessionEntry,
@@ -13,7 +15,7 @@ use std::time::Duration;
 
 const LINK: &str = "2001:db8:100:5::/64";
 const DELEGATED: &str = "2001:db8:7001:100::/56";
-/// Addresses of the subscriber: made in its link, given by DHCPv6, and of a host behind it.
+/// The subscriber's addresses: from SLAAC, from DHCPv6, and in its delegated prefix.
 pub(crate) const OWN: [&str; 3] = ["2001:db8:100:5::9", "2001:db8:0:70::5", "2001:db8:7001:1ff::1"];
 const ROUTER: &str = "2001:db8:100::1";
 const SERVER: &str = "2001:db8:ffff::7";
@@ -35,13 +37,13 @@ fn group6() -> GroupConfig {
     GroupConfig { ipv6: networks.map(route).into(), ..group(None) }
 }
 
-pub(crate) fn session6(wrap: Wrap) -> SessionEntry {
+pub(crate) fn session6(encap: Encap) -> SessionEntry {
     let networks = [LINK, "2001:db8:0:70::5", DELEGATED];
     let networks6 = networks.into_iter().map(|net| net.parse::<Ipv6Net>().unwrap()).collect();
-    SessionEntry { networks6, ..session(wrap) }
+    SessionEntry { networks6, ..session(encap) }
 }
 
-/// A group with IPv6, an open fence, and a core router for the node's own next hop.
+/// Sets up a group with IPv6, an open fence and a default route to the core router.
 pub(crate) async fn prepare(lab: &Lab) {
     lab.dp().put_group(&group6()).await.unwrap();
     lab.open_fence();
@@ -70,81 +72,86 @@ fn carries(frame: &[u8], next_header: u8) -> bool {
     frame[12..14] == [0x86, 0xdd] && frame[20] == next_header
 }
 
-async fn both_ways(lab: &Lab, wrap: Wrap) {
-    let entry = session6(wrap);
+async fn both_ways(lab: &Lab, encap: Encap) {
+    let entry = session6(encap);
     lab.put(entry).await;
     let before = lab.dp().counters(entry.id).unwrap();
     for own in OWN {
-        lab.client.send(&wrap.data(VMAC, CLIENT_MAC, &up(own, 7))).unwrap();
+        lab.client.send(&encap.data(VMAC, CLIENT_MAC, &up(own, 7))).unwrap();
         let (got, _) = receive(&lab.core, &format!("from {own}"), |f| carries(f, UDP)).await;
-        assert_eq!((source_mac(&got), &got[..6]), (VMAC, &ROUTER_MAC.0[..]), "{wrap:?}");
-        assert_eq!(got[14..], routed(up(own, 7)), "{wrap:?}: only the hop limit changes");
+        assert_eq!((source_mac(&got), &got[..6]), (VMAC, &ROUTER_MAC.0[..]), "{encap:?}");
+        assert_eq!(got[14..], routed(up(own, 7)), "{encap:?}: only the hop limit changes");
 
-        lab.core.send(&Wrap::PLAIN.data(VMAC, ROUTER_MAC, &down(own, 8))).unwrap();
+        lab.core.send(&Encap::PLAIN.data(VMAC, ROUTER_MAC, &down(own, 8))).unwrap();
         let is_ours = |f: &[u8]| f[..6] == CLIENT_MAC.0;
         let (got, _) = receive(&lab.client, &format!("to {own}"), is_ours).await;
-        assert_eq!(got, wrap.data(CLIENT_MAC, VMAC, &routed(down(own, 8))), "{wrap:?}");
+        assert_eq!(got, encap.data(CLIENT_MAC, VMAC, &routed(down(own, 8))), "{encap:?}");
     }
     let after = lab.dp().counters(entry.id).unwrap();
-    assert_eq!(after.packets_up - before.packets_up, 3, "{wrap:?}");
-    assert_eq!(after.bytes_down - before.bytes_down, 3 * 148, "{wrap:?}");
+    assert_eq!(after.packets_up - before.packets_up, 3, "{encap:?}");
+    assert_eq!(after.bytes_down - before.bytes_down, 3 * 148, "{encap:?}");
 }
 
 #[test]
-fn ipv6_flows_both_ways_in_every_encapsulation_until_the_fence_falls() {
-    run_both_ways("v6wrap", Setup::default(), async |lab: &mut Lab| {
+fn ipv6_flows_both_ways_in_every_encapsulation_until_the_fence_expires() {
+    run_both_paths("v6wrap", Setup::default(), async |lab: &mut Lab| {
         prepare(lab).await;
-        let double = Wrap { vlans: vlans(100, 200), outer_tpid: 0x88a8, ..Wrap::PLAIN };
-        for wrap in [Wrap::PLAIN, double, Wrap::pppoe(7), Wrap { pppoe_sid: Some(9), ..double }] {
-            both_ways(lab, wrap).await;
+        let double = Encap { vlans: vlans(100, 200), outer_tpid: 0x88a8, ..Encap::PLAIN };
+        for encap in [Encap::PLAIN, double, Encap::pppoe(7), Encap { pppoe_sid: Some(9), ..double }]
+        {
+            both_ways(lab, encap).await;
         }
         lab.dp().set_fence(GROUP, boottime_now() + Duration::from_millis(1)).unwrap();
-        lab.wait("the fence falls", || boottime_now() > lab.dp().fence(GROUP)).await;
-        let wrap = Wrap { pppoe_sid: Some(9), ..double };
+        lab.wait("the fence expires", || boottime_now() > lab.dp().fence(GROUP)).await;
+        let encap = Encap { pppoe_sid: Some(9), ..double };
         let before = lab.dropped("fence_shut");
-        lab.client.send(&wrap.data(VMAC, CLIENT_MAC, &up(OWN[0], 1))).unwrap();
-        lab.core.send(&Wrap::PLAIN.data(VMAC, ROUTER_MAC, &down(OWN[0], 1))).unwrap();
+        lab.client.send(&encap.data(VMAC, CLIENT_MAC, &up(OWN[0], 1))).unwrap();
+        lab.core.send(&Encap::PLAIN.data(VMAC, ROUTER_MAC, &down(OWN[0], 1))).unwrap();
         lab.wait_dropped("fence_shut", before, 2).await;
         assert!(!drain(&lab.core).iter().any(|f| carries(f, UDP)));
     });
 }
 
 #[test]
-fn an_ipv6_source_that_is_not_the_sessions_own_is_dropped() {
-    run_both_ways("v6spoof", Setup::default(), async |lab: &mut Lab| {
+fn a_spoofed_ipv6_source_is_dropped() {
+    run_both_paths("v6spoof", Setup::default(), async |lab: &mut Lab| {
         prepare(lab).await;
-        let wrap = Wrap { vlans: vlans(100, 0), ..Wrap::pppoe(9) };
+        let encap = Encap { vlans: vlans(100, 0), ..Encap::pppoe(9) };
         let neighbour = SessionEntry {
             id: SessionId(1002),
             address: Ipv4Addr::new(100, 64, 0, 10),
             networks6: Networks6::from_iter(["2001:db8:100:6::/64".parse().unwrap()]),
-            ..session(Wrap { pppoe_sid: Some(10), ..wrap })
+            ..session(Encap { pppoe_sid: Some(10), ..encap })
         };
         lab.dp()
-            .apply(&[SessionChange::Put(session6(wrap)), SessionChange::Put(neighbour)])
+            .apply(&[SessionChange::Put(session6(encap)), SessionChange::Put(neighbour)])
             .await
             .unwrap();
         let other_mac = MacAddr([2, 0, 0, 0, 0, 0x66]);
         let of_neighbour = up("2001:db8:100:6::9", 1);
-        let mut cut = wrap.data(VMAC, CLIENT_MAC, &up(OWN[0], 1));
+        let mut cut = encap.data(VMAC, CLIENT_MAC, &up(OWN[0], 1));
         cut.truncate(80);
         let multicast = udp6((ip(OWN[0]), 1), (ip("ff02::fb"), 5353), 1, 20);
         let rows: Vec<(&str, Vec<u8>, &str)> = vec![
-            ("a neighbour's", wrap.data(VMAC, CLIENT_MAC, &of_neighbour), "spoofed_source"),
+            ("a neighbour's", encap.data(VMAC, CLIENT_MAC, &of_neighbour), "spoofed_source"),
             (
                 "its own from another MAC",
-                wrap.data(VMAC, other_mac, &up(OWN[2], 1)),
+                encap.data(VMAC, other_mac, &up(OWN[2], 1)),
                 "spoofed_source",
             ),
             (
                 "its own without PPPoE",
-                Wrap { pppoe_sid: None, ..wrap }.data(VMAC, CLIENT_MAC, &up(OWN[1], 1)),
+                Encap { pppoe_sid: None, ..encap }.data(VMAC, CLIENT_MAC, &up(OWN[1], 1)),
                 "spoofed_source",
             ),
-            ("nobody's", wrap.data(VMAC, CLIENT_MAC, &up("2001:db8:7001:200::1", 1)), "no_session"),
-            ("link-local", wrap.data(VMAC, CLIENT_MAC, &up("fe80::9", 1)), "link_local"),
-            ("to a multicast group", wrap.data(VMAC, CLIENT_MAC, &multicast), "link_local"),
-            ("to another station", wrap.data(ROUTER_MAC, CLIENT_MAC, &up(OWN[0], 1)), "other_mac"),
+            (
+                "unassigned",
+                encap.data(VMAC, CLIENT_MAC, &up("2001:db8:7001:200::1", 1)),
+                "no_session",
+            ),
+            ("link-local", encap.data(VMAC, CLIENT_MAC, &up("fe80::9", 1)), "link_local"),
+            ("to a multicast group", encap.data(VMAC, CLIENT_MAC, &multicast), "link_local"),
+            ("to another station", encap.data(ROUTER_MAC, CLIENT_MAC, &up(OWN[0], 1)), "other_mac"),
             ("cut short", cut, "malformed"),
         ];
         for (name, frame, reason) in rows {
@@ -156,7 +163,7 @@ fn an_ipv6_source_that_is_not_the_sessions_own_is_dropped() {
         assert_eq!(
             lab.dp().take_unknown(GROUP).unwrap(),
             [],
-            "IPv6 says nothing of IPv4 addresses"
+            "IPv6 sources are not reported as unknown"
         );
     });
 }
@@ -170,13 +177,13 @@ fn neighbour_discovery_and_dhcpv6_are_for_the_daemon_alone() {
         let solicitation = icmpv6(host, routers, 133, &[0; 4]);
         let dhcp = udp6((host, 546), (servers, 547), 1, 60);
         let all = MacAddr([0x33, 0x33, 0, 0, 0, 2]);
-        let tagged = Wrap { vlans: vlans(100, 200), outer_tpid: 0x88a8, ..Wrap::PLAIN };
+        let tagged = Encap { vlans: vlans(100, 200), outer_tpid: 0x88a8, ..Encap::PLAIN };
         let frames: Vec<Vec<u8>> = [&solicitation, &dhcp]
             .into_iter()
             .flat_map(|packet| {
                 [
                     tagged.data(all, CLIENT_MAC, packet),
-                    Wrap::pppoe(7).data(VMAC, CLIENT_MAC, packet),
+                    Encap::pppoe(7).data(VMAC, CLIENT_MAC, packet),
                 ]
             })
             .collect();
@@ -192,25 +199,25 @@ fn neighbour_discovery_and_dhcpv6_are_for_the_daemon_alone() {
         }
         lab.wait_dropped("fence_shut", before, 4).await;
         assert_eq!(drain(&access), Vec::<Vec<u8>>::new());
-        assert_eq!(drain(&lab.client), Vec::<Vec<u8>>::new(), "the kernel says nothing of its own");
+        assert_eq!(drain(&lab.client), Vec::<Vec<u8>>::new(), "the kernel itself sends nothing");
     });
 }
 
 #[test]
-fn the_routers_address_answers_pings_and_says_what_is_too_big() {
+fn the_gateway_answers_pings_and_sends_packet_too_big() {
     run("v6router", Setup::default(), async |lab: &mut Lab| {
         prepare(lab).await;
-        let wrap = Wrap::pppoe(77);
-        lab.put(session6(wrap)).await;
+        let encap = Encap::pppoe(77);
+        lab.put(session6(encap)).await;
         let closed = udp6((ip(OWN[0]), 1), (ip(ROUTER), 9), 1, 20);
-        lab.client.send(&wrap.data(VMAC, CLIENT_MAC, &closed)).unwrap();
+        lab.client.send(&encap.data(VMAC, CLIENT_MAC, &closed)).unwrap();
         let ping = icmpv6(ip(OWN[0]), ip(ROUTER), 128, &[0, 1, 0, 1]);
-        lab.client.send(&wrap.data(VMAC, CLIENT_MAC, &ping)).unwrap();
+        lab.client.send(&encap.data(VMAC, CLIENT_MAC, &ping)).unwrap();
         let (got, _) = receive(&lab.client, "first answer", |f| f[..6] == CLIENT_MAC.0).await;
         assert_eq!((source_mac(&got), got[22 + 40]), (VMAC, 129), "an echo reply, not an error");
 
         let large = udp6((ip(SERVER), 53), (ip(OWN[2]), 4000), 1, 1493 - 48);
-        lab.core.send(&Wrap::PLAIN.data(VMAC, ROUTER_MAC, &large)).unwrap();
+        lab.core.send(&Encap::PLAIN.data(VMAC, ROUTER_MAC, &large)).unwrap();
         let is_error = |f: &[u8]| carries(f, ICMPV6) && f[54] == 2;
         let (got, _) = receive(&lab.core, "packet too big", is_error).await;
         assert_eq!(got[58..62], 1492_u32.to_be_bytes());
@@ -221,27 +228,27 @@ fn the_routers_address_answers_pings_and_says_what_is_too_big() {
 fn prefixes_and_routes_outlive_a_restart_and_are_repaired() {
     run("v6drift", Setup::default(), async |lab: &mut Lab| {
         prepare(lab).await;
-        let entry = session6(Wrap::pppoe(7));
+        let entry = session6(Encap::pppoe(7));
         lab.put(entry).await;
         lab.reopen().await;
         lab.dp().put_group(&group6()).await.unwrap();
         assert_eq!(lab.dp().reconcile(&[entry]).await.unwrap(), Drift::default());
 
-        // Somebody removes a prefix and a route.
+        // Another program removes a prefix and a route.
         let map = lab.pin("networks6");
         let key = "64 0 0 0 0x20 0x01 0x0d 0xb8 0x01 0x00 0 5 0 0 0 0 0 0 0 0";
         lab.node_command("bpftool", &format!("map delete pinned {map} key {key}"));
         lab.node_command("ip", "-6 route del 2001:db8:7000::/40");
         let drift = lab.dp().reconcile(&[entry]).await.unwrap();
         assert_eq!(drift, Drift { missing: 2, ..Drift::default() });
-        both_ways(lab, Wrap::pppoe(7)).await;
+        both_ways(lab, Encap::pppoe(7)).await;
 
-        // A prefix that the session no longer has leads nowhere, and one that it got does.
+        // A prefix taken from the session stops working.
         let less = SessionEntry { networks6: entry.networks6.iter().take(1).collect(), ..entry };
         lab.put(less).await;
         let before = lab.dropped("no_session");
         for own in [OWN[0], OWN[2]] {
-            lab.client.send(&Wrap::pppoe(7).data(VMAC, CLIENT_MAC, &up(own, 1))).unwrap();
+            lab.client.send(&Encap::pppoe(7).data(VMAC, CLIENT_MAC, &up(own, 1))).unwrap();
         }
         lab.wait_dropped("no_session", before, 2).await;
         assert!(lab.dp().reconcile(&[less]).await.unwrap().is_none());

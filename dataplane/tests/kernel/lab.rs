@@ -1,4 +1,4 @@
-//! A subscriber's wire, a node and a core router's wire: three network namespaces.
+//! Test lab of three network namespaces: subscriber, node and core router.
 
 use dataplane::{
     AccessPort, Config, Dataplane, GroupConfig, Networks6, PacketSocket, PoolRoute, SessionChange,
@@ -16,7 +16,7 @@ use std::process::Command;
 use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
-use crate::frame::{Udp, Wrap, read_udp};
+use crate::frame::{Encap, Udp, read_udp};
 
 pub(crate) const GROUP: GroupId = GroupId(1);
 pub(crate) const PORT: PortId = PortId(3);
@@ -30,20 +30,20 @@ pub(crate) const CORE_ADDRESS: Ipv4Addr = Ipv4Addr::new(192, 0, 2, 1);
 pub(crate) const ROUTER: Ipv4Addr = Ipv4Addr::new(192, 0, 2, 254);
 pub(crate) const NODE_ADDRESS: Ipv4Addr = Ipv4Addr::new(192, 0, 2, 11);
 
-/// A condition must come true within this.
+/// Timeout for a condition or a frame.
 const WAIT: Duration = Duration::from_secs(5);
-/// Pause between two looks at a counter.
-const LOOK: Duration = Duration::from_millis(1);
+/// Poll interval.
+const POLL_INTERVAL: Duration = Duration::from_millis(1);
 
 static ONE_AT_A_TIME: Mutex<()> = Mutex::new(());
 
-/// What a test may vary.
+/// Lab options.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Setup {
     pub(crate) xdp: XdpMode,
     pub(crate) shaper: Shaper,
     pub(crate) service_tag: Option<bool>,
-    /// Whether plain packets go past the stack.
+    /// Whether the fast path is enabled.
     pub(crate) fast: bool,
 }
 
@@ -61,7 +61,7 @@ pub(crate) struct Lab {
     pub(crate) dp: Option<Dataplane>,
 }
 
-/// The names of everything made, removed when dropped.
+/// The lab's namespaces and pin directory, removed on drop.
 struct Names {
     client: String,
     node: String,
@@ -71,7 +71,7 @@ struct Names {
 
 impl Drop for Names {
     fn drop(&mut self) {
-        // In the first namespace again, so that ours can go.
+        // Deleting a name is enough; the namespace goes with its last user.
         for name in [&self.client, &self.node, &self.core] {
             let _ = Command::new("ip").args(["netns", "del", name]).output();
         }
@@ -93,7 +93,7 @@ pub(crate) fn enter(name: &str) {
 }
 
 /// Keeps the kernel of this namespace from looking for IPv6 routers and neighbours.
-fn silence_ipv6() {
+fn disable_ipv6() {
     std::fs::write("/proc/sys/net/ipv6/conf/all/disable_ipv6", "1").unwrap();
 }
 
@@ -130,14 +130,14 @@ impl Names {
     }
 }
 
-/// Runs a test in a lab of its own, on a thread of its own, or prints why it was skipped.
+/// Runs a test in its own lab and thread, or prints why it was skipped.
 pub(crate) fn run<F>(test: &str, setup: Setup, body: F)
 where
     F: AsyncFnOnce(&mut Lab) + Send + 'static,
 {
-    run_among(test, async move |names| {
+    run_in_namespaces(test, async move |names| {
         enter(&names.node);
-        if !has_rules() {
+        if !has_nftables() {
             println!("SKIPPED: this kernel has no nftables");
             return;
         }
@@ -146,8 +146,8 @@ where
     });
 }
 
-/// Runs a test twice: with plain packets past the stack, and with all through it. Nobody outside sees a difference.
-pub(crate) fn run_both_ways<F>(test: &str, setup: Setup, body: F)
+/// Runs a test with and without the fast path. The observable behaviour must be the same.
+pub(crate) fn run_both_paths<F>(test: &str, setup: Setup, body: F)
 where
     F: AsyncFn(&mut Lab) + Copy + Send + 'static,
 {
@@ -157,39 +157,39 @@ where
     }
 }
 
-/// Both, on a kernel without rules too.
-pub(crate) fn run_unruled_both_ways<F>(test: &str, setup: Setup, body: F)
+/// Like [`run_both_paths`], for tests that do not need nftables.
+pub(crate) fn run_nft_optional_both_paths<F>(test: &str, setup: Setup, body: F)
 where
     F: AsyncFn(&mut Lab) + Copy + Send + 'static,
 {
     for fast in [true, false] {
         println!("fast: {fast}");
-        run_unruled(test, Setup { fast, ..setup }, body);
+        run_nft_optional(test, Setup { fast, ..setup }, body);
     }
 }
 
-/// The same for a test that is about no rule of nftables: a kernel without them will do.
-pub(crate) fn run_unruled<F>(test: &str, setup: Setup, body: F)
+/// Like [`run`], for tests that do not need nftables.
+pub(crate) fn run_nft_optional<F>(test: &str, setup: Setup, body: F)
 where
     F: AsyncFnOnce(&mut Lab) + Send + 'static,
 {
-    run_among(test, async move |names| {
+    run_in_namespaces(test, async move |names| {
         enter(&names.node);
-        if !has_rules() {
-            do_without_rules();
+        if !has_nftables() {
+            stub_nft();
         }
         let mut lab = Lab::open(names, setup).await;
         body(&mut lab).await;
     });
 }
 
-fn has_rules() -> bool {
+fn has_nftables() -> bool {
     let nft = |verb: &str| Command::new("nft").args([verb, "table", "inet", "probe"]).output();
     nft("add").is_ok_and(|out| out.status.success()) && nft("delete").is_ok()
 }
 
-/// Puts a program in the place of `nft`, for this thread and what it starts, that takes every rule and has none.
-fn do_without_rules() {
+/// Replaces `nft`, for this thread and its children, with a stub that accepts every script and lists nothing.
+fn stub_nft() {
     const TAKES_ALL: &str = r#"#!/bin/sh
 case "$*" in
 *list*) ;;
@@ -205,18 +205,18 @@ esac
     mount(Some(file.as_str()), "/usr/sbin/nft", none, MsFlags::MS_BIND, none).unwrap();
 }
 
-/// The same in the node's namespace without a data plane.
+/// Runs a test in the node's namespace without a data plane.
 pub(crate) fn run_bare<F>(test: &str, body: F)
 where
     F: AsyncFnOnce() + Send + 'static,
 {
-    run_among(test, async move |names| {
+    run_in_namespaces(test, async move |names| {
         enter(&names.node);
         body().await;
     });
 }
 
-fn run_among<F>(test: &str, body: F)
+fn run_in_namespaces<F>(test: &str, body: F)
 where
     F: AsyncFnOnce(Names) + Send + 'static,
 {
@@ -240,10 +240,10 @@ where
 impl Lab {
     async fn open(names: Names, setup: Setup) -> Self {
         enter(&names.client);
-        silence_ipv6();
+        disable_ipv6();
         let client = PacketSocket::open_all("sub0").unwrap();
         enter(&names.core);
-        silence_ipv6();
+        disable_ipv6();
         let core = PacketSocket::open_all("net0").unwrap();
         enter(&names.node);
         let cfg = Config {
@@ -262,14 +262,14 @@ impl Lab {
         };
         let mut lab = Self { names, cfg, client, core, dp: None };
         lab.reopen().await;
-        lab.say_there_are_no_rules().await;
-        // What the kernels said while the links came up.
+        lab.set_empty_firewall().await;
+        // Discard frames that the kernels sent while the links came up.
         drain(&lab.client);
         drain(&lab.core);
         lab
     }
 
-    /// Ends the handle, as a daemon that exits, and opens another.
+    /// Simulates a daemon restart: drops the handle and opens a new one.
     pub(crate) async fn reopen(&mut self) {
         self.dp = None;
         let dp = Dataplane::open(self.cfg.clone()).await.unwrap();
@@ -277,22 +277,22 @@ impl Lab {
         self.dp = Some(dp);
     }
 
-    /// Tells the data plane what its cluster does at each start.
-    pub(crate) async fn say_there_are_no_rules(&self) {
+    /// Sets an empty firewall, as the daemon does at each start.
+    pub(crate) async fn set_empty_firewall(&self) {
         let (rules, members) = (Firewall::default(), ClusterAccess::default());
         self.dp().set_firewall(&rules, &members, UnixMs(0)).await.unwrap();
     }
 
-    /// Lets the wires take frames that a driver's XDP hands to them: virtual ones do when their far end merges packets.
-    pub(crate) async fn take_frames(&mut self) {
+    /// Enables native XDP redirect on the veth pairs, which needs GRO on the far end.
+    pub(crate) async fn enable_xdp_redirect(&mut self) {
         for (namespace, link) in [(&self.names.client, "sub0"), (&self.names.core, "net0")] {
             ip(&format!("netns exec {namespace} ethtool -K {link} gro on")).unwrap();
         }
         self.reopen().await;
     }
 
-    /// Turns both ends into hosts whose kernels speak: the subscriber without PPPoE, and the server, whose packets take `delay`. Returns their
-    /// namespaces.
+    /// Configures both ends as real IP hosts: an IPoE subscriber, and a server whose packets are delayed by `delay`.
+    /// Returns their namespaces.
     pub(crate) fn make_hosts(&self, delay: &str) -> Result<[String; 2], String> {
         let Names { client, core, .. } = &self.names;
         let hosts = [
@@ -349,7 +349,7 @@ impl Lab {
         self.dp().drops().iter().find(|(name, _)| *name == reason).unwrap().1
     }
 
-    /// Packets that went past the stack, up and down.
+    /// Returns the fast path packet counts, upstream and downstream.
     pub(crate) fn fast(&self) -> [u64; 2] {
         self.dp().fast_packets()
     }
@@ -363,20 +363,20 @@ impl Lab {
     pub(crate) async fn wait(&self, what: &str, mut condition: impl FnMut() -> bool) {
         let waiting = async {
             while !condition() {
-                tokio::time::sleep(LOOK).await;
+                tokio::time::sleep(POLL_INTERVAL).await;
             }
         };
         let done = tokio::time::timeout(WAIT, waiting).await;
         assert!(done.is_ok(), "not within {WAIT:?}: {what}; drops {:?}", self.dp().drops());
     }
 
-    /// The own address of the access interface.
+    /// Returns the MAC address of the access interface.
     pub(crate) fn access_mac(&self) -> MacAddr {
         let shown = self.node_command("ip", "-o link show acc0");
         shown.split("link/ether ").nth(1).unwrap()[..17].parse().unwrap()
     }
 
-    /// Where a map is pinned, in the one directory that there is.
+    /// Returns the pin path of a map. There is only one layout directory.
     pub(crate) fn pin(&self, map: &str) -> String {
         let layout = std::fs::read_dir(&self.cfg.pin_dir).unwrap().next().unwrap().unwrap();
         layout.path().join(map).display().to_string()
@@ -396,7 +396,8 @@ impl Lab {
     }
 }
 
-/// How many classes and entries were repaired. Rules are always missing where the kernel has none.
+/// Reconciles and returns the number of changed objects. Ignores missing ones, since rules are always missing without
+/// nftables.
 pub(crate) async fn changed(lab: &Lab, entry: SessionEntry) -> u64 {
     lab.dp().reconcile(&[entry]).await.unwrap().changed
 }
@@ -457,16 +458,16 @@ pub(crate) fn group(nat: Option<NatPool>) -> GroupConfig {
 }
 
 /// The session of the one subscriber.
-pub(crate) fn session(wrap: Wrap) -> SessionEntry {
+pub(crate) fn session(encap: Encap) -> SessionEntry {
     SessionEntry {
         id: SessionId(1001),
         group: GROUP,
-        attachment: Attachment { port: PORT, vlans: wrap.vlans, mac: CLIENT_MAC },
+        attachment: Attachment { port: PORT, vlans: encap.vlans, mac: CLIENT_MAC },
         address: ADDRESS,
         networks6: Networks6::default(),
-        pppoe_sid: wrap.pppoe_sid,
+        pppoe_sid: encap.pppoe_sid,
         mtu: None,
-        s_tag: wrap.outer_tpid == 0x88a8,
+        s_tag: encap.outer_tpid == 0x88a8,
         rate: Rate::default(),
         nat: None,
         allowed: true,

@@ -1,10 +1,11 @@
-//! The programs against real packets, in network namespaces. Needs root; prints `SKIPPED:` without.
+//! Tests of the eBPF programs with real packets in network namespaces. They need root and print `SKIPPED:` without it.
 
 #![expect(clippy::unwrap_used, reason = "a test; the lint only exempts functions marked as tests")]
 
 mod bonds;
 mod conntrack_cleanup;
 mod drift_repair;
+mod fencing;
 mod firewall;
 mod flow_cache;
 mod forwarding;
@@ -22,10 +23,9 @@ mod programming;
 mod queues;
 mod routed;
 mod routes;
+mod scale;
 mod shaping;
 mod shared_port;
-mod silence;
-mod size;
 mod steering;
 mod translation;
 mod uplinks;

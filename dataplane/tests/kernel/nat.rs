@@ -1,14 +1,16 @@
-use crate::frame::{ACK, SYN, Wrap, ipv4, ping, read_tcp, read_udp, tcp, udp};
+//! CGNAT: port blocks, leak protection and replication of mappings.
+
+use crate::frame::{ACK, Encap, SYN, ipv4, ping, read_tcp, read_udp, tcp, udp};
 use crate::lab::{
     ADDRESS, CLIENT_MAC, GROUP, Lab, ROUTER_MAC, SERVER, Setup, VMAC, drain, group, receive, run,
-    run_both_ways, run_unruled_both_ways, session,
+    run_both_paths, run_nft_optional_both_paths, session,
 };
-use dataplane::{Flow, Mapping, MappingsAt, SessionChange, SessionEntry};
+use dataplane::{Flow, Mapping, MappingCursor, SessionChange, SessionEntry};
 use model::{NatBlock, NatPool, SessionId, Tick};
 use std::net::Ipv4Addr;
 
 pub(crate) const PUBLIC: Ipv4Addr = Ipv4Addr::new(203, 0, 113, 5);
-pub(crate) const WRAP: Wrap = Wrap { pppoe_sid: Some(79), ..Wrap::PLAIN };
+pub(crate) const ENCAP: Encap = Encap { pppoe_sid: Some(79), ..Encap::PLAIN };
 const GRE: u8 = 47;
 
 pub(crate) fn block(first_port: u16) -> Option<NatBlock> {
@@ -20,11 +22,11 @@ pub(crate) fn private() -> NatPool {
 }
 
 pub(crate) fn from_router(ip: &[u8]) -> Vec<u8> {
-    Wrap::PLAIN.data(VMAC, ROUTER_MAC, ip)
+    Encap::PLAIN.data(VMAC, ROUTER_MAC, ip)
 }
 
 pub(crate) fn from_client(ip: &[u8]) -> Vec<u8> {
-    WRAP.data(VMAC, CLIENT_MAC, ip)
+    ENCAP.data(VMAC, CLIENT_MAC, ip)
 }
 
 pub(crate) fn is_data(frame: &[u8]) -> bool {
@@ -37,7 +39,7 @@ pub(crate) async fn open(lab: &Lab) {
 }
 
 pub(crate) fn subscriber() -> SessionEntry {
-    SessionEntry { nat: block(2048), ..session(WRAP) }
+    SessionEntry { nat: block(2048), ..session(ENCAP) }
 }
 
 /// Sends a datagram from inside and returns the public source that the core sees.
@@ -45,7 +47,7 @@ pub(crate) async fn public_source(lab: &Lab, source_port: u16, marker: u32) -> (
     public_source_to(lab, (source_port, 53), marker).await
 }
 
-/// The same from one port to another.
+/// Like [`public_source`], with both ports given.
 pub(crate) async fn public_source_to(
     lab: &Lab,
     (from, to): (u16, u16),
@@ -60,18 +62,18 @@ pub(crate) async fn public_source_to(
     read_udp(&got).unwrap().0
 }
 
-/// Waits until nothing more can come, then returns what has come to the core from subscribers.
+/// Waits for packets in flight, then returns the IPv4 frames that reached the core.
 async fn from_subscribers(lab: &Lab) -> Vec<Vec<u8>> {
-    // Both ways lead through the same queues in order: what was sent before this is there before it.
+    // Frames are processed in order, so once this one is dropped all earlier ones are through.
     let before = lab.dropped("not_ipv4");
-    lab.client.send(&Wrap::PLAIN.frame(VMAC, CLIENT_MAC, 0x88cc, &[0; 60])).unwrap();
+    lab.client.send(&Encap::PLAIN.frame(VMAC, CLIENT_MAC, 0x88cc, &[0; 60])).unwrap();
     lab.wait_dropped("not_ipv4", before, 1).await;
     drain(&lab.core).into_iter().filter(|f| f[12..14] == [8, 0]).collect()
 }
 
 #[test]
 fn nat_uses_the_ports_of_the_block_and_translates_back() {
-    run_unruled_both_ways("nat", Setup::default(), async |lab: &mut Lab| {
+    run_nft_optional_both_paths("nat", Setup::default(), async |lab: &mut Lab| {
         open(lab).await;
         lab.put(subscriber()).await;
         for source_port in [1, 2050, 40_000, 65_535] {
@@ -97,7 +99,7 @@ fn flows_are_listed_page_by_page_with_both_of_their_addresses() {
         let tcp = all.iter().find(|flow| flow.protocol == 6).unwrap();
         assert_eq!(tcp.source, (Some(inside.0), inside.1));
         assert_eq!(tcp.destination, (Some(SERVER), 80));
-        assert_eq!(tcp.answers_to, (Some(outside.0), outside.1));
+        assert_eq!(tcp.reply_to, (Some(outside.0), outside.1));
         assert_eq!((tcp.tcp, tcp.assured), (Some("established"), true));
         let mut pages = Vec::new();
         for offset in 0..all.len() {
@@ -111,11 +113,11 @@ fn flows_are_listed_page_by_page_with_both_of_their_addresses() {
 
 #[test]
 fn a_private_address_never_leaves_untranslated() {
-    run_both_ways("untrans", Setup::default(), async |lab: &mut Lab| {
+    run_both_paths("untrans", Setup::default(), async |lab: &mut Lab| {
         open(lab).await;
         let gre = ipv4(GRE, ADDRESS, SERVER, &[0; 24]);
         let datagram = udp((ADDRESS, 4000), (SERVER, 53), 1, 40);
-        // What ends a flow does not begin one.
+        // A RST does not create a mapping.
         let reset = tcp((ADDRESS, 4000), (SERVER, 80), 0x04, (1, 0), 0);
         let without = SessionEntry { nat: None, ..subscriber() };
         let rows = [
@@ -138,7 +140,7 @@ fn a_private_address_never_leaves_untranslated() {
 }
 
 #[test]
-fn subscribers_are_translated_whatever_becomes_of_the_rules() {
+fn nat_survives_an_nftables_flush() {
     run("flushed", Setup::default(), async |lab: &mut Lab| {
         open(lab).await;
         lab.put(subscriber()).await;
@@ -153,8 +155,8 @@ fn subscribers_are_translated_whatever_becomes_of_the_rules() {
 }
 
 #[test]
-fn the_guard_of_private_networks_follows_the_pools_and_is_reconciled() {
-    run_both_ways("guard", Setup::default(), async |lab: &mut Lab| {
+fn the_private_network_map_follows_the_pools_and_is_reconciled() {
+    run_both_paths("guard", Setup::default(), async |lab: &mut Lab| {
         open(lab).await;
         let without = SessionEntry { nat: None, ..subscriber() };
         lab.put(without).await;
@@ -167,7 +169,7 @@ fn the_guard_of_private_networks_follows_the_pools_and_is_reconciled() {
         lab.client.send(&packet).unwrap();
         lab.wait("the drop", || lab.dropped("untranslated") == 1).await;
 
-        // The pool gets public addresses: nothing to translate any more.
+        // The pool becomes public, so nothing is translated.
         lab.dp().put_group(&group(None)).await.unwrap();
         lab.client.send(&packet).unwrap();
         let (got, _) = receive(&lab.core, "as it is", |f| read_udp(f).is_some()).await;
@@ -177,14 +179,14 @@ fn the_guard_of_private_networks_follows_the_pools_and_is_reconciled() {
 }
 
 #[test]
-fn what_no_subscriber_asked_for_neither_loops_nor_reaches_a_private_address() {
-    run_both_ways("unasked", Setup::default(), async |lab: &mut Lab| {
+fn unsolicited_packets_neither_loop_nor_reach_a_private_address() {
+    run_both_paths("unasked", Setup::default(), async |lab: &mut Lab| {
         open(lab).await;
         lab.put(subscriber()).await;
         for target in [(PUBLIC, 2050), (Ipv4Addr::new(203, 0, 113, 9), 7), (ADDRESS, 4000)] {
             lab.core.send(&from_router(&udp((SERVER, 53), target, 1, 40))).unwrap();
         }
-        // The next one belongs to a flow, so the strays have been dealt with when its answer comes.
+        // The next packet belongs to a flow, so the unsolicited ones have been handled when it arrives.
         let outside = public_source(lab, 4000, 2).await;
         lab.core.send(&from_router(&udp((SERVER, 53), outside, 3, 40))).unwrap();
         let (got, _) = receive(&lab.client, "first packet down", is_data).await;
@@ -196,7 +198,7 @@ fn what_no_subscriber_asked_for_neither_loops_nor_reaches_a_private_address() {
 
 #[test]
 fn a_successor_on_an_address_inherits_no_flow() {
-    run_both_ways("heir", Setup::default(), async |lab: &mut Lab| {
+    run_both_paths("successor", Setup::default(), async |lab: &mut Lab| {
         open(lab).await;
         let first = subscriber();
         let second = SessionEntry { id: SessionId(1002), ..first };
@@ -211,7 +213,7 @@ fn a_successor_on_an_address_inherits_no_flow() {
         let before = lab.dropped("no_mapping");
         lab.core.send(&answer).unwrap();
         lab.wait_dropped("no_mapping", before, 1).await;
-        // Once it sends itself, the flow is its own.
+        // The new session gets a mapping once it sends.
         let outside = public_source(lab, 4000, 3).await;
         lab.core.send(&from_router(&udp((SERVER, 53), outside, 4, 40))).unwrap();
         receive(&lab.client, "answer to the successor", is_data).await;
@@ -222,7 +224,7 @@ fn a_successor_on_an_address_inherits_no_flow() {
 
 #[test]
 fn the_next_holder_of_a_block_inherits_no_flow() {
-    run_both_ways("block", Setup::default(), async |lab: &mut Lab| {
+    run_both_paths("block", Setup::default(), async |lab: &mut Lab| {
         open(lab).await;
         lab.put(subscriber()).await;
         let old = public_source(lab, 4000, 1).await;
@@ -249,42 +251,42 @@ fn the_next_holder_of_a_block_inherits_no_flow() {
     });
 }
 
-/// Ends this node with all that it has in the kernel, and begins another that knows the session and nothing of its flows.
-async fn elsewhere(lab: &mut Lab) {
+/// Simulates a takeover: purges this node and starts one that has the session but no mappings.
+async fn fail_over(lab: &mut Lab) {
     lab.dp.take().unwrap().purge().await.unwrap();
     lab.reopen().await;
     open(lab).await;
     lab.put(subscriber()).await;
 }
 
-/// What other nodes are told, as it comes to them.
-fn told(lab: &Lab) -> Vec<Mapping> {
+/// Returns the pending mappings as a standby receives them.
+fn replicated(lab: &Lab) -> Vec<Mapping> {
     let taken = lab.dp().take_mappings();
     taken.iter().map(|mapping| Mapping::from_octets(&mapping.to_octets())).collect()
 }
 
 #[test]
-fn flows_live_on_at_another_node_that_was_told() {
-    run_unruled_both_ways("takeover", Setup::default(), async |lab: &mut Lab| {
+fn replicated_flows_survive_a_takeover() {
+    run_nft_optional_both_paths("takeover", Setup::default(), async |lab: &mut Lab| {
         open(lab).await;
         lab.put(subscriber()).await;
         let (inside, outside) = tcp_established(lab, 4000).await;
-        // Two ends whose own place is the same: one is elsewhere.
+        // Two endpoints with the same preferred port, so one is moved.
         let first = public_source_to(lab, (40_000, 3478), 1).await;
         let second = public_source_to(lab, (40_064, 3478), 2).await;
         assert_ne!(first.1, second.1);
-        let mappings = told(lab);
+        let mappings = replicated(lab);
         assert_eq!(mappings.len(), 3, "{mappings:?}");
-        assert_eq!(told(lab), [], "once is enough");
+        assert_eq!(replicated(lab), [], "each mapping is reported once");
 
-        elsewhere(lab).await;
+        fail_over(lab).await;
         let data = tcp((SERVER, 80), outside, ACK, (501, 105), 10);
         let before = lab.dropped("no_mapping");
         lab.core.send(&from_router(&data)).unwrap();
         lab.wait_dropped("no_mapping", before, 1).await;
 
         lab.dp().learn_mappings(&mappings).unwrap();
-        // The far end speaks first, as in a download.
+        // The remote end sends first, as in a download.
         lab.core.send(&from_router(&data)).unwrap();
         receive(&lab.client, "data from the server", is_data).await;
         for (port, outside) in [(40_000, first), (40_064, second)] {
@@ -300,21 +302,25 @@ fn flows_live_on_at_another_node_that_was_told() {
 }
 
 #[test]
-fn what_the_owner_tells_counts_more_than_what_a_former_one_remembers() {
-    run_unruled_both_ways("remembers", Setup::default(), async |lab: &mut Lab| {
+fn replicated_mappings_replace_local_ones_only_on_a_standby() {
+    run_nft_optional_both_paths("remembers", Setup::default(), async |lab: &mut Lab| {
         open(lab).await;
         lab.put(subscriber()).await;
-        // Two ends whose own place is the same: one is elsewhere.
+        // Two endpoints with the same preferred port, so one is moved.
         let ends = [40_000, 40_064];
         let first = public_source_to(lab, (ends[0], 3478), 1).await;
         let second = public_source_to(lab, (ends[1], 3478), 2).await;
-        let mappings = told(lab);
+        let mappings = replicated(lab);
 
-        // When the other node served them, they came the other way round.
-        elsewhere(lab).await;
+        // On the other node the flows start in the opposite order.
+        fail_over(lab).await;
         assert_eq!(public_source_to(lab, (ends[1], 3478), 3).await, first);
         lab.dp().learn_mappings(&mappings).unwrap();
-        assert_eq!(public_source_to(lab, (ends[1], 3478), 4).await, first, "it serves them");
+        assert_eq!(
+            public_source_to(lab, (ends[1], 3478), 4).await,
+            first,
+            "the active node keeps its mapping"
+        );
         lab.dp().set_fence(GROUP, Tick::ZERO).unwrap();
         lab.dp().learn_mappings(&mappings).unwrap();
         lab.open_fence();
@@ -326,14 +332,14 @@ fn what_the_owner_tells_counts_more_than_what_a_former_one_remembers() {
 
 #[test]
 fn a_node_that_joins_reads_all_mappings_of_a_group() {
-    run_both_ways("join", Setup::default(), async |lab: &mut Lab| {
+    run_both_paths("join", Setup::default(), async |lab: &mut Lab| {
         open(lab).await;
         lab.put(subscriber()).await;
         for port in 0..40 {
             public_source(lab, 5000 + port, port.into()).await;
         }
         let all = |lab: &Lab| {
-            let (mut all, mut at) = (Vec::new(), Some(MappingsAt::default()));
+            let (mut all, mut at) = (Vec::new(), Some(MappingCursor::default()));
             while let Some(from) = at {
                 let (page, next) = lab.dp().mappings(GROUP, from).unwrap();
                 all.extend(page);
@@ -343,10 +349,10 @@ fn a_node_that_joins_reads_all_mappings_of_a_group() {
         };
         let mappings = all(lab);
         assert_eq!(mappings.len(), 40);
-        elsewhere(lab).await;
+        fail_over(lab).await;
         lab.dp().learn_mappings(&mappings).unwrap();
         assert_eq!(all(lab).len(), 40);
-        // A mapping of before does not take the port of one that began here.
+        // A replicated mapping does not take the port of a local one.
         let taken = public_source(lab, 9000, 1).await;
         lab.dp().learn_mappings(&mappings).unwrap();
         assert_eq!(public_source(lab, 9000, 2).await, taken);
@@ -355,7 +361,7 @@ fn a_node_that_joins_reads_all_mappings_of_a_group() {
 
 #[test]
 fn a_restarted_daemon_finds_all_flows_as_they_were() {
-    run_both_ways("restart", Setup::default(), async |lab: &mut Lab| {
+    run_both_paths("restart", Setup::default(), async |lab: &mut Lab| {
         open(lab).await;
         lab.put(subscriber()).await;
         let outside = public_source(lab, 4000, 1).await;

@@ -1,16 +1,16 @@
-//! systemd's own network manager beside the data plane. It removes what it does not know when it starts, as at each of its upgrades.
+//! Coexistence with systemd-networkd, which deletes foreign routes and rules whenever it starts, including on upgrades.
 
-use crate::frame::Wrap;
+use crate::frame::Encap;
 use crate::lab::{Lab, Setup, run, session};
 use dataplane::{SessionEntry, StaticRoutes};
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
 
 const PROGRAMS: [&str; 2] = ["/usr/lib/systemd/systemd-networkd", "/usr/lib/systemd/systemd-udevd"];
-/// What the package installs.
-const OURS: &str = include_str!("../../../deploy/systemd/networkd.conf");
+/// The drop-in that the package installs.
+const DROP_IN: &str = include_str!("../../../deploy/systemd/networkd.conf");
 
-/// With folders of its own. It takes out what was there before an interface only when udev has told of that.
+/// Starts networkd with private directories. It cleans up an interface only after udev has announced it.
 const START: &str = "set -e
     mount -t tmpfs tmpfs /run
     mount -t sysfs sysfs /sys
@@ -34,7 +34,7 @@ impl Drop for Networkd {
     }
 }
 
-/// Starts it and waits until it has done with the access port.
+/// Starts networkd and waits until it has configured the access port.
 async fn manage(lab: &Lab, conf: &str) -> Networkd {
     let child = Command::new("unshare")
         .args(["--mount", "--propagation", "private", "sh", "-c", START])
@@ -58,31 +58,31 @@ async fn manage(lab: &Lab, conf: &str) -> Networkd {
 }
 
 #[test]
-fn networkd_leaves_routes_and_rules_alone_with_the_file_of_the_package() {
+fn networkd_leaves_routes_and_rules_alone_with_the_packaged_drop_in() {
     run("networkd", Setup::default(), async |lab: &mut Lab| {
         if let Some(missing) = PROGRAMS.iter().find(|program| !Path::new(program).exists()) {
             println!("SKIPPED: no {missing} here");
             return;
         }
-        let entry = SessionEntry { mtu: Some(1400), ..session(Wrap::PLAIN) };
+        let entry = SessionEntry { mtu: Some(1400), ..session(Encap::PLAIN) };
         lab.put(entry).await;
-        StaticRoutes::open_elsewhere().unwrap().set_rules(&["acc0".into()]).await.unwrap();
+        StaticRoutes::open_intergroup().unwrap().set_rules(&["acc0".into()]).await.unwrap();
         let all =
             || lab.node_command("ip", "route show dev acc0") + &lab.node_command("ip", "rule");
         let before = all();
-        let networkd = manage(lab, OURS).await;
+        let networkd = manage(lab, DROP_IN).await;
         assert_eq!(all(), before);
         drop(networkd);
 
-        // Without it they go, and come back at once.
+        // Without the drop-in the routes are deleted, and repaired at once.
         let mut monitor = lab.dp().monitor().unwrap().unwrap();
         let networkd = manage(lab, "").await;
-        let taken = tokio::time::timeout(std::time::Duration::from_secs(1), monitor.next()).await;
-        let taken = taken.expect("the kernel tells of it");
+        let changes = tokio::time::timeout(std::time::Duration::from_secs(1), monitor.next()).await;
+        let changes = changes.expect("the monitor reports the deletion");
         let process = format!("process {}", networkd.0.id());
         let names = [Some("systemd-network"), Some(process.as_str())];
-        assert!(names.contains(&taken.by.as_deref()), "{taken:?}");
-        assert!(lab.dp().mend(&taken).await.unwrap().routes.missing > 0);
+        assert!(names.contains(&changes.by.as_deref()), "{changes:?}");
+        assert!(lab.dp().repair(&changes).await.unwrap().routes.missing > 0);
         let routes = lab.node_command("ip", "route show dev acc0");
         assert!(before.starts_with(&routes), "{before}\n{routes}");
     });

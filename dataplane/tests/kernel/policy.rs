@@ -1,16 +1,18 @@
-use crate::frame::{self, Wrap, read_udp, udp};
+//! Bans, blocked subscribers and unknown sources.
+
+use crate::frame::{self, Encap, read_udp, udp};
 use crate::lab::{
     ADDRESS, CLIENT_MAC, GROUP, Lab, NODE_ADDRESS, PORT, ROUTER_MAC, SERVER, Setup, VMAC,
-    drain_udp, receive, run, run_both_ways, session, vlans,
+    drain_udp, receive, run, run_both_paths, session, vlans,
 };
 use dataplane::{Drift, SessionEntry, UnknownSource};
 use model::{Attachment, Ban, BanScope, MacAddr, UnixMs};
 use std::net::Ipv4Addr;
 
-const WRAP: Wrap = Wrap::PLAIN;
-/// More random sources than the kernel may note.
+const ENCAP: Encap = Encap::PLAIN;
+/// More random sources than the kernel can record.
 const FLOOD: u32 = 3000;
-/// What the kernel notes at most between two looks, `UNKNOWN_MAX` of `bpf/policy.h`.
+/// Capacity of the unknown source map, `UNKNOWN_MAX` in `bpf/policy.h`.
 const UNKNOWN_MAX: usize = 1024;
 
 fn ban(network: &str, scope: BanScope) -> Ban {
@@ -18,14 +20,14 @@ fn ban(network: &str, scope: BanScope) -> Ban {
 }
 
 fn up(marker: u32) -> Vec<u8> {
-    WRAP.data(VMAC, CLIENT_MAC, &udp((ADDRESS, 4000), (SERVER, 53), marker, 20))
+    ENCAP.data(VMAC, CLIENT_MAC, &udp((ADDRESS, 4000), (SERVER, 53), marker, 20))
 }
 
 fn down(ip: &[u8]) -> Vec<u8> {
-    WRAP.data(VMAC, ROUTER_MAC, ip)
+    ENCAP.data(VMAC, ROUTER_MAC, ip)
 }
 
-/// Whether one packet passes each way; a dropped one is waited for in the counter.
+/// Asserts that one packet passes in each direction.
 async fn passes(lab: &Lab, marker: u32) {
     lab.client.send(&up(marker)).unwrap();
     receive(&lab.core, "packet at the core", |f| read_udp(f).is_some_and(|u| u.2 == marker)).await;
@@ -47,10 +49,10 @@ async fn drops_both_ways(lab: &Lab, reason: &str, what: &str) {
 }
 
 #[test]
-fn what_is_banned_is_dropped_as_source_and_as_destination() {
-    run_both_ways("ban", Setup::default(), async |lab: &mut Lab| {
+fn bans_apply_to_source_and_destination() {
+    run_both_paths("ban", Setup::default(), async |lab: &mut Lab| {
         lab.open_fence();
-        lab.put(session(WRAP)).await;
+        lab.put(session(ENCAP)).await;
         passes(lab, 1).await;
         for (marker, network) in
             (2..).zip(["100.64.0.9", "100.64.0.0/16", "198.51.100.7", "198.51.100.0/24"])
@@ -60,7 +62,7 @@ fn what_is_banned_is_dropped_as_source_and_as_destination() {
             lab.dp().set_bans(&[]).unwrap();
             passes(lab, marker).await;
         }
-        // Neighbours of what is banned are not.
+        // Adjacent addresses are not banned.
         let around = ["100.64.0.8", "198.51.100.8/29", "198.51.101.0/24"];
         let bans: Vec<_> = around.iter().map(|n| ban(n, BanScope::All)).collect();
         lab.dp().set_bans(&bans).unwrap();
@@ -70,9 +72,9 @@ fn what_is_banned_is_dropped_as_source_and_as_destination() {
 
 #[test]
 fn an_inner_ban_does_not_lift_the_outer_one() {
-    run_both_ways("ban-nested", Setup::default(), async |lab: &mut Lab| {
+    run_both_paths("ban-nested", Setup::default(), async |lab: &mut Lab| {
         lab.open_fence();
-        lab.put(session(Wrap::PLAIN)).await;
+        lab.put(session(Encap::PLAIN)).await;
         let outer = ban("198.51.100.0/24", BanScope::All);
         let inner = ban("198.51.100.7", BanScope::Icmp);
         lab.dp().set_bans(&[outer, inner]).unwrap();
@@ -86,8 +88,8 @@ fn an_inner_ban_does_not_lift_the_outer_one() {
 fn an_icmp_ban_drops_pings_and_nothing_else() {
     run("ban-icmp", Setup::default(), async |lab: &mut Lab| {
         lab.open_fence();
-        lab.put(session(WRAP)).await;
-        let ping = WRAP.data(VMAC, CLIENT_MAC, &frame::ping(ADDRESS, SERVER));
+        lab.put(session(ENCAP)).await;
+        let ping = ENCAP.data(VMAC, CLIENT_MAC, &frame::ping(ADDRESS, SERVER));
         let is_ping = |f: &[u8]| f.len() > 34 && f[23] == frame::ICMP && f[34] == 8;
         lab.client.send(&ping).unwrap();
         receive(&lab.core, "ping at the core", is_ping).await;
@@ -107,16 +109,16 @@ fn a_ban_keeps_packets_from_the_node_itself() {
             let shown = lab.node_command("ip", "-o link show core0");
             shown.split("link/ether ").nth(1).unwrap()[..17].parse().unwrap()
         };
-        let ping = WRAP.data(node_mac, ROUTER_MAC, &frame::ping(SERVER, NODE_ADDRESS));
+        let ping = ENCAP.data(node_mac, ROUTER_MAC, &frame::ping(SERVER, NODE_ADDRESS));
         let is_answer = |f: &[u8]| f.len() > 34 && f[23] == frame::ICMP && f[34] == 0;
         lab.core.send(&ping).unwrap();
         receive(&lab.core, "answer of the node", is_answer).await;
         lab.dp().set_bans(&[ban("198.51.100.0/24", BanScope::All)]).unwrap();
         lab.core.send(&ping).unwrap();
         lab.wait_dropped("banned", 0, 1).await;
-        // From elsewhere it still answers: had it answered the banned one, that would come first.
+        // Other sources still get replies. A reply to the banned one would have arrived first.
         let other = Ipv4Addr::new(198, 51, 101, 1);
-        let ping = WRAP.data(node_mac, ROUTER_MAC, &frame::ping(other, NODE_ADDRESS));
+        let ping = ENCAP.data(node_mac, ROUTER_MAC, &frame::ping(other, NODE_ADDRESS));
         lab.core.send(&ping).unwrap();
         let (got, _) = receive(&lab.core, "answer to another", is_answer).await;
         assert_eq!(got[30..34], other.octets());
@@ -127,7 +129,7 @@ fn a_ban_keeps_packets_from_the_node_itself() {
 fn bans_survive_a_restart_and_are_repaired() {
     run("ban-drift", Setup::default(), async |lab: &mut Lab| {
         lab.open_fence();
-        lab.put(session(WRAP)).await;
+        lab.put(session(ENCAP)).await;
         let bans = [ban("198.51.100.7", BanScope::All), ban("203.0.113.0/24", BanScope::Icmp)];
         let missing = Drift { missing: 2, ..Drift::default() };
         assert_eq!(lab.dp().set_bans(&bans).unwrap(), missing);
@@ -151,10 +153,10 @@ fn bans_survive_a_restart_and_are_repaired() {
 }
 
 #[test]
-fn nothing_of_a_subscriber_that_is_not_allowed_passes() {
-    run_both_ways("disallow", Setup::default(), async |lab: &mut Lab| {
+fn all_traffic_of_a_blocked_subscriber_is_dropped() {
+    run_both_paths("disallow", Setup::default(), async |lab: &mut Lab| {
         lab.open_fence();
-        let allowed = session(WRAP);
+        let allowed = session(ENCAP);
         let blocked = SessionEntry { allowed: false, ..allowed };
         lab.put(allowed).await;
         passes(lab, 1).await;
@@ -169,61 +171,61 @@ fn nothing_of_a_subscriber_that_is_not_allowed_passes() {
     });
 }
 
-fn source(address: Ipv4Addr, mac: MacAddr, wrap: Wrap) -> UnknownSource {
-    UnknownSource { address, attachment: Attachment { port: PORT, vlans: wrap.vlans, mac } }
+fn source(address: Ipv4Addr, mac: MacAddr, encap: Encap) -> UnknownSource {
+    UnknownSource { address, attachment: Attachment { port: PORT, vlans: encap.vlans, mac } }
 }
 
 #[test]
-fn a_source_that_is_nobodys_is_noted_once_with_its_place() {
+fn an_unknown_source_is_recorded_once_with_its_attachment() {
     run("unknown", Setup::default(), async |lab: &mut Lab| {
-        let stranger = Ipv4Addr::new(100, 64, 0, 77);
+        let unknown = Ipv4Addr::new(100, 64, 0, 77);
         let other_mac = MacAddr([2, 0, 0, 0, 0, 0x66]);
-        let tagged = Wrap { vlans: vlans(100, 200), outer_tpid: 0x88a8, pppoe_sid: None };
-        let from = |wrap: Wrap, mac, address| {
-            wrap.data(VMAC, mac, &udp((address, 1), (SERVER, 53), 1, 20))
+        let tagged = Encap { vlans: vlans(100, 200), outer_tpid: 0x88a8, pppoe_sid: None };
+        let from = |encap: Encap, mac, address| {
+            encap.data(VMAC, mac, &udp((address, 1), (SERVER, 53), 1, 20))
         };
-        // The standby is not asked.
-        lab.client.send(&from(WRAP, other_mac, stranger)).unwrap();
+        // A standby records nothing.
+        lab.client.send(&from(ENCAP, other_mac, unknown)).unwrap();
         lab.wait_dropped("no_session", 0, 1).await;
         assert_eq!(lab.dp().take_unknown(GROUP).unwrap(), []);
 
         lab.open_fence();
-        lab.put(session(WRAP)).await;
+        lab.put(session(ENCAP)).await;
         for _ in 0..3 {
-            lab.client.send(&from(WRAP, other_mac, stranger)).unwrap();
-            lab.client.send(&from(tagged, other_mac, stranger)).unwrap();
+            lab.client.send(&from(ENCAP, other_mac, unknown)).unwrap();
+            lab.client.send(&from(tagged, other_mac, unknown)).unwrap();
         }
-        // Somebody else's address, and PPPoE, which authenticates.
-        lab.client.send(&from(WRAP, other_mac, ADDRESS)).unwrap();
-        lab.client.send(&from(Wrap::pppoe(9), other_mac, stranger)).unwrap();
+        // Another session's address is recorded; PPPoE is not, because it authenticates.
+        lab.client.send(&from(ENCAP, other_mac, ADDRESS)).unwrap();
+        lab.client.send(&from(Encap::pppoe(9), other_mac, unknown)).unwrap();
         lab.client.send(&up(1)).unwrap();
         receive(&lab.core, "the known subscriber's", |f| read_udp(f).is_some()).await;
         let mut got = lab.dp().take_unknown(GROUP).unwrap();
         got.sort_unstable_by_key(|s| (s.address, s.attachment));
         let want = [
-            source(ADDRESS, other_mac, WRAP),
-            source(stranger, other_mac, WRAP),
-            source(stranger, other_mac, tagged),
+            source(ADDRESS, other_mac, ENCAP),
+            source(unknown, other_mac, ENCAP),
+            source(unknown, other_mac, tagged),
         ];
         assert_eq!(got, want);
-        assert_eq!(lab.dp().take_unknown(GROUP).unwrap(), [], "taken is taken");
-        lab.client.send(&from(WRAP, other_mac, stranger)).unwrap();
+        assert_eq!(lab.dp().take_unknown(GROUP).unwrap(), [], "the map was drained");
+        lab.client.send(&from(ENCAP, other_mac, unknown)).unwrap();
         lab.wait("noted again", || lab.dp().take_unknown(GROUP).unwrap().len() == 1).await;
     });
 }
 
 #[test]
-fn a_flood_of_random_sources_fills_nothing() {
+fn a_flood_of_random_sources_is_bounded() {
     run("unknown-flood", Setup::default(), async |lab: &mut Lab| {
         lab.open_fence();
-        lab.put(session(WRAP)).await;
+        lab.put(session(ENCAP)).await;
         let before = lab.dropped("no_session");
         for n in 0..FLOOD {
             let address = Ipv4Addr::from(u32::from(Ipv4Addr::new(100, 65, 0, 0)) + n);
             let [_, _, high, low] = n.to_be_bytes();
             let mac = MacAddr([2, 1, 0, 0, high, low]);
             let packet = udp((address, 1), (SERVER, 53), 1, 20);
-            lab.client.send_async(&WRAP.data(VMAC, mac, &packet)).await.unwrap();
+            lab.client.send_async(&ENCAP.data(VMAC, mac, &packet)).await.unwrap();
         }
         lab.wait_dropped("no_session", before, u64::from(FLOOD)).await;
         let noted = lab.dp().take_unknown(GROUP).unwrap().len();

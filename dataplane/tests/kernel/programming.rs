@@ -1,16 +1,18 @@
-use crate::frame::{Wrap, read_udp, udp};
+//! Data plane life cycle: restart, reconciliation and purge.
+
+use crate::frame::{Encap, read_udp, udp};
 use crate::lab::{
     ADDRESS, CLIENT_MAC, GROUP, Lab, SERVER, Setup, VMAC, group, receive, run, session,
 };
 use dataplane::{
-    Counters, Dataplane, DataplaneError, Drift, GroupConfig, SessionChange, SessionEntry, Shaper,
-    Strangers,
+    Counters, Dataplane, DataplaneError, Drift, GroupConfig, RemoteSubscribers, SessionChange,
+    SessionEntry, Shaper,
 };
 use model::{GroupId, NatBlock, NatPool, Rate, SessionId};
 use std::net::Ipv4Addr;
 
 fn up(marker: u32) -> Vec<u8> {
-    Wrap::pppoe(7).data(VMAC, CLIENT_MAC, &udp((ADDRESS, 4000), (SERVER, 53), marker, 30))
+    Encap::pppoe(7).data(VMAC, CLIENT_MAC, &udp((ADDRESS, 4000), (SERVER, 53), marker, 30))
 }
 
 async fn passes(lab: &Lab, marker: u32) {
@@ -21,7 +23,7 @@ async fn passes(lab: &Lab, marker: u32) {
     .await;
 }
 
-/// A session with everything that is kept in another place: rates, classes, NAT block.
+/// A session with all optional state: rates, classes and a NAT block.
 fn rich() -> SessionEntry {
     SessionEntry {
         rate: Rate { down_bps: 8_000_000, up_bps: 4_000_000 },
@@ -30,7 +32,7 @@ fn rich() -> SessionEntry {
             first_port: 2048,
             last_port: 2111,
         }),
-        ..session(Wrap::pppoe(7))
+        ..session(Encap::pppoe(7))
     }
 }
 
@@ -38,7 +40,7 @@ fn second() -> SessionEntry {
     SessionEntry {
         id: SessionId(1002),
         address: Ipv4Addr::new(100, 64, 0, 10),
-        ..session(Wrap::pppoe(8))
+        ..session(Encap::pppoe(8))
     }
 }
 
@@ -52,8 +54,8 @@ fn a_restart_takes_over_what_is_pinned_and_traffic_does_not_notice() {
                 .await
                 .unwrap();
             passes(lab, 1).await;
-            let told = Counters { bytes_down: 5000, ..Counters::default() };
-            assert!(lab.dp().raise_counters(rich().id, told));
+            let reported = Counters { bytes_down: 5000, ..Counters::default() };
+            assert!(lab.dp().raise_counters(rich().id, reported));
             let fence = lab.dp().fence(GROUP);
 
             lab.dp.take().unwrap().close().await;
@@ -79,7 +81,7 @@ fn reconciliation_repairs_what_was_deleted_and_removes_what_is_stale() {
         passes(lab, 1).await;
         assert!(lab.dp().reconcile(&[rich(), second()]).await.unwrap().is_none());
 
-        // Someone deletes the upward entry, a class, the route and the core programs, and forges an entry.
+        // Delete the upstream entry, a class, the route and the core programs, and add a bogus entry.
         let key = "03 00 00 00 00 00 07 00 02 00 00 00 00 11 00 00 00 00 00 00";
         lab.node_command(
             "bpftool",
@@ -102,7 +104,7 @@ fn reconciliation_repairs_what_was_deleted_and_removes_what_is_stale() {
         assert_eq!(drift, Drift { missing: 5, stale: 1, changed: 0 });
         passes(lab, 3).await;
 
-        // A session that is not desired any more goes, its counters with it.
+        // A session that is not desired is removed together with its counters.
         let drift = lab.dp().reconcile(&[second()]).await.unwrap();
         assert!(!drift.is_none());
         assert_eq!(lab.dp().counters(rich().id), None);
@@ -128,8 +130,8 @@ fn a_removed_session_leaves_nothing_and_its_index_starts_from_zero() {
         assert!(lab.dp().reconcile(&[]).await.unwrap().is_none());
         assert_eq!(lab.dp().all_counters(), []);
 
-        // An index is used again when more than 256 others rest. Nobody may read what it counted before, not even while
-        // the new session is on its way into the kernel.
+        // An index is reused once more than 256 others are free. Its old counters must never be visible, even while the
+        // new session is being programmed.
         let other = |n: u16| SessionEntry {
             id: SessionId(u64::from(n) + 2000),
             address: Ipv4Addr::from(u32::from(Ipv4Addr::new(100, 64, 4, 0)) + u32::from(n)),
@@ -139,14 +141,14 @@ fn a_removed_session_leaves_nothing_and_its_index_starts_from_zero() {
         let all = || (0..260).map(other);
         lab.dp().apply(&all().map(SessionChange::Put).collect::<Vec<_>>()).await.unwrap();
         lab.dp().apply(&all().map(SessionChange::Remove).collect::<Vec<_>>()).await.unwrap();
-        let heir = [SessionChange::Put(SessionEntry { id: SessionId(5), ..rich() })];
+        let successor = [SessionChange::Put(SessionEntry { id: SessionId(5), ..rich() })];
         let seen = async {
             while lab.dp().counters(SessionId(5)).is_none() {
                 tokio::task::yield_now().await;
             }
             lab.dp().counters(SessionId(5))
         };
-        let (put, seen) = tokio::join!(lab.dp().apply(&heir), seen);
+        let (put, seen) = tokio::join!(lab.dp().apply(&successor), seen);
         put.unwrap();
         assert_eq!(seen, Some(Counters::default()));
         assert_eq!(lab.dp().counters(SessionId(5)), Some(Counters::default()));
@@ -170,22 +172,25 @@ fn groups_are_refused_before_they_could_do_harm() {
 fn a_pool_that_moves_to_another_group_keeps_its_gateway_and_its_route() {
     run("pool-moves", Setup::default(), async |lab: &mut Lab| {
         let mine = group(None);
-        let there = |lab: &Lab| {
+        let installed = |lab: &Lab| {
             let gateway = lab.node_command("ip", "-4 addr").contains(&mine.gateways[0].to_string());
             (gateway, lab.node_command("ip", "route show 100.64.0.0/16").contains("dev acc0"))
         };
-        assert_eq!(there(lab), (true, true));
+        assert_eq!(installed(lab), (true, true));
         let mut vmac = VMAC;
         vmac.0[5] += 1;
-        // Its group is gone.
-        let heir = GroupConfig { id: GroupId(GROUP.0 + 1), vmac, ..mine.clone() };
-        lab.dp().set_groups(std::slice::from_ref(&heir), Strangers::default()).await.unwrap();
-        assert_eq!(there(lab), (true, true));
+        // The pool's group is removed.
+        let successor = GroupConfig { id: GroupId(GROUP.0 + 1), vmac, ..mine.clone() };
+        lab.dp()
+            .set_groups(std::slice::from_ref(&successor), RemoteSubscribers::default())
+            .await
+            .unwrap();
+        assert_eq!(installed(lab), (true, true));
         assert!(lab.dp().reconcile(&[]).await.unwrap().is_none());
-        // It comes back, to a group that is put before the one that had it.
-        let empty = GroupConfig { ports: vec![], gateways: vec![], pools: vec![], ..heir };
-        lab.dp().set_groups(&[mine.clone(), empty], Strangers::default()).await.unwrap();
-        assert_eq!(there(lab), (true, true));
+        // The pool moves back, to a group that is updated before its current one.
+        let empty = GroupConfig { ports: vec![], gateways: vec![], pools: vec![], ..successor };
+        lab.dp().set_groups(&[mine.clone(), empty], RemoteSubscribers::default()).await.unwrap();
+        assert_eq!(installed(lab), (true, true));
         assert!(lab.dp().reconcile(&[]).await.unwrap().is_none());
     });
 }

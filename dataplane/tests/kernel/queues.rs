@@ -1,55 +1,55 @@
-//! What waits below a session's class, and what the queue sees of a packet.
+//! Leaf qdiscs: flow isolation and ECN marking with every encapsulation.
 
-use crate::frame::{Wrap, checksum, read_udp, udp};
+use crate::frame::{Encap, checksum, read_udp, udp};
 use crate::lab::{
-    ADDRESS, Lab, ROUTER_MAC, SERVER, Setup, VMAC, changed, drain, receive, run_unruled, session,
-    vlans,
+    ADDRESS, Lab, ROUTER_MAC, SERVER, Setup, VMAC, changed, drain, receive, run_nft_optional,
+    session, vlans,
 };
 use dataplane::{Overhead, SessionChange, SessionEntry, Shaped, Shaper};
 use model::{MacAddr, Rate};
 
-/// Of 1000-octet packets, one takes 40 ms.
+/// At this rate a 1000-byte packet takes 40 ms.
 const SLOW_BPS: u64 = 200_000;
-const PACKET_OCTETS: usize = 1000;
+const PACKET_BYTES: usize = 1000;
 const CAKE: Shaper = Shaper::Cake(Overhead::RAW);
-/// Headers that are put in front of the packet before it comes to its queue. In VLAN 101 a mark of congestion would lead to another subscriber, if
-/// the tag were taken for an IP header.
-const WRAPS: [(&str, Wrap); 4] = [
-    ("PPPoE", Wrap { pppoe_sid: Some(7), ..Wrap::PLAIN }),
-    ("IPoE behind a tag", Wrap { vlans: vlans(101, 0), ..Wrap::PLAIN }),
-    ("PPPoE behind a tag", Wrap { vlans: vlans(1301, 0), pppoe_sid: Some(8), ..Wrap::PLAIN }),
-    ("PPPoE behind two tags", Wrap { vlans: vlans(101, 20), pppoe_sid: Some(9), ..Wrap::PLAIN }),
+/// Encapsulations that are added before the qdisc sees a packet. If the tag of VLAN 101 were mistaken for an IP header,
+/// an ECN mark would change it to another subscriber's VLAN.
+const ENCAPS: [(&str, Encap); 4] = [
+    ("PPPoE", Encap { pppoe_sid: Some(7), ..Encap::PLAIN }),
+    ("IPoE behind a tag", Encap { vlans: vlans(101, 0), ..Encap::PLAIN }),
+    ("PPPoE behind a tag", Encap { vlans: vlans(1301, 0), pppoe_sid: Some(8), ..Encap::PLAIN }),
+    ("PPPoE behind two tags", Encap { vlans: vlans(101, 20), pppoe_sid: Some(9), ..Encap::PLAIN }),
 ];
 
-fn shaped(wrap: Wrap, bps: u64) -> SessionEntry {
-    SessionEntry { rate: Rate { down_bps: bps, up_bps: bps }, ..session(wrap) }
+fn shaped(encap: Encap, bps: u64) -> SessionEntry {
+    SessionEntry { rate: Rate { down_bps: bps, up_bps: bps }, ..session(encap) }
 }
 
-/// A packet to the subscriber's `port` that says it can be marked.
+/// An ECN-capable packet to the subscriber's `port`.
 fn down(port: u16, marker: u32) -> Vec<u8> {
-    let mut ip = udp((SERVER, 53), (ADDRESS, port), marker, PACKET_OCTETS - 28);
+    let mut ip = udp((SERVER, 53), (ADDRESS, port), marker, PACKET_BYTES - 28);
     ip[1] = 0x02;
     ip[10..12].fill(0);
     let sum = checksum(&ip[..20]);
     ip[10..12].copy_from_slice(&sum.to_be_bytes());
-    Wrap::PLAIN.data(VMAC, ROUTER_MAC, &ip)
+    Encap::PLAIN.data(VMAC, ROUTER_MAC, &ip)
 }
 
 /// The IP packet in a frame to the subscriber, if it is wrapped like this.
-fn unwrap(wrap: Wrap, frame: &[u8]) -> Option<&[u8]> {
-    let plain = wrap.data(MacAddr::default(), MacAddr::default(), &[0x45]);
+fn unwrap(encap: Encap, frame: &[u8]) -> Option<&[u8]> {
+    let plain = encap.data(MacAddr::default(), MacAddr::default(), &[0x45]);
     let (header, ip) = frame.split_at_checked(plain.len() - 1)?;
-    // But for the addresses, and the length of PPPoE with the protocol.
-    let fixed = 12..header.len() - wrap.pppoe_sid.map_or(0, |_| 4);
+    // Ignore the MAC addresses and the PPPoE length and protocol.
+    let fixed = 12..header.len() - encap.pppoe_sid.map_or(0, |_| 4);
     (header[fixed.clone()] == plain[fixed]).then_some(ip)
 }
 
 /// The marker of a frame to the subscriber.
-fn marker(wrap: Wrap, frame: &[u8]) -> Option<u32> {
-    read_udp(&[&frame[..12], &[8, 0], unwrap(wrap, frame)?].concat()).map(|found| found.2)
+fn marker(encap: Encap, frame: &[u8]) -> Option<u32> {
+    read_udp(&[&frame[..12], &[8, 0], unwrap(encap, frame)?].concat()).map(|found| found.2)
 }
 
-/// Whether the session has such a queue; says so when the kernel has none.
+/// Whether the session has this qdisc. Prints `SKIPPED:` if not.
 fn has_queue(lab: &Lab, kind: &str) -> bool {
     let has = lab.node_command("tc", "qdisc show dev acc0").contains(&format!("qdisc {kind} "));
     if !has {
@@ -59,30 +59,30 @@ fn has_queue(lab: &Lab, kind: &str) -> bool {
 }
 
 /// One packet of another flow does not wait for those of a download.
-async fn flows_do_not_wait_for_each_other(lab: &Lab, what: &str, wrap: Wrap) {
+async fn flows_do_not_wait_for_each_other(lab: &Lab, what: &str, encap: Encap) {
     const BULK: u32 = 40;
-    lab.put(shaped(wrap, SLOW_BPS)).await;
+    lab.put(shaped(encap, SLOW_BPS)).await;
     for n in 0..BULK {
         lab.core.send(&down(4000, n)).unwrap();
     }
     lab.core.send(&down(4001, BULK)).unwrap();
     let (mut seen, mut last) = (0, None);
     while last != Some(BULK) {
-        let is_packet = |f: &[u8]| marker(wrap, f).is_some();
+        let is_packet = |f: &[u8]| marker(encap, f).is_some();
         let (frame, _) = receive(&lab.client, "the other flow", is_packet).await;
-        let next = marker(wrap, &frame);
+        let next = marker(encap, &frame);
         assert!(next > last, "{what}: {next:?} after {last:?}");
         (last, seen) = (next, seen + 1);
     }
     assert!(seen < BULK / 2, "{what}: behind {} packets of {BULK}", seen - 1);
-    lab.apply(&[SessionChange::Remove(shaped(wrap, SLOW_BPS))]).await;
+    lab.apply(&[SessionChange::Remove(shaped(encap, SLOW_BPS))]).await;
     drain(&lab.client);
 }
 
-/// Congestion is marked in the packet and nowhere else.
-async fn marks_are_where_they_belong(lab: &Lab, what: &str, wrap: Wrap) {
+/// ECN marks change the IP header and nothing else.
+async fn ecn_marks_only_the_ip_header(lab: &Lab, what: &str, encap: Encap) {
     const PACKETS: u32 = 200;
-    lab.put(shaped(wrap, 20 * SLOW_BPS)).await;
+    lab.put(shaped(encap, 20 * SLOW_BPS)).await;
     for n in 0..PACKETS {
         lab.core.send(&down(4000, n)).unwrap();
     }
@@ -90,7 +90,7 @@ async fn marks_are_where_they_belong(lab: &Lab, what: &str, wrap: Wrap) {
     for n in 0..PACKETS {
         let is_ours = |f: &[u8]| f[6..12] == VMAC.0;
         let (frame, _) = receive(&lab.client, &format!("{what}: packet {n}"), is_ours).await;
-        let ip = unwrap(wrap, &frame);
+        let ip = unwrap(encap, &frame);
         let ip = ip.unwrap_or_else(|| panic!("{what}: another header, {:02x?}", &frame[..34]));
         assert_eq!(checksum(&ip[..20]), 0, "{what}: packet {n}");
         marked += u32::from(ip[1] == 0x03);
@@ -98,18 +98,18 @@ async fn marks_are_where_they_belong(lab: &Lab, what: &str, wrap: Wrap) {
     assert!(marked > 0, "{what}: nothing is marked");
 }
 
-/// A queue reads packets behind all that was put in front of them.
+/// Checks that a qdisc finds the IP header behind every encapsulation.
 fn reads_packets(shaper: Shaper, kind: &'static str) {
-    run_unruled(kind, Setup { shaper, ..Setup::default() }, async move |lab: &mut Lab| {
+    run_nft_optional(kind, Setup { shaper, ..Setup::default() }, async move |lab: &mut Lab| {
         lab.open_fence();
-        lab.put(shaped(Wrap::PLAIN, SLOW_BPS)).await;
+        lab.put(shaped(Encap::PLAIN, SLOW_BPS)).await;
         if !has_queue(lab, kind) {
             return;
         }
-        for (name, wrap) in WRAPS {
+        for (name, encap) in ENCAPS {
             let what = format!("{kind}, {name}");
-            marks_are_where_they_belong(lab, &what, wrap).await;
-            flows_do_not_wait_for_each_other(lab, &what, wrap).await;
+            ecn_marks_only_the_ip_header(lab, &what, encap).await;
+            flows_do_not_wait_for_each_other(lab, &what, encap).await;
         }
     });
 }
@@ -125,13 +125,13 @@ fn fq_codel_reads_packets_behind_tags_and_pppoe() {
 }
 
 #[test]
-fn another_rate_leaves_what_waits_in_its_queue() {
+fn a_rate_change_keeps_queued_packets() {
     const PACKETS: u32 = 30;
     let setup = Setup { shaper: CAKE, ..Setup::default() };
-    run_unruled("coa", setup, async |lab: &mut Lab| {
+    run_nft_optional("coa", setup, async |lab: &mut Lab| {
         lab.open_fence();
-        let wrap = Wrap::pppoe(7);
-        lab.put(shaped(wrap, SLOW_BPS)).await;
+        let encap = Encap::pppoe(7);
+        lab.put(shaped(encap, SLOW_BPS)).await;
         if !has_queue(lab, "cake") {
             return;
         }
@@ -143,29 +143,29 @@ fn another_rate_leaves_what_waits_in_its_queue() {
         for n in 0..PACKETS {
             lab.core.send(&down(4000, n)).unwrap();
         }
-        lab.put(shaped(wrap, 100 * SLOW_BPS)).await;
+        lab.put(shaped(encap, 100 * SLOW_BPS)).await;
         for n in 0..PACKETS {
-            let is_next = |f: &[u8]| marker(wrap, f) == Some(n);
+            let is_next = |f: &[u8]| marker(encap, f) == Some(n);
             receive(&lab.client, &format!("packet {n}"), is_next).await;
         }
         assert_ne!(rtt(lab), slow);
-        assert_eq!(changed(lab, shaped(wrap, 100 * SLOW_BPS)).await, 0);
+        assert_eq!(changed(lab, shaped(encap, 100 * SLOW_BPS)).await, 0);
     });
 }
 
 #[test]
 fn a_queue_of_another_kind_is_replaced() {
     let setup = Setup { shaper: CAKE, ..Setup::default() };
-    run_unruled("kinds", setup, async |lab: &mut Lab| {
+    run_nft_optional("kinds", setup, async |lab: &mut Lab| {
         let docsis = "docsis".parse().unwrap();
-        let entry = shaped(Wrap::pppoe(7), 8_000_000);
+        let entry = shaped(Encap::pppoe(7), 8_000_000);
         lab.put(entry).await;
         if !has_queue(lab, "cake") {
             let shaped = lab.dp().shaped(entry.id);
             assert_eq!(shaped, Some(Shaped { by: "htb", overhead: Overhead::RAW }));
             return;
         }
-        // As after a change of the settings.
+        // Simulate a configuration change.
         for (shaper, kind, by, overhead) in [
             (Shaper::Htb, "fq_codel", "htb", Overhead::RAW),
             (Shaper::Cake(docsis), "cake", "cake", docsis),
@@ -177,7 +177,7 @@ fn a_queue_of_another_kind_is_replaced() {
             assert_eq!(changed(lab, entry).await, 0, "{kind}");
             assert_eq!(lab.dp().shaped(entry.id), Some(Shaped { by, overhead }));
         }
-        // As by another program.
+        // Simulate a change by another program.
         lab.node_command("tc", "qdisc replace dev acc0 parent 1:1 pfifo");
         assert_eq!(changed(lab, entry).await, 1);
         assert_eq!(changed(lab, entry).await, 0);

@@ -1,36 +1,38 @@
-use crate::frame::{Wrap, read_udp, udp};
+//! Rate limits with the policer and with HTB.
+
+use crate::frame::{Encap, read_udp, udp};
 use crate::lab::{
-    ADDRESS, CLIENT_MAC, Lab, ROUTER_MAC, SERVER, Setup, VMAC, changed, receive, run_both_ways,
-    run_unruled, session,
+    ADDRESS, CLIENT_MAC, Lab, ROUTER_MAC, SERVER, Setup, VMAC, changed, receive, run_both_paths,
+    run_nft_optional, session,
 };
 use dataplane::{SessionEntry, Shaper};
 use model::Rate;
 
 const RATE_BPS: u64 = 8_000_000;
-/// IPv4 octets of each packet; 1 ms at the rate.
-const PACKET_OCTETS: usize = 1000;
+/// IPv4 bytes of each packet; 1 ms at the rate.
+const PACKET_BYTES: usize = 1000;
 
-fn limited(wrap: Wrap) -> SessionEntry {
-    SessionEntry { rate: Rate { down_bps: RATE_BPS, up_bps: RATE_BPS }, ..session(wrap) }
+fn limited(encap: Encap) -> SessionEntry {
+    SessionEntry { rate: Rate { down_bps: RATE_BPS, up_bps: RATE_BPS }, ..session(encap) }
 }
 
 fn up(marker: u32) -> Vec<u8> {
-    let ip = udp((ADDRESS, 4000), (SERVER, 53), marker, PACKET_OCTETS - 28);
-    Wrap::pppoe(7).data(VMAC, CLIENT_MAC, &ip)
+    let ip = udp((ADDRESS, 4000), (SERVER, 53), marker, PACKET_BYTES - 28);
+    Encap::pppoe(7).data(VMAC, CLIENT_MAC, &ip)
 }
 
 fn down(marker: u32) -> Vec<u8> {
-    let ip = udp((SERVER, 53), (ADDRESS, 4000), marker, PACKET_OCTETS - 28);
-    Wrap::PLAIN.data(VMAC, ROUTER_MAC, &ip)
+    let ip = udp((SERVER, 53), (ADDRESS, 4000), marker, PACKET_BYTES - 28);
+    Encap::PLAIN.data(VMAC, ROUTER_MAC, &ip)
 }
 
 #[test]
 fn the_policer_passes_a_burst_and_then_the_rate() {
-    run_both_ways("police", Setup::default(), async |lab: &mut Lab| {
+    run_both_paths("police", Setup::default(), async |lab: &mut Lab| {
         lab.open_fence();
-        let entry = limited(Wrap::pppoe(7));
+        let entry = limited(Encap::pppoe(7));
         lab.put(entry).await;
-        // 1 s worth of traffic at once: about the burst of 100 ms passes, and what time adds.
+        // Send 1 s of traffic at once. The 100 ms burst passes, plus the rate for the elapsed time.
         let start = dataplane::boottime_now();
         for marker in 0..1000 {
             lab.client.send(&up(marker)).unwrap();
@@ -43,10 +45,10 @@ fn the_policer_passes_a_burst_and_then_the_rate() {
         lab.wait("all packets judged", done).await;
         let elapsed_ms = dataplane::boottime_now().since(start).as_millis();
         let c = lab.dp().counters(entry.id).unwrap();
-        for (way, passed) in [("up", c.packets_up), ("down", c.packets_down)] {
-            assert!(passed >= 100, "{way}: {passed} passed, less than the burst");
+        for (direction, passed) in [("up", c.packets_up), ("down", c.packets_down)] {
+            assert!(passed >= 100, "{direction}: {passed} passed, less than the burst");
             let most = u64::try_from(elapsed_ms).unwrap() + 105;
-            assert!(passed <= most, "{way}: {passed} passed within {elapsed_ms} ms");
+            assert!(passed <= most, "{direction}: {passed} passed within {elapsed_ms} ms");
         }
         assert_eq!(lab.dropped("policed"), c.dropped_up + c.dropped_down);
     });
@@ -54,9 +56,9 @@ fn the_policer_passes_a_burst_and_then_the_rate() {
 
 #[test]
 fn an_unlimited_session_is_not_policed() {
-    run_both_ways("free", Setup::default(), async |lab: &mut Lab| {
+    run_both_paths("free", Setup::default(), async |lab: &mut Lab| {
         lab.open_fence();
-        let entry = session(Wrap::pppoe(7));
+        let entry = session(Encap::pppoe(7));
         lab.put(entry).await;
         for marker in 0..1000 {
             lab.client.send(&up(marker)).unwrap();
@@ -68,42 +70,46 @@ fn an_unlimited_session_is_not_policed() {
 
 #[test]
 fn an_htb_class_spreads_a_burst_over_time() {
-    run_unruled("htb", Setup { shaper: Shaper::Htb, ..Setup::default() }, async |lab: &mut Lab| {
-        lab.open_fence();
-        lab.client.stamp().unwrap();
-        lab.core.stamp().unwrap();
-        let entry = limited(Wrap::pppoe(7));
-        lab.put(entry).await;
-        // 90 packets fit the queue; 10 are the burst of the class, 80 take 80 ms.
-        for marker in 0..90 {
-            lab.core.send(&down(marker)).unwrap();
-            lab.client.send(&up(marker)).unwrap();
-        }
-        for (way, socket) in [("down", &lab.client), ("up", &lab.core)] {
-            let mut times = Vec::new();
-            for n in 0..90 {
-                let is_data = |f: &[u8]| match way {
-                    "up" => read_udp(f).is_some(),
-                    _ => f[12..14] == [0x88, 0x64],
-                };
-                let what = format!("{way}, packet {n} of 90");
-                times.push(receive(socket, &what, is_data).await.1);
+    run_nft_optional(
+        "htb",
+        Setup { shaper: Shaper::Htb, ..Setup::default() },
+        async |lab: &mut Lab| {
+            lab.open_fence();
+            lab.client.stamp().unwrap();
+            lab.core.stamp().unwrap();
+            let entry = limited(Encap::pppoe(7));
+            lab.put(entry).await;
+            // 90 packets fit the queue; 10 are the burst of the class, 80 take 80 ms.
+            for marker in 0..90 {
+                lab.core.send(&down(marker)).unwrap();
+                lab.client.send(&up(marker)).unwrap();
             }
-            let took = times[89].since(times[0]).as_millis();
-            assert!(took >= 60, "{way}: {took} ms for 90 packets of 1 ms each");
-        }
-        let counters = lab.dp().counters(entry.id).unwrap();
-        assert_eq!((counters.packets_up, counters.packets_down), (90, 90));
-    });
+            for (direction, socket) in [("down", &lab.client), ("up", &lab.core)] {
+                let mut times = Vec::new();
+                for n in 0..90 {
+                    let is_data = |f: &[u8]| match direction {
+                        "up" => read_udp(f).is_some(),
+                        _ => f[12..14] == [0x88, 0x64],
+                    };
+                    let what = format!("{direction}, packet {n} of 90");
+                    times.push(receive(socket, &what, is_data).await.1);
+                }
+                let took = times[89].since(times[0]).as_millis();
+                assert!(took >= 60, "{direction}: {took} ms for 90 packets of 1 ms each");
+            }
+            let counters = lab.dp().counters(entry.id).unwrap();
+            assert_eq!((counters.packets_up, counters.packets_down), (90, 90));
+        },
+    );
 }
 
 #[test]
 fn a_changed_rate_changes_the_classes_and_a_removed_session_takes_them_away() {
-    run_unruled(
+    run_nft_optional(
         "class",
         Setup { shaper: Shaper::Htb, ..Setup::default() },
         async |lab: &mut Lab| {
-            let mut entry = limited(Wrap::pppoe(7));
+            let mut entry = limited(Encap::pppoe(7));
             lab.put(entry).await;
             let show = |dev| lab.node_command("tc", &format!("class show dev {dev}"));
             assert!(show("acc0").contains("rate 8Mbit"), "{}", show("acc0"));
@@ -120,20 +126,20 @@ fn a_changed_rate_changes_the_classes_and_a_removed_session_takes_them_away() {
 
 #[test]
 fn a_class_is_repaired_when_its_rate_differs_and_only_then() {
-    run_unruled(
+    run_nft_optional(
         "rates",
         Setup { shaper: Shaper::Htb, ..Setup::default() },
         async |lab: &mut Lab| {
             // `tc` prints the first as 10485Kbit and the last as 40Gbit.
             for down_bps in [10_485_760, 1, 8_000_001, 999_999_999, 40_000_000_008] {
                 let entry =
-                    SessionEntry { rate: Rate { down_bps, up_bps: 0 }, ..limited(Wrap::pppoe(7)) };
+                    SessionEntry { rate: Rate { down_bps, up_bps: 0 }, ..limited(Encap::pppoe(7)) };
                 lab.put(entry).await;
                 assert_eq!(changed(lab, entry).await, 0, "{down_bps} bit/s");
             }
             let entry = SessionEntry {
                 rate: Rate { down_bps: 8_000_000, up_bps: 0 },
-                ..limited(Wrap::pppoe(7))
+                ..limited(Encap::pppoe(7))
             };
             lab.put(entry).await;
             for change in [

@@ -1,6 +1,6 @@
-//! Two groups on one access port, told apart by the outer VLAN.
+//! Two groups on one access interface, separated by outer VLAN.
 
-use crate::frame::{Wrap, read_udp, source_mac, udp};
+use crate::frame::{Encap, read_udp, source_mac, udp};
 use crate::lab::{
     CLIENT_MAC, GROUP, Lab, PORT, ROUTER_MAC, SERVER, Setup, VMAC, drain, drain_udp, group,
     receive, run, session, vlans,
@@ -18,24 +18,24 @@ struct Side {
     group: GroupId,
     vmac: MacAddr,
     port: PortId,
-    wrap: Wrap,
+    encap: Encap,
     address: Ipv4Addr,
 }
 
-/// It has VLANs of its own.
+/// The group with explicit VLANs.
 const SOME: Side = Side {
     group: GROUP,
     vmac: VMAC,
     port: PORT,
-    wrap: Wrap { vlans: vlans(150, 7), outer_tpid: 0x88a8, pppoe_sid: Some(3) },
+    encap: Encap { vlans: vlans(150, 7), outer_tpid: 0x88a8, pppoe_sid: Some(3) },
     address: Ipv4Addr::new(100, 64, 0, 9),
 };
-/// It has the rest.
+/// The group with all remaining VLANs.
 const REST: Side = Side {
     group: GroupId(2),
     vmac: MacAddr::virtual_router(52),
     port: PortId(4),
-    wrap: Wrap { vlans: vlans(300, 0), outer_tpid: 0x8100, pppoe_sid: None },
+    encap: Encap { vlans: vlans(300, 0), outer_tpid: 0x8100, pppoe_sid: None },
     address: Ipv4Addr::new(100, 66, 0, 9),
 };
 
@@ -56,22 +56,22 @@ impl Side {
     }
 
     fn session(self) -> SessionEntry {
-        let attachment = Attachment { port: self.port, ..session(self.wrap).attachment };
+        let attachment = Attachment { port: self.port, ..session(self.encap).attachment };
         let (id, group, address) = (SessionId(self.group.0.into()), self.group, self.address);
-        SessionEntry { id, group, address, attachment, ..session(self.wrap) }
+        SessionEntry { id, group, address, attachment, ..session(self.encap) }
     }
 
     fn up(self, marker: u32) -> Vec<u8> {
-        self.wrap.data(self.vmac, CLIENT_MAC, &udp((self.address, 4000), (SERVER, 53), marker, 30))
+        self.encap.data(self.vmac, CLIENT_MAC, &udp((self.address, 4000), (SERVER, 53), marker, 30))
     }
 
     fn down(self, marker: u32) -> Vec<u8> {
         let packet = udp((SERVER, 53), (self.address, 4000), marker, 30);
-        Wrap::PLAIN.data(self.vmac, ROUTER_MAC, &packet)
+        Encap::PLAIN.data(self.vmac, ROUTER_MAC, &packet)
     }
 
     fn padi(self) -> Vec<u8> {
-        Wrap { pppoe_sid: None, ..self.wrap }.frame(MacAddr::BROADCAST, CLIENT_MAC, 0x8863, &PADI)
+        Encap { pppoe_sid: None, ..self.encap }.frame(MacAddr::BROADCAST, CLIENT_MAC, 0x8863, &PADI)
     }
 
     fn set_fence(self, lab: &Lab, is_open: bool) {
@@ -89,12 +89,12 @@ impl Side {
         lab.core.send(&self.down(marker)).unwrap();
         let is_it = |f: &[u8]| f.len() > 30 && f[f.len() - 30..][..4] == marker.to_be_bytes();
         let (got, _) = receive(&lab.client, &format!("{self:?} at the subscriber"), is_it).await;
-        let head = self.wrap.data(CLIENT_MAC, self.vmac, &[0x45]);
-        let tags = if self.wrap.vlans.inner == 0 { 4 } else { 8 };
+        let head = self.encap.data(CLIENT_MAC, self.vmac, &[0x45]);
+        let tags = if self.encap.vlans.inner == 0 { 4 } else { 8 };
         assert_eq!(got[..14 + tags], head[..14 + tags], "{self:?}");
     }
 
-    /// Neither way.
+    /// Asserts that the fence drops traffic in both directions.
     async fn is_silent(self, lab: &Lab) {
         let before = lab.dropped("fence_shut");
         lab.client.send(&self.up(1)).unwrap();
@@ -134,16 +134,16 @@ fn each_group_of_a_shared_port_has_a_fence_of_its_own() {
             drain(&daemon);
             lab.client.send(&shut.padi()).unwrap();
             lab.client.send(&open.padi()).unwrap();
-            let (got, _) = receive(&daemon, "a call", |_| true).await;
-            assert_eq!(got, open.padi(), "only where somebody answers");
+            let (got, _) = receive(&daemon, "a PADI", |_| true).await;
+            assert_eq!(got, open.padi(), "only the open group's PADI arrives");
 
-            // What the daemon itself sends, in whichever VLAN.
+            // The daemon's own frames are fenced per group too.
             let before = lab.dropped("fence_shut");
-            let said = |side: Side| side.wrap.frame(CLIENT_MAC, side.vmac, 0x8863, &PADI);
-            daemon.send(&said(shut)).unwrap();
+            let reply = |side: Side| side.encap.frame(CLIENT_MAC, side.vmac, 0x8863, &PADI);
+            daemon.send(&reply(shut)).unwrap();
             lab.wait_dropped("fence_shut", before, 1).await;
-            daemon.send(&said(open)).unwrap();
-            receive(&lab.client, "an answer", |f| *f == said(open)).await;
+            daemon.send(&reply(open)).unwrap();
+            receive(&lab.client, "an answer", |f| *f == reply(open)).await;
         }
         assert_eq!(drain_udp(&lab.core), []);
     });
@@ -152,7 +152,7 @@ fn each_group_of_a_shared_port_has_a_fence_of_its_own() {
 #[test]
 fn a_subscriber_is_in_the_vlan_of_its_group_and_in_no_other() {
     run("others", Setup::default(), async |lab: &mut Lab| {
-        // Port 4 has VLAN 300 alone, and nobody the rest.
+        // Port 4 has only VLAN 300, and the remaining VLANs have no port.
         share(lab, "300").await;
         for side in [SOME, REST] {
             side.set_fence(lab, true);
@@ -160,19 +160,21 @@ fn a_subscriber_is_in_the_vlan_of_its_group_and_in_no_other() {
         }
         let before = ["other_mac", "spoofed_source", "no_group"].map(|reason| lab.dropped(reason));
         let moved = |side: Side, outer| {
-            let wrap = Wrap { vlans: vlans(outer, side.wrap.vlans.inner), ..side.wrap };
-            Side { wrap, ..side }.up(1)
+            let encap = Encap { vlans: vlans(outer, side.encap.vlans.inner), ..side.encap };
+            Side { encap, ..side }.up(1)
         };
         lab.client.send(&moved(REST, 150)).unwrap();
         lab.wait_dropped("other_mac", before[0], 1).await;
         lab.client.send(&moved(SOME, 151)).unwrap();
         lab.wait_dropped("spoofed_source", before[1], 1).await;
         lab.client.send(&moved(SOME, 200)).unwrap();
-        lab.client.send(&Wrap::PLAIN.frame(MacAddr::BROADCAST, CLIENT_MAC, 0x8863, &PADI)).unwrap();
+        lab.client
+            .send(&Encap::PLAIN.frame(MacAddr::BROADCAST, CLIENT_MAC, 0x8863, &PADI))
+            .unwrap();
         lab.wait_dropped("no_group", before[2], 2).await;
         assert_eq!(drain_udp(&lab.core), []);
 
-        // A daemon that starts anew, with another division: what had its place keeps it.
+        // Restart with another VLAN assignment: existing subscribers keep working.
         share(lab, "").await;
         for side in [SOME, REST] {
             side.is_served(lab, 9).await;

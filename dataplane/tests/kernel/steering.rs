@@ -1,20 +1,20 @@
-//! What comes in one queue is the work of all processors.
+//! Receive packet steering (RPS) spreads one queue across all CPUs.
 
 use crate::forwarding::both_ways;
-use crate::frame::{Wrap, udp};
-use crate::lab::{ADDRESS, CLIENT_MAC, Lab, SERVER, Setup, VMAC, run_unruled, session};
+use crate::frame::{Encap, udp};
+use crate::lab::{ADDRESS, CLIENT_MAC, Lab, SERVER, Setup, VMAC, run_nft_optional, session};
 use dataplane::spread_first_queue;
 use nix::mount::{MsFlags, mount};
 use nix::sched::{CloneFlags, unshare};
 
-/// Packets that were handed to another processor, as the kernel counts them.
-fn handed_on() -> u64 {
+/// Returns the kernel's count of RPS handoffs to other CPUs.
+fn rps_handoffs() -> u64 {
     let text = std::fs::read_to_string("/proc/net/softnet_stat").unwrap();
     let counts = text.lines().filter_map(|line| line.split(' ').nth(9));
     counts.map(|count| u64::from_str_radix(count, 16).unwrap()).sum()
 }
 
-/// Gives this thread the interfaces of its network namespace in `/sys`.
+/// Mounts a sysfs that shows the interfaces of this thread's network namespace.
 fn mount_interfaces() {
     let none: Option<&str> = None;
     unshare(CloneFlags::CLONE_NEWNS).unwrap();
@@ -23,25 +23,26 @@ fn mount_interfaces() {
 }
 
 #[test]
-fn pppoe_frames_of_one_queue_are_the_work_of_all_processors() {
-    run_unruled("steer", Setup::default(), async |lab: &mut Lab| {
-        let wrap = Wrap::pppoe(5);
+fn pppoe_frames_of_one_queue_are_spread_across_cpus() {
+    run_nft_optional("steer", Setup::default(), async |lab: &mut Lab| {
+        let encap = Encap::pppoe(5);
         lab.open_fence();
-        both_ways(lab, wrap).await;
+        both_ways(lab, encap).await;
         mount_interfaces();
         if !spread_first_queue("acc0").unwrap() {
-            println!("SKIPPED: one processor");
+            println!("SKIPPED: only one CPU");
             return;
         }
-        assert!(!spread_first_queue("acc0").unwrap(), "what is set stays");
-        let (before, sent) = (handed_on(), lab.dp().counters(session(wrap).id).unwrap().packets_up);
+        assert!(!spread_first_queue("acc0").unwrap(), "an existing mask is kept");
+        let (before, sent) =
+            (rps_handoffs(), lab.dp().counters(session(encap).id).unwrap().packets_up);
         for port in 4000..4064 {
             let packet = udp((ADDRESS, port), (SERVER, 53), 1, 100);
-            lab.client.send(&wrap.data(VMAC, CLIENT_MAC, &packet)).unwrap();
+            lab.client.send(&encap.data(VMAC, CLIENT_MAC, &packet)).unwrap();
         }
-        let all = || lab.dp().counters(session(wrap).id).unwrap().packets_up == sent + 64;
+        let all = || lab.dp().counters(session(encap).id).unwrap().packets_up == sent + 64;
         lab.wait("all packets", all).await;
         // Half of the flows, give or take.
-        assert!(handed_on() - before >= 8, "{}", handed_on() - before);
+        assert!(rps_handoffs() - before >= 8, "{}", rps_handoffs() - before);
     });
 }

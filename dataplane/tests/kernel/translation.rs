@@ -1,9 +1,9 @@
-//! What specifications ask of address translation, row by row (docs/nat.md has the table).
+//! NAT behavioural requirements of the RFCs, as listed in docs/subscribers/cgnat.md.
 
-use crate::frame::{ICMP, SYN, Wrap, checksum, ipv4, ping, read_udp, tcp, udp};
+use crate::frame::{Encap, ICMP, SYN, checksum, ipv4, ping, read_udp, tcp, udp};
 use crate::lab::{
-    ADDRESS, CLIENT_MAC, GATEWAY, Lab, SERVER, Setup, VMAC, drain, receive, run_both_ways,
-    run_unruled_both_ways,
+    ADDRESS, CLIENT_MAC, GATEWAY, Lab, SERVER, Setup, VMAC, drain, receive, run_both_paths,
+    run_nft_optional_both_paths,
 };
 use crate::nat::{
     PUBLIC, block, from_client, from_router, is_data, open, public_source, public_source_to,
@@ -13,10 +13,10 @@ use dataplane::{SessionChange, SessionEntry};
 use model::SessionId;
 use std::net::Ipv4Addr;
 
-/// Octets before the IP packet in a frame to the subscriber.
+/// Bytes before the IP packet in a frame to the subscriber.
 const PPPOE: usize = 22;
 const NEIGHBOUR: Ipv4Addr = Ipv4Addr::new(100, 64, 0, 10);
-const NEIGHBOURS: Wrap = Wrap { pppoe_sid: Some(80), ..Wrap::PLAIN };
+const NEIGHBOURS: Encap = Encap { pppoe_sid: Some(80), ..Encap::PLAIN };
 
 async fn neighbour(lab: &Lab) {
     let entry = SessionEntry {
@@ -29,15 +29,15 @@ async fn neighbour(lab: &Lab) {
     lab.apply(&[SessionChange::Put(subscriber()), SessionChange::Put(entry)]).await;
 }
 
-fn address(octets: &[u8]) -> Ipv4Addr {
-    Ipv4Addr::new(octets[0], octets[1], octets[2], octets[3])
+fn address(bytes: &[u8]) -> Ipv4Addr {
+    Ipv4Addr::new(bytes[0], bytes[1], bytes[2], bytes[3])
 }
 
-fn port(octets: &[u8]) -> u16 {
-    u16::from_be_bytes([octets[0], octets[1]])
+fn port(bytes: &[u8]) -> u16 {
+    u16::from_be_bytes([bytes[0], bytes[1]])
 }
 
-/// An ICMP error with the start of the packet that it is about.
+/// An ICMP error that quotes the start of a packet.
 fn icmp_error(from: Ipv4Addr, to: Ipv4Addr, kind: (u8, u8), about: &[u8]) -> Vec<u8> {
     let mut m = vec![kind.0, kind.1, 0, 0, 0, 0, 0, 0];
     m.extend(&about[..about.len().min(28)]);
@@ -46,33 +46,33 @@ fn icmp_error(from: Ipv4Addr, to: Ipv4Addr, kind: (u8, u8), about: &[u8]) -> Vec
     ipv4(ICMP, from, to, &m)
 }
 
-/// Whether an IPv4 packet and the ICMP message in it have right checksums.
-fn is_whole(ip: &[u8]) -> bool {
+/// Whether the IPv4 and ICMP checksums of a packet are valid.
+fn has_valid_checksums(ip: &[u8]) -> bool {
     let len = usize::from(port(&ip[2..]));
     checksum(&ip[..20]) == 0 && (ip[9] != ICMP || checksum(&ip[20..len]) == 0)
 }
 
 /// RFC 4787 REQ-1, REQ-3, REQ-4, REQ-8; RFC 5382 REQ-1, REQ-3.
 #[test]
-fn a_port_is_that_of_its_inside_end_and_open_to_everybody() {
-    run_unruled_both_ways("eim", Setup::default(), async |lab: &mut Lab| {
+fn mapping_and_filtering_are_endpoint_independent() {
+    run_nft_optional_both_paths("eim", Setup::default(), async |lab: &mut Lab| {
         open(lab).await;
         lab.put(subscriber()).await;
         let outside = public_source_to(lab, (40_001, 5000), 1).await;
         assert_eq!(outside.1 % 2, 1, "an odd port stays odd");
         assert_eq!(public_source_to(lab, (40_001, 6000), 2).await, outside, "another far end");
         assert_eq!(public_source(lab, 2050, 3).await, (PUBLIC, 2050), "a port of the block stays");
-        let stranger = Ipv4Addr::new(192, 0, 2, 77);
-        lab.core.send(&from_router(&udp((stranger, 9), outside, 4, 40))).unwrap();
-        let (got, _) = receive(&lab.client, "from a stranger", is_data).await;
+        let other_host = Ipv4Addr::new(192, 0, 2, 77);
+        lab.core.send(&from_router(&udp((other_host, 9), outside, 4, 40))).unwrap();
+        let (got, _) = receive(&lab.client, "from another host", is_data).await;
         assert_eq!(port(&got[PPPOE + 22..]), 40_001);
     });
 }
 
-/// RFC 4787 REQ-9; RFC 5382 REQ-8: subscribers reach each other by their outside ends, and see these.
+/// RFC 4787 REQ-9; RFC 5382 REQ-8: hairpinning, with the outside endpoint as the source.
 #[test]
 fn subscribers_of_one_node_reach_each_other_by_their_public_addresses() {
-    run_unruled_both_ways("hairpin", Setup::default(), async |lab: &mut Lab| {
+    run_nft_optional_both_paths("hairpin", Setup::default(), async |lab: &mut Lab| {
         open(lab).await;
         neighbour(lab).await;
         let own = public_source_to(lab, (4000, 5000), 1).await;
@@ -87,19 +87,19 @@ fn subscribers_of_one_node_reach_each_other_by_their_public_addresses() {
         assert_eq!(port(&got[16..]), 80, "in the neighbour's session");
         assert_eq!((address(&ip[12..]), port(&ip[20..])), own, "from the outside end");
         assert_eq!((address(&ip[16..]), port(&ip[22..])), (NEIGHBOUR, 7000));
-        assert!(is_whole(ip));
+        assert!(has_valid_checksums(ip));
         assert!(drain(&lab.core).iter().all(|f| read_udp(f).is_none()), "not by way of the core");
-        // A port that nobody has there is the router's business, as any other address.
+        // An unmapped port is routed to the core like any other address.
         lab.client.send(&from_client(&udp((ADDRESS, 4000), (PUBLIC, 4999), 4, 40))).unwrap();
-        let (got, _) = receive(&lab.core, "to nobody", |f| read_udp(f).is_some()).await;
+        let (got, _) = receive(&lab.core, "to an unmapped port", |f| read_udp(f).is_some()).await;
         assert_eq!(read_udp(&got).unwrap().1, (PUBLIC, 4999));
     });
 }
 
-/// RFC 4787 REQ-12; RFC 5508 REQ-3 to REQ-5: errors find whom they are about, with what they hold as it was sent.
+/// RFC 4787 REQ-12; RFC 5508 REQ-3 to REQ-5: ICMP errors reach the right host, with the quoted packet translated back.
 #[test]
-fn icmp_errors_are_translated_with_what_they_hold() {
-    run_unruled_both_ways("errors", Setup::default(), async |lab: &mut Lab| {
+fn icmp_errors_are_translated_with_their_quoted_packet() {
+    run_nft_optional_both_paths("errors", Setup::default(), async |lab: &mut Lab| {
         open(lab).await;
         lab.put(subscriber()).await;
         let outside = public_source_to(lab, (4000, 5000), 1).await;
@@ -112,9 +112,9 @@ fn icmp_errors_are_translated_with_what_they_hold() {
         assert_eq!((address(&ip[12..]), address(&ip[16..])), (router, ADDRESS));
         let quoted = &ip[28..];
         assert_eq!((address(&quoted[12..]), port(&quoted[20..])), (ADDRESS, 4000));
-        assert!(is_whole(ip) && checksum(&quoted[..20]) == 0);
+        assert!(has_valid_checksums(ip) && checksum(&quoted[..20]) == 0);
 
-        // The subscriber has closed its socket, and says so about what came from outside.
+        // The subscriber has closed its socket and sends port unreachable.
         let received = udp((SERVER, 5000), (ADDRESS, 4000), 2, 40);
         let error = icmp_error(ADDRESS, SERVER, (3, 3), &received);
         lab.client.send(&from_client(&error)).unwrap();
@@ -124,9 +124,9 @@ fn icmp_errors_are_translated_with_what_they_hold() {
         assert_eq!((address(&ip[12..]), address(&ip[16..])), (PUBLIC, SERVER));
         let quoted = &ip[28..];
         assert_eq!((address(&quoted[16..]), port(&quoted[22..])), outside);
-        assert!(is_whole(ip) && checksum(&quoted[..20]) == 0);
+        assert!(has_valid_checksums(ip) && checksum(&quoted[..20]) == 0);
 
-        // Errors about nothing make no entry and get nowhere.
+        // An error that matches no mapping is dropped and creates none.
         let before = lab.dropped("no_mapping");
         let about = udp((PUBLIC, 2100), (SERVER, 5000), 1, 40);
         lab.core.send(&from_router(&icmp_error(router, PUBLIC, (3, 3), &about))).unwrap();
@@ -134,10 +134,10 @@ fn icmp_errors_are_translated_with_what_they_hold() {
     });
 }
 
-/// The node reports a packet that PPPoE cannot carry to who sent it, who knows the outside end only: path MTU discovery.
+/// Path MTU discovery: the ICMP error for a packet too large for PPPoE quotes the outside endpoint.
 #[test]
 fn a_sender_outside_learns_that_its_packets_are_too_large() {
-    run_unruled_both_ways("pmtu", Setup::default(), async |lab: &mut Lab| {
+    run_nft_optional_both_paths("pmtu", Setup::default(), async |lab: &mut Lab| {
         open(lab).await;
         lab.put(subscriber()).await;
         let outside = public_source_to(lab, (4000, 5000), 1).await;
@@ -148,14 +148,14 @@ fn a_sender_outside_learns_that_its_packets_are_too_large() {
         assert_eq!((address(&ip[16..]), port(&ip[26..])), (SERVER, 1492));
         let quoted = &ip[28..];
         assert_eq!((address(&quoted[16..]), port(&quoted[22..])), outside);
-        assert!(is_whole(ip) && checksum(&quoted[..20]) == 0);
+        assert!(has_valid_checksums(ip) && checksum(&quoted[..20]) == 0);
     });
 }
 
-/// RFC 5508 REQ-1: pings get answers, whoever else uses their identifier.
+/// RFC 5508 REQ-1: ICMP echo is translated by its identifier.
 #[test]
 fn pings_get_their_answers() {
-    run_unruled_both_ways("ping", Setup::default(), async |lab: &mut Lab| {
+    run_nft_optional_both_paths("ping", Setup::default(), async |lab: &mut Lab| {
         open(lab).await;
         lab.put(subscriber()).await;
         lab.client.send(&from_client(&ping(ADDRESS, SERVER))).unwrap();
@@ -163,21 +163,21 @@ fn pings_get_their_answers() {
         let (got, _) = receive(&lab.core, "the request", is_icmp).await;
         let mut message = got[34..46].to_vec();
         assert_eq!(address(&got[26..]), PUBLIC);
-        assert!(is_whole(&got[14..]));
+        assert!(has_valid_checksums(&got[14..]));
         message[..4].copy_from_slice(&[0; 4]);
         let sum = checksum(&message);
         message[2..4].copy_from_slice(&sum.to_be_bytes());
         lab.core.send(&from_router(&ipv4(ICMP, SERVER, PUBLIC, &message))).unwrap();
         let (got, _) = receive(&lab.client, "the answer", is_data).await;
         assert_eq!(port(&got[PPPOE + 24..]), 1, "its identifier");
-        assert!(is_whole(&got[PPPOE..]));
+        assert!(has_valid_checksums(&got[PPPOE..]));
     });
 }
 
-/// The two pieces of a datagram, the later one without ports.
-fn pieces(packet: &[u8]) -> [Vec<u8>; 2] {
+/// Splits a datagram into two fragments; the second has no ports.
+fn fragments(packet: &[u8]) -> [Vec<u8>; 2] {
     const FIRST: usize = 48;
-    let piece = |range: std::ops::Range<usize>, more: u8, offset: u8| {
+    let fragment = |range: std::ops::Range<usize>, more: u8, offset: u8| {
         let mut ip = packet[..20].to_vec();
         ip.extend(&packet[20 + range.start..20 + range.end]);
         let len = u16::try_from(ip.len()).unwrap();
@@ -189,57 +189,57 @@ fn pieces(packet: &[u8]) -> [Vec<u8>; 2] {
         ip
     };
     let offset = u8::try_from(FIRST / 8).unwrap();
-    [piece(0..FIRST, 0x20, 0), piece(FIRST..packet.len() - 20, 0, offset)]
+    [fragment(0..FIRST, 0x20, 0), fragment(FIRST..packet.len() - 20, 0, offset)]
 }
 
-/// RFC 4787 REQ-14: both ways, in whatever order they come.
+/// RFC 4787 REQ-14: fragments pass in both directions and in any order.
 #[test]
 fn fragments_pass_in_any_order() {
-    run_both_ways("pieces", Setup::default(), async |lab: &mut Lab| {
+    run_both_paths("pieces", Setup::default(), async |lab: &mut Lab| {
         open(lab).await;
         lab.put(subscriber()).await;
         let outside = public_source_to(lab, (4000, 5000), 1).await;
         let is_ip = |f: &[u8]| f[12..14] == [8, 0] && f[23] == 17;
         for order in [[0, 1], [1, 0]] {
-            let sent = pieces(&udp((ADDRESS, 4000), (SERVER, 5000), 7, 100));
+            let sent = fragments(&udp((ADDRESS, 4000), (SERVER, 5000), 7, 100));
             for n in order {
                 lab.client.send(&from_client(&sent[n])).unwrap();
             }
             for _ in order {
-                let (got, _) = receive(&lab.core, "a piece", is_ip).await;
+                let (got, _) = receive(&lab.core, "a fragment", is_ip).await;
                 assert_eq!(address(&got[26..]), PUBLIC);
-                assert!(is_whole(&got[14..]));
+                assert!(has_valid_checksums(&got[14..]));
             }
-            let sent = pieces(&udp((SERVER, 5000), outside, 8, 100));
+            let sent = fragments(&udp((SERVER, 5000), outside, 8, 100));
             for n in order {
                 lab.core.send(&from_router(&sent[n])).unwrap();
             }
-            let mut octets = 0;
-            while octets < 108 {
-                let (got, _) = receive(&lab.client, "a piece inside", is_data).await;
+            let mut bytes = 0;
+            while bytes < 108 {
+                let (got, _) = receive(&lab.client, "a fragment inside", is_data).await;
                 let ip = &got[PPPOE..];
                 assert_eq!(address(&ip[16..]), ADDRESS);
-                assert!(is_whole(ip));
+                assert!(has_valid_checksums(ip));
                 if ip[6] & 0x1f == 0 && ip[7] == 0 {
                     assert_eq!(port(&ip[22..]), 4000);
                 }
-                octets += usize::from(port(&ip[2..])) - 20;
+                bytes += usize::from(port(&ip[2..])) - 20;
             }
         }
     });
 }
 
-/// A subscriber that takes all of its ports harms itself alone, and gets others when some are free again.
+/// A subscriber that exhausts its port block affects only itself.
 #[test]
-fn a_full_block_is_told_and_bounds_one_subscriber() {
-    run_both_ways("full", Setup::default(), async |lab: &mut Lab| {
+fn a_full_block_is_reported_and_limits_only_its_subscriber() {
+    run_both_paths("full", Setup::default(), async |lab: &mut Lab| {
         open(lab).await;
         neighbour(lab).await;
         let mut used = std::collections::BTreeSet::new();
         for n in 0..64 {
             used.insert(public_source_to(lab, (10_000 + n * 64, 5000), n.into()).await.1);
         }
-        assert_eq!(used, (2048..2112).collect(), "every port, though all begin at one place");
+        assert_eq!(used, (2048..2112).collect(), "every port, although all prefer the same one");
         let before = lab.dropped("no_port");
         let one_more = udp((ADDRESS, 30_000), (SERVER, 5000), 1, 40);
         lab.client.send(&from_client(&one_more)).unwrap();
@@ -258,7 +258,7 @@ fn a_full_block_is_told_and_bounds_one_subscriber() {
 /// The gateway stays reachable from inside, and no packet for it is translated.
 #[test]
 fn the_gateway_answers_from_its_own_address() {
-    run_unruled_both_ways("gateway", Setup::default(), async |lab: &mut Lab| {
+    run_nft_optional_both_paths("gateway", Setup::default(), async |lab: &mut Lab| {
         open(lab).await;
         lab.put(subscriber()).await;
         lab.client.send(&from_client(&ping(ADDRESS, GATEWAY))).unwrap();

@@ -1,9 +1,9 @@
-//! Several ways out: the kernel's rules and routes, and that the short way follows them.
+//! Multi-WAN: policy rules and default routes, and their effect on the fast path.
 
 use crate::frame::{read_udp, udp};
 use crate::lab::{
-    ADDRESS, Lab, ROUTER, ROUTER_MAC, SERVER, Setup, ip, receive, run_unruled,
-    run_unruled_both_ways,
+    ADDRESS, Lab, ROUTER, ROUTER_MAC, SERVER, Setup, ip, receive, run_nft_optional,
+    run_nft_optional_both_paths,
 };
 use crate::nat::{from_client, open, subscriber};
 use dataplane::StaticRoutes;
@@ -30,8 +30,8 @@ async fn goes_to(lab: &Lab, router: MacAddr) {
 }
 
 #[test]
-fn a_known_flow_follows_its_rule_and_the_route_of_its_table() {
-    run_unruled_both_ways("uplinks", Setup::default(), async |lab: &mut Lab| {
+fn a_cached_flow_follows_its_policy_rule_and_table() {
+    run_nft_optional_both_paths("uplinks", Setup::default(), async |lab: &mut Lab| {
         let (access, core) = (lab.cfg.access[0].interface.clone(), lab.cfg.core.clone().unwrap());
         open(lab).await;
         lab.put(subscriber()).await;
@@ -69,13 +69,13 @@ fn a_known_flow_follows_its_rule_and_the_route_of_its_table() {
 }
 
 #[test]
-fn rules_are_known_again_and_only_those_about_ports_of_subscribers_shut_the_short_way() {
-    run_unruled("uplink-rules", Setup::default(), async |lab| {
+fn rules_are_idempotent_and_only_port_selectors_disable_the_fast_path() {
+    run_nft_optional("uplink-rules", Setup::default(), async |lab| {
         let access = lab.cfg.access[0].interface.clone();
         open(lab).await;
         lab.put(subscriber()).await;
-        // Every daemon has these, one of which names ICMP.
-        StaticRoutes::open_elsewhere()
+        // Every daemon installs these rules, and one of them matches on ICMP.
+        StaticRoutes::open_intergroup()
             .unwrap()
             .set_rules(std::slice::from_ref(&access))
             .await
@@ -102,7 +102,7 @@ fn rules_are_known_again_and_only_those_about_ports_of_subscribers_shut_the_shor
             table: Some(100),
             ..Rule::default()
         };
-        for (rules, way) in [
+        for (rules, path) in [
             (vec![stays.clone(), probe.clone()], "fast"),
             (vec![stays, probe, web], "stack"),
             (vec![], "fast"),
@@ -110,7 +110,7 @@ fn rules_are_known_again_and_only_those_about_ports_of_subscribers_shut_the_shor
             assert!(kernel.set_rules(&rules).await.unwrap());
             assert!(!UplinkRoutes::open().unwrap().set_rules(&rules).await.unwrap(), "{rules:?}");
             lab.dp().follow_routing_rules().await.unwrap();
-            assert_eq!(lab.dp().forwarding(subscriber().id).unwrap().way, way, "{rules:?}");
+            assert_eq!(lab.dp().forwarding(subscriber().id).unwrap().path, path, "{rules:?}");
         }
         assert_eq!(lab.node_command("ip", "rule"), before);
     });

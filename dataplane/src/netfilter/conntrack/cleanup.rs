@@ -1,9 +1,9 @@
-//! Ends flows that connection tracking knows of the former holders of addresses. Rules let a known flow pass, so that the next holder would
-//! go on with it, whatever is blocked for him.
+//! Deletes conntrack entries when an address changes hands. The firewall accepts established flows, so the next
+//! subscriber on the address could otherwise use them to bypass its rules.
 
 use super::open_socket;
-use super::wire::{self, CTA_ID, CTA_TUPLE_IP, CTA_TUPLE_ORIG, GENERIC_OCTETS, find};
-use crate::session_table::{Placed, Step};
+use super::wire::{self, CTA_ID, CTA_TUPLE_IP, CTA_TUPLE_ORIG, GENERIC_BYTES, find};
+use crate::session_table::{IndexedSession, Step};
 use crate::sys::clock::boottime_now;
 use crate::sys::mutex::lock;
 use crate::sys::netlink::Attributes;
@@ -20,10 +20,10 @@ use tokio::sync::Notify;
 use tokio::task::JoinHandle;
 use tracing::warn;
 
-/// Pause after a look through all flows that failed.
+/// Delay before a failed scan is retried.
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
 
-/// Networks of sessions, those of IPv4 as mapped addresses. They do not overlap.
+/// Non-overlapping session prefixes. IPv4 is stored as IPv4-mapped addresses.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 struct Networks(BTreeSet<Ipv6Net>);
 
@@ -32,92 +32,92 @@ impl Networks {
         self.0.range(..=Ipv6Net::host(address)).next_back().is_some_and(|net| net.contains(address))
     }
 
-    fn add(&mut self, of: &Placed) {
+    fn add(&mut self, of: &IndexedSession) {
         self.0.insert(Ipv6Net::host(of.entry.address.to_ipv6_mapped()));
         self.0.extend(of.entry.networks6.iter());
     }
 }
 
-/// What is over when sessions have changed.
+/// Selects the flows that session changes have made stale.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-struct Over {
-    /// Of these, every flow.
-    left: Networks,
-    /// To these, what others began while nobody was there.
-    taken: Networks,
+struct StaleFlows {
+    /// Released prefixes: all flows from or to them are stale.
+    released: Networks,
+    /// Newly assigned prefixes: inbound flows that began while they were unassigned are stale.
+    assigned: Networks,
 }
 
-impl Over {
+impl StaleFlows {
     fn add(&mut self, step: &Step) {
-        let networks = |placed: &Placed| (placed.entry.address, placed.entry.networks6);
+        let networks = |placed: &IndexedSession| (placed.entry.address, placed.entry.networks6);
         if step.before.as_ref().map(networks) == step.after.as_ref().map(networks) {
             return;
         }
-        step.before.iter().for_each(|before| self.left.add(before));
-        step.after.iter().for_each(|after| self.taken.add(after));
+        step.before.iter().for_each(|before| self.released.add(before));
+        step.after.iter().for_each(|after| self.assigned.add(after));
     }
 
     fn merge(&mut self, other: Self) {
-        self.left.0.extend(other.left.0);
-        self.taken.0.extend(other.taken.0);
+        self.released.0.extend(other.released.0);
+        self.assigned.0.extend(other.assigned.0);
     }
 
     fn is_empty(&self) -> bool {
-        self.left.0.is_empty() && self.taken.0.is_empty()
+        self.released.0.is_empty() && self.assigned.0.is_empty()
     }
 
-    fn has(&self, from: Ipv6Addr, to: Ipv6Addr) -> bool {
-        self.left.contain(from) || self.left.contain(to) || self.taken.contain(to)
+    fn matches(&self, from: Ipv6Addr, to: Ipv6Addr) -> bool {
+        self.released.contain(from) || self.released.contain(to) || self.assigned.contain(to)
     }
 }
 
-/// Ends flows in a task of its own: what changes meanwhile shares the next look through all of them.
+/// Background task that deletes stale flows. Changes that arrive during a scan are batched into the next one.
 #[derive(Debug)]
-pub(crate) struct Former {
-    over: Arc<(Mutex<Over>, Notify)>,
+pub(crate) struct FlowCleaner {
+    stale: Arc<(Mutex<StaleFlows>, Notify)>,
     task: JoinHandle<()>,
 }
 
-impl Drop for Former {
+impl Drop for FlowCleaner {
     fn drop(&mut self) {
         self.task.abort();
     }
 }
 
-impl Former {
+impl FlowCleaner {
     pub(crate) fn open() -> Self {
-        let over = Arc::<(Mutex<Over>, Notify)>::default();
-        Self { task: tokio::spawn(run(Arc::clone(&over))), over }
+        let stale = Arc::<(Mutex<StaleFlows>, Notify)>::default();
+        Self { task: tokio::spawn(run(Arc::clone(&stale))), stale }
     }
 
-    /// Notes what some steps have ended. To be called when the programs know of them.
+    /// Schedules the cleanup for these steps. Call it after the eBPF maps have been updated.
     pub(crate) fn note(&self, steps: &[Step]) {
-        let (over, changed) = &*self.over;
-        let mut over = lock(over);
-        steps.iter().for_each(|step| over.add(step));
+        let (stale, changed) = &*self.stale;
+        let mut stale = lock(stale);
+        steps.iter().for_each(|step| stale.add(step));
         changed.notify_one();
     }
 }
 
-async fn run(all: Arc<(Mutex<Over>, Notify)>) {
-    let (over, changed) = &*all;
+async fn run(all: Arc<(Mutex<StaleFlows>, Notify)>) {
+    let (stale, changed) = &*all;
     loop {
         changed.notified().await;
         let began = boottime_now();
-        let now = std::mem::take(&mut *lock(over));
-        // The last look may have had it.
-        if now.is_empty() {
+        let pending = std::mem::take(&mut *lock(stale));
+        // The previous scan may already have covered this change.
+        if pending.is_empty() {
             continue;
         }
-        let ended = {
-            let now = now.clone();
-            tokio::task::spawn_blocking(move || end(&now)).await
+        let deleted = {
+            let pending = pending.clone();
+            tokio::task::spawn_blocking(move || delete_stale(&pending)).await
         };
-        // When everybody dials at once, others have a processor for as long as this.
+        // Pause as long as the scan took, so that a login storm leaves CPU time for other work.
         let mut pause = boottime_now().since(began);
-        if let Err(error) = ended.unwrap_or_else(|error| Err(io::Error::other(error))) {
-            warn!(%error, "flows of former sessions are not ended yet");
-            lock(over).merge(now);
+        if let Err(error) = deleted.unwrap_or_else(|error| Err(io::Error::other(error))) {
+            warn!(%error, "cannot delete the conntrack entries of ended sessions; retrying");
+            lock(stale).merge(pending);
             pause = RETRY_PAUSE;
             changed.notify_one();
         }
@@ -125,15 +125,15 @@ async fn run(all: Arc<(Mutex<Over>, Notify)>) {
     }
 }
 
-/// Looks through all flows and ends those that are over.
-fn end(over: &Over) -> io::Result<()> {
+/// Scans the conntrack table and deletes the stale flows.
+fn delete_stale(stale: &StaleFlows) -> io::Result<()> {
     let socket = open_socket()?;
-    super::each(
+    super::for_each_flow(
         wire::ALL,
-        |body| deletion(body, over),
+        |body| deletion(body, stale),
         |deletions| {
             if !deletions.is_empty() {
-                // Without an answer: one may have ended by itself.
+                // No acknowledgement is requested: a flow may have expired already.
                 send(socket.as_raw_fd(), &deletions.concat(), MsgFlags::empty())?;
             }
             Ok(ControlFlow::Continue(()))
@@ -141,20 +141,21 @@ fn end(over: &Over) -> io::Result<()> {
     )
 }
 
-/// The message that ends a flow, if it is over.
-fn deletion(body: &[u8], over: &Over) -> Option<Vec<u8>> {
-    let attributes = || Attributes(body.get(GENERIC_OCTETS..).unwrap_or_default());
+/// Returns the delete request for a flow, if it is stale.
+fn deletion(body: &[u8], stale: &StaleFlows) -> Option<Vec<u8>> {
+    let attributes = || Attributes(body.get(GENERIC_BYTES..).unwrap_or_default());
     let (_, tuple, whole) = attributes().find(|(kind, ..)| *kind == CTA_TUPLE_ORIG)?;
-    let mut ends = Attributes(find(tuple, CTA_TUPLE_IP)?).filter_map(|(_, end, _)| address(end));
+    let mut ends =
+        Attributes(find(tuple, CTA_TUPLE_IP)?).filter_map(|(_, value, _)| address(value));
     let (from, to) = (ends.next()?, ends.next()?);
-    // Another flow may have its ends by now, but not its number.
+    // Match on the ID too: a new flow may have reused the tuple.
     let (_, _, id) = attributes().find(|(kind, ..)| *kind == CTA_ID)?;
-    over.has(from, to).then(|| wire::delete(body[0], &[whole, id].concat()))
+    stale.matches(from, to).then(|| wire::delete(body[0], &[whole, id].concat()))
 }
 
-fn address(octets: &[u8]) -> Option<Ipv6Addr> {
-    let ipv4 = <[u8; 4]>::try_from(octets).map(|octets| Ipv4Addr::from(octets).to_ipv6_mapped());
-    ipv4.ok().or_else(|| <[u8; 16]>::try_from(octets).ok().map(Ipv6Addr::from))
+fn address(bytes: &[u8]) -> Option<Ipv6Addr> {
+    let ipv4 = <[u8; 4]>::try_from(bytes).map(|bytes| Ipv4Addr::from(bytes).to_ipv6_mapped());
+    ipv4.ok().or_else(|| <[u8; 16]>::try_from(bytes).ok().map(Ipv6Addr::from))
 }
 
 #[cfg(test)]
@@ -162,16 +163,16 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_flow_is_over_when_its_subscriber_left_or_when_it_began_before_its_subscriber_came() {
+    fn a_flow_is_stale_if_its_subscriber_left_or_it_predates_the_subscriber() {
         let ip = |text: &str| match text.parse().unwrap() {
             std::net::IpAddr::V4(ipv4) => ipv4.to_ipv6_mapped(),
             std::net::IpAddr::V6(ipv6) => ipv6,
         };
         let net = |address, len| Ipv6Net::around(ip(address), len).unwrap();
-        let over = Over {
-            // An address, and a network behind it.
-            left: Networks([net("100.64.0.7", 128), net("198.51.100.0", 120)].into()),
-            taken: Networks([net("2001:db8:7::", 56), net("100.64.0.9", 128)].into()),
+        let stale = StaleFlows {
+            // An address and a network routed to it.
+            released: Networks([net("100.64.0.7", 128), net("198.51.100.0", 120)].into()),
+            assigned: Networks([net("2001:db8:7::", 56), net("100.64.0.9", 128)].into()),
         };
         let rows = [
             ("100.64.0.7", "192.0.2.1", true),
@@ -185,7 +186,7 @@ mod tests {
             ("2001:db8::1", "2001:db8:7:100::1", false),
         ];
         for (from, to, want) in rows {
-            assert_eq!(over.has(ip(from), ip(to)), want, "{from} to {to}");
+            assert_eq!(stale.matches(ip(from), ip(to)), want, "{from} to {to}");
         }
     }
 }

@@ -1,4 +1,4 @@
-//! Flows as an operator sees them.
+//! Conntrack entries decoded for the connection list.
 
 use super::padding;
 use super::wire::{
@@ -18,7 +18,7 @@ const CTA_PROTOINFO_TCP: u16 = 1;
 const CTA_PROTOINFO_TCP_STATE: u16 = 1;
 const CTA_COUNTERS_PACKETS: u16 = 1;
 const CTA_COUNTERS_BYTES: u16 = 2;
-/// `IPS_ASSURED`: both sides have spoken, and the kernel does not drop it early.
+/// `IPS_ASSURED`: traffic was seen in both directions, and the kernel does not evict the entry early.
 const ASSURED: u32 = 1 << 2;
 /// `enum tcp_conntrack`, from 0.
 const TCP_STATES: [&str; 10] = [
@@ -37,36 +37,36 @@ const TCP_STATES: [&str; 10] = [
 /// A flow that the kernel tracks.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Flow {
-    /// The kernel's number of it.
+    /// Conntrack ID.
     pub id: u32,
-    /// Number of the protocol above IP.
+    /// IP protocol number.
     pub protocol: u8,
-    /// Who opened it, with its port or ICMP identifier, as seen before translation.
+    /// Initiator's address and port or ICMP identifier, before NAT.
     pub source: (Option<Ipv4Addr>, u16),
-    /// Whom it asked.
+    /// Destination address and port.
     pub destination: (Option<Ipv4Addr>, u16),
-    /// Where answers go to.
-    pub answers_to: (Option<Ipv4Addr>, u16),
-    /// State of TCP.
+    /// Destination of replies: the source after NAT.
+    pub reply_to: (Option<Ipv4Addr>, u16),
+    /// TCP state.
     pub tcp: Option<&'static str>,
-    /// Whether both sides have spoken.
+    /// Whether traffic was seen in both directions.
     pub assured: bool,
-    /// Packets and octets from the opener, when the kernel counts them.
+    /// Packets and bytes from the initiator, if conntrack accounting is on.
     pub sent: Option<(u64, u64)>,
-    /// Packets and octets to the opener.
+    /// Packets and bytes to the initiator.
     pub received: Option<(u64, u64)>,
-    /// Seconds until it is forgotten, unless more packets come.
+    /// Seconds until the entry expires if it stays idle.
     pub expires_s: u32,
 }
 
 /// Reads flows until the page is full.
 pub(super) fn page(offset: usize, limit: usize) -> io::Result<Vec<Flow>> {
     let (mut seen, mut flows) = (0_usize, Vec::new());
-    super::each(wire::IPV4, flow, |some| {
+    super::for_each_flow(wire::IPV4, flow, |batch| {
         let skipped = offset.saturating_sub(seen);
-        seen += some.len();
+        seen += batch.len();
         let room = limit - flows.len();
-        flows.extend(some.into_iter().skip(skipped).take(room));
+        flows.extend(batch.into_iter().skip(skipped).take(room));
         Ok(if flows.len() == limit { ControlFlow::Break(()) } else { ControlFlow::Continue(()) })
     })?;
     Ok(flows)
@@ -85,9 +85,9 @@ fn flow(body: &[u8]) -> Option<Flow> {
                     (address(find(ip, CTA_IP_V4_DST)?), port(proto, CTA_PROTO_DST_PORT));
             }
             CTA_TUPLE_REPLY => {
-                let answers_to = address(find(find(value, CTA_TUPLE_IP)?, CTA_IP_V4_DST)?);
+                let reply_to = address(find(find(value, CTA_TUPLE_IP)?, CTA_IP_V4_DST)?);
                 let proto = find(value, CTA_TUPLE_PROTO)?;
-                flow.answers_to = (answers_to, port(proto, CTA_PROTO_DST_PORT));
+                flow.reply_to = (reply_to, port(proto, CTA_PROTO_DST_PORT));
             }
             CTA_STATUS => flow.assured = word(value)? & ASSURED != 0,
             CTA_PROTOINFO => flow.tcp = tcp_state(value),
@@ -101,10 +101,10 @@ fn flow(body: &[u8]) -> Option<Flow> {
     (flow.source.0? != padding::ADDRESS).then_some(flow)
 }
 
-/// A port, or the identifier of an echo.
+/// Reads a port, or an ICMP echo identifier.
 fn port(proto: &[u8], kind: u16) -> u16 {
-    let octets = find(proto, kind).or_else(|| find(proto, CTA_PROTO_ICMP_ID));
-    octets.and_then(<[u8]>::first_chunk).map_or(0, |octets| u16::from_be_bytes(*octets))
+    let bytes = find(proto, kind).or_else(|| find(proto, CTA_PROTO_ICMP_ID));
+    bytes.and_then(<[u8]>::first_chunk).map_or(0, |bytes| u16::from_be_bytes(*bytes))
 }
 
 fn tcp_state(info: &[u8]) -> Option<&'static str> {
@@ -141,10 +141,10 @@ mod tests {
     }
 
     #[test]
-    fn a_flow_tells_who_talks_to_whom_and_how_much() {
+    fn a_flow_is_decoded_with_addresses_and_counters() {
         let (inside, outside, server) = ([100, 64, 0, 9], [203, 0, 113, 5], [198, 51, 100, 7]);
-        let count = |packets: u64, octets: u64| {
-            [attribute(1, &packets.to_be_bytes()), attribute(2, &octets.to_be_bytes())].concat()
+        let count = |packets: u64, bytes: u64| {
+            [attribute(1, &packets.to_be_bytes()), attribute(2, &bytes.to_be_bytes())].concat()
         };
         let body = [
             vec![2, 0, 0, 0],
@@ -162,7 +162,7 @@ mod tests {
             protocol: 6,
             source: (Some(inside.into()), 4000),
             destination: (Some(server.into()), 443),
-            answers_to: (Some(outside.into()), 2049),
+            reply_to: (Some(outside.into()), 2049),
             tcp: Some("established"),
             assured: true,
             sent: Some((5, 600)),
@@ -171,7 +171,7 @@ mod tests {
         };
         assert_eq!(flow(&body), Some(want));
         for cut in 0..body.len() {
-            // Any of these may be nothing or less than all; none may panic.
+            // Truncated input may give a partial result or none, but must not panic.
             let _ = flow(&body[..cut]);
         }
         assert_eq!(flow(&[10, 0, 0, 0]), None, "not IPv4");

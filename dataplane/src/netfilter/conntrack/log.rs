@@ -1,7 +1,7 @@
-//! Packets that rules log, as the kernel tells them by the same kind of socket (`linux/netfilter/nfnetlink_log.h`).
+//! NFLOG listener for packets that firewall rules log (`linux/netfilter/nfnetlink_log.h`).
 
 use super::open_socket;
-use super::wire::{self, GENERIC_OCTETS, Message, find};
+use super::wire::{self, GENERIC_BYTES, Message, find};
 use crate::sys::netlink::attribute;
 use crate::sys::syscall;
 use nix::errno::Errno;
@@ -13,9 +13,9 @@ use std::os::fd::{AsRawFd as _, OwnedFd};
 use tokio::io::Interest;
 use tokio::io::unix::AsyncFd;
 
-/// The group that rules log to; away from the low numbers that others pick.
+/// NFLOG group of our rules, chosen to avoid the low numbers that other software uses.
 pub(crate) const GROUP: u16 = 182;
-/// What the prefix of a rule has before its id, and behind it.
+/// Text before and after the rule ID in a log prefix.
 pub(crate) const PREFIX: (&str, &str) = ("tandem ", ": ");
 
 /// `NFNL_SUBSYS_ULOG` and `NFULNL_MSG_CONFIG`, and the attributes of that message.
@@ -24,7 +24,7 @@ const CFG_CMD: u16 = 1;
 const CFG_MODE: u16 = 2;
 const CFG_QTHRESH: u16 = 5;
 const CMD_BIND: u8 = 1;
-/// The first 64 octets of each packet: `NFULNL_COPY_PACKET`.
+/// `NFULNL_COPY_PACKET` with a copy range of 64 bytes.
 const MODE: [u8; 6] = [0, 0, 0, 64, 2, 0];
 /// Attributes of a packet.
 const INDEV: u16 = 4;
@@ -35,32 +35,32 @@ const UDP: u8 = 17;
 
 /// A packet that a rule has logged.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Seen {
-    /// Id of the rule.
+pub struct LoggedPacket {
+    /// Rule ID.
     pub rule: String,
-    /// Where it came in.
+    /// Ingress interface.
     pub interface: String,
-    /// What IP says comes next.
+    /// IP protocol or next header.
     pub protocol: u8,
-    /// Its sender; the port is 0 where the packet shows none.
+    /// Source; the port is 0 if the packet has none.
     pub source: SocketAddr,
-    /// Whom it is for.
+    /// Destination.
     pub destination: SocketAddr,
 }
 
-/// Protocol and both ends of an IP packet.
-fn ends(packet: &[u8]) -> Option<(u8, SocketAddr, SocketAddr)> {
+/// Returns the protocol, source and destination of an IP packet.
+fn endpoints(packet: &[u8]) -> Option<(u8, SocketAddr, SocketAddr)> {
     fn address<const N: usize>(packet: &[u8], at: usize) -> Option<IpAddr>
     where
         IpAddr: From<[u8; N]>,
     {
-        packet.get(at..)?.first_chunk::<N>().map(|octets| IpAddr::from(*octets))
+        packet.get(at..)?.first_chunk::<N>().map(|bytes| IpAddr::from(*bytes))
     }
     let first = *packet.first()?;
     let (source, destination, protocol, upper) = if first >> 4 == 4 {
         let (source, destination) = (address::<4>(packet, 12)?, address::<4>(packet, 16)?);
-        let is_first_part = packet[6] & 0x1f == 0 && packet[7] == 0;
-        let upper = packet.get(usize::from(first & 0x0f) * 4..).filter(|_| is_first_part);
+        let is_first_fragment = packet[6] & 0x1f == 0 && packet[7] == 0;
+        let upper = packet.get(usize::from(first & 0x0f) * 4..).filter(|_| is_first_fragment);
         (source, destination, packet[9], upper)
     } else {
         (address::<16>(packet, 8)?, address::<16>(packet, 24)?, packet[6], packet.get(40..))
@@ -71,42 +71,42 @@ fn ends(packet: &[u8]) -> Option<(u8, SocketAddr, SocketAddr)> {
     Some((protocol, end(source, [a, b]), end(destination, [c, d])))
 }
 
-fn parse(body: &[u8]) -> Option<Seen> {
-    let attributes = body.get(GENERIC_OCTETS..)?;
+fn parse(body: &[u8]) -> Option<LoggedPacket> {
+    let attributes = body.get(GENERIC_BYTES..)?;
     let prefix = str::from_utf8(find(attributes, PREFIX_TEXT)?).ok()?.trim_end_matches('\0');
     let rule = prefix.strip_prefix(PREFIX.0)?.strip_suffix(PREFIX.1)?.to_owned();
     let index = find(attributes, INDEV).and_then(<[u8]>::first_chunk);
     let name = index.and_then(|index| if_indextoname(u32::from_be_bytes(*index)).ok());
     let interface = name.map(|name| name.to_string_lossy().into_owned()).unwrap_or_default();
-    let (protocol, source, destination) = ends(find(attributes, PAYLOAD)?)?;
-    Some(Seen { rule, interface, protocol, source, destination })
+    let (protocol, source, destination) = endpoints(find(attributes, PAYLOAD)?)?;
+    Some(LoggedPacket { rule, interface, protocol, source, destination })
 }
 
-/// Listens to the rules of this network namespace.
+/// Receives the packets that firewall rules log in this network namespace.
 pub struct PacketLog(AsyncFd<OwnedFd>);
 
 impl PacketLog {
-    /// Asks for each packet at once.
+    /// Binds to the NFLOG group and requests each packet without batching.
     ///
     /// # Errors
-    /// What the system says.
+    /// If the socket cannot be opened or configured.
     pub fn open() -> io::Result<Self> {
         let socket = open_socket()?;
-        let wishes = [
+        let settings = [
             attribute(CFG_CMD, &[CMD_BIND]),
             attribute(CFG_MODE, &MODE),
             attribute(CFG_QTHRESH, &1_u32.to_be_bytes()),
         ];
-        let request = wire::about(CONFIG, GROUP, &wishes.concat());
+        let request = wire::for_resource(CONFIG, GROUP, &settings.concat());
         send(socket.as_raw_fd(), &request, MsgFlags::empty())?;
         Ok(Self(syscall::register(socket)?))
     }
 
-    /// Waits for the next ones. Those that come faster than they are read are left out.
+    /// Waits for the next logged packets. Packets are lost if they arrive faster than they are read.
     ///
     /// # Errors
-    /// That the kernel has no such log, or another program has the group.
-    pub async fn next(&self) -> io::Result<Vec<Seen>> {
+    /// If the kernel lacks NFLOG, or another program has bound the group.
+    pub async fn next(&self) -> io::Result<Vec<LoggedPacket>> {
         let mut buffer = vec![0; 8 << 10];
         let read = |socket: &OwnedFd| match recv(
             socket.as_raw_fd(),
@@ -119,8 +119,8 @@ impl PacketLog {
         let len = self.0.async_io(Interest::READABLE, read).await?;
         let (mut all, mut errno) = (Vec::new(), 0);
         wire::read_as(&buffer[..len], parse, |_, message| match message {
-            Message::Entry(seen) => all.push(seen),
-            Message::Answer(number) => errno = number,
+            Message::Entry(packet) => all.push(packet),
+            Message::Status(number) => errno = number,
             Message::Other | Message::Done => {}
         })
         .map_err(io::Error::other)?;
@@ -133,17 +133,17 @@ mod tests {
     use super::*;
 
     #[test]
-    fn ports_are_those_of_a_first_part_of_tcp_or_udp_and_short_packets_are_none() {
+    fn ports_come_from_first_fragments_only_and_short_packets_are_rejected() {
         let mut v4 = vec![0x45, 0, 0, 28, 0, 0, 0x40, 0, 64, UDP, 0, 0, 192, 0, 2, 1, 192, 0, 2, 2];
         v4.extend([0x9c, 0x40, 0, 53]);
         let mut v6 = vec![0; 44];
         (v6[0], v6[6], v6[23], v6[39], v6[43]) = (0x60, TCP, 1, 2, 25);
-        let shown = |packet: &[u8]| ends(packet).map(|(_, from, to)| format!("{from} {to}"));
+        let shown = |packet: &[u8]| endpoints(packet).map(|(_, from, to)| format!("{from} {to}"));
         assert_eq!(shown(&v4).unwrap(), "192.0.2.1:40000 192.0.2.2:53");
         assert_eq!(shown(&v6).unwrap(), "[::1]:0 [::2]:25");
         v4[7] = 185;
         assert_eq!(shown(&v4).unwrap(), "192.0.2.1:0 192.0.2.2:0");
-        assert!((0..20).all(|len| ends(&v4[..len]).is_none()));
-        assert!((0..40).all(|len| ends(&v6[..len]).is_none()));
+        assert!((0..20).all(|len| endpoints(&v4[..len]).is_none()));
+        assert!((0..40).all(|len| endpoints(&v6[..len]).is_none()));
     }
 }

@@ -1,10 +1,10 @@
-//! The messages of ctnetlink (`linux/netfilter/nfnetlink_conntrack.h`) that listing and ending flows need.
+//! Codec for the ctnetlink messages (`linux/netfilter/nfnetlink_conntrack.h`) that list, add and delete flows.
 
 pub(super) use crate::sys::netlink::find;
 use crate::sys::netlink::{Attributes, aligned, attribute};
 use std::net::Ipv4Addr;
 
-/// `NFNL_SUBSYS_CTNETLINK` in the high octet, the operation in the low one.
+/// `NFNL_SUBSYS_CTNETLINK` in the high byte, the operation in the low one.
 const CT_NEW: u16 = 1 << 8;
 const CT_GET: u16 = 1 << 8 | 1;
 const CT_DELETE: u16 = 1 << 8 | 2;
@@ -32,56 +32,56 @@ pub(super) const CTA_PROTO_SRC_PORT: u16 = 2;
 pub(super) const CTA_PROTO_DST_PORT: u16 = 3;
 pub(super) const CTA_PROTO_ICMP_ID: u16 = 4;
 
-/// Octets of `nlmsghdr` and of `nfgenmsg`.
-const HEADER_OCTETS: usize = 16;
-pub(super) const GENERIC_OCTETS: usize = 4;
+/// Sizes of `nlmsghdr` and `nfgenmsg`.
+const HEADER_BYTES: usize = 16;
+pub(super) const GENERIC_BYTES: usize = 4;
 /// `AF_UNSPEC` and `AF_INET`.
 pub(super) const ALL: u8 = 0;
 pub(super) const IPV4: u8 = 2;
 const UDP: u8 = 17;
 
-/// One message of an answer.
+/// One message of a reply.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Message<T> {
     /// A flow.
     Entry(T),
-    /// A flow of no interest: not IPv4, or without what makes it one.
+    /// A flow that the parser skipped: not IPv4, or incomplete.
     Other,
-    /// The list is complete.
+    /// End of the dump.
     Done,
-    /// The answer to a deletion, or to a list that cannot be had: 0, or an error number of the system.
-    Answer(i32),
+    /// `NLMSG_ERROR`: 0 as an acknowledgement, otherwise an errno.
+    Status(i32),
 }
 
-/// The octets do not form messages.
+/// The buffer does not hold valid netlink messages.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("a ctnetlink message is cut short at octet {0}")]
+#[error("a ctnetlink message is truncated at byte {0}")]
 pub(crate) struct Malformed(usize);
 
-/// Asks for all flows of a family.
+/// Builds a dump request for an address family.
 pub(super) fn list(sequence: u32, family: u8) -> Vec<u8> {
-    message(CT_GET, NLM_F_REQUEST | NLM_F_DUMP, sequence, (family, &[]))
+    message(CT_GET, NLM_F_REQUEST | NLM_F_DUMP, sequence, family, &[])
 }
 
-/// Asks for the end of the flow that is listed with these attributes.
+/// Builds a request to delete the flow with these attributes.
 pub(super) fn delete(family: u8, attributes: &[u8]) -> Vec<u8> {
-    message(CT_DELETE, NLM_F_REQUEST, 0, (family, attributes))
+    message(CT_DELETE, NLM_F_REQUEST, 0, family, attributes)
 }
 
-/// Asks for the end of all flows whose mark is `mark` below `mask`.
+/// Builds a request to delete all flows whose mark equals `mark` under `mask`.
 pub(crate) fn delete_marked(sequence: u32, mark: u32, mask: u32) -> Vec<u8> {
     let mark = attribute(CTA_MARK, &mark.to_be_bytes());
-    let by = [mark, attribute(CTA_MARK_MASK, &mask.to_be_bytes())].concat();
-    message(CT_DELETE, NLM_F_REQUEST | NLM_F_ACK, sequence, (IPV4, &by))
+    let filter = [mark, attribute(CTA_MARK_MASK, &mask.to_be_bytes())].concat();
+    message(CT_DELETE, NLM_F_REQUEST | NLM_F_ACK, sequence, IPV4, &filter)
 }
 
-/// Asks for a new flow of UDP between two ports of one address. It ends by itself after that many seconds.
+/// Builds a request to add a UDP flow between two ports of one address, which expires after `timeout_s`.
 pub(crate) fn insert(
     sequence: u32,
     address: Ipv4Addr,
     ports: (u16, u16),
     mark: u32,
-    for_s: u32,
+    timeout_s: u32,
 ) -> Vec<u8> {
     let tuple = |kind, (source, destination): (u16, u16)| {
         let address = address.octets();
@@ -100,21 +100,21 @@ pub(crate) fn insert(
     let flow = [
         tuple(CTA_TUPLE_ORIG, ports),
         tuple(CTA_TUPLE_REPLY, (ports.1, ports.0)),
-        attribute(CTA_TIMEOUT, &for_s.to_be_bytes()),
+        attribute(CTA_TIMEOUT, &timeout_s.to_be_bytes()),
         attribute(CTA_MARK, &mark.to_be_bytes()),
     ];
-    message(CT_NEW, NLM_F_REQUEST | NLM_F_CREATE, sequence, (IPV4, &flow.concat()))
+    message(CT_NEW, NLM_F_REQUEST | NLM_F_CREATE, sequence, IPV4, &flow.concat())
 }
 
-/// A request about the resource of this number, such as a group of logged packets.
-pub(super) fn about(kind: u16, resource: u16, attributes: &[u8]) -> Vec<u8> {
-    let mut m = message(kind, NLM_F_REQUEST, 0, (ALL, attributes));
-    m[HEADER_OCTETS + 2..][..2].copy_from_slice(&resource.to_be_bytes());
+/// Builds a request for a numbered resource, such as an NFLOG group.
+pub(super) fn for_resource(kind: u16, resource: u16, attributes: &[u8]) -> Vec<u8> {
+    let mut m = message(kind, NLM_F_REQUEST, 0, ALL, attributes);
+    m[HEADER_BYTES + 2..][..2].copy_from_slice(&resource.to_be_bytes());
     m
 }
 
-fn message(kind: u16, flags: u16, sequence: u32, (family, attributes): (u8, &[u8])) -> Vec<u8> {
-    let len = HEADER_OCTETS + GENERIC_OCTETS + attributes.len();
+fn message(kind: u16, flags: u16, sequence: u32, family: u8, attributes: &[u8]) -> Vec<u8> {
+    let len = HEADER_BYTES + GENERIC_BYTES + attributes.len();
     let mut m = Vec::with_capacity(len);
     m.extend(u32::try_from(len).unwrap_or(u32::MAX).to_ne_bytes());
     m.extend(kind.to_ne_bytes());
@@ -126,45 +126,45 @@ fn message(kind: u16, flags: u16, sequence: u32, (family, attributes): (u8, &[u8
     m
 }
 
-/// Reads what one `recv` gave: for each message, the number of its request and its content. `parse` makes something of a flow's
-/// attributes.
+/// Decodes one received datagram and calls `on_message` with the sequence number and content of every message. `parse`
+/// decodes the attributes of a flow.
 pub(super) fn read_as<T>(
-    mut octets: &[u8],
+    mut bytes: &[u8],
     parse: impl Fn(&[u8]) -> Option<T>,
-    mut each: impl FnMut(u32, Message<T>),
+    mut on_message: impl FnMut(u32, Message<T>),
 ) -> Result<(), Malformed> {
-    let total = octets.len();
-    while !octets.is_empty() {
-        let malformed = Malformed(total - octets.len());
-        let header = octets.first_chunk::<HEADER_OCTETS>().ok_or(malformed)?;
+    let total = bytes.len();
+    while !bytes.is_empty() {
+        let malformed = Malformed(total - bytes.len());
+        let header = bytes.first_chunk::<HEADER_BYTES>().ok_or(malformed)?;
         let len = usize::try_from(word(&header[..4]).ok_or(malformed)?).unwrap_or(usize::MAX);
-        let body = octets.get(HEADER_OCTETS..len).ok_or(malformed)?;
+        let body = bytes.get(HEADER_BYTES..len).ok_or(malformed)?;
         let kind = u16::from_ne_bytes([header[4], header[5]]);
         let message = match kind {
             NLMSG_DONE => Message::Done,
             NLMSG_ERROR => {
-                Message::Answer(word(body).ok_or(malformed)?.cast_signed().saturating_neg())
+                Message::Status(word(body).ok_or(malformed)?.cast_signed().saturating_neg())
             }
             _ => parse(body).map_or(Message::Other, Message::Entry),
         };
-        each(word(&header[8..]).ok_or(malformed)?, message);
-        octets = octets.get(aligned(len)..).unwrap_or_default();
+        on_message(word(&header[8..]).ok_or(malformed)?, message);
+        bytes = bytes.get(aligned(len)..).unwrap_or_default();
     }
     Ok(())
 }
 
 /// The attributes of an IPv4 flow.
 pub(super) fn attributes(body: &[u8]) -> Option<Attributes<'_>> {
-    let attributes = body.get(GENERIC_OCTETS..)?;
+    let attributes = body.get(GENERIC_BYTES..)?;
     (*body.first()? == IPV4).then_some(Attributes(attributes))
 }
 
-pub(super) fn address(octets: &[u8]) -> Option<Ipv4Addr> {
-    Some(Ipv4Addr::from(*octets.first_chunk::<4>()?))
+pub(super) fn address(bytes: &[u8]) -> Option<Ipv4Addr> {
+    Some(Ipv4Addr::from(*bytes.first_chunk::<4>()?))
 }
 
-fn word(octets: &[u8]) -> Option<u32> {
-    Some(u32::from_ne_bytes(*octets.first_chunk()?))
+fn word(bytes: &[u8]) -> Option<u32> {
+    Some(u32::from_ne_bytes(*bytes.first_chunk()?))
 }
 
 #[cfg(test)]
@@ -173,17 +173,17 @@ mod tests {
 
     type Read = (u32, Message<Vec<u8>>);
 
-    fn read_all(octets: &[u8]) -> Result<Vec<Read>, Malformed> {
+    fn read_all(bytes: &[u8]) -> Result<Vec<Read>, Malformed> {
         let mut all = Vec::new();
-        read_as(octets, |body| Some(body.to_vec()), |sequence, m| all.push((sequence, m)))?;
+        read_as(bytes, |body| Some(body.to_vec()), |sequence, m| all.push((sequence, m)))?;
         Ok(all)
     }
 
     #[test]
-    fn an_inserted_flow_reads_as_one() {
+    fn an_insert_request_decodes_as_a_flow() {
         let address = Ipv4Addr::new(192, 0, 0, 8);
-        let octets = insert(7, address, (5, 9), 0xc000_0001, 30);
-        let all = read_all(&octets).unwrap();
+        let bytes = insert(7, address, (5, 9), 0xc000_0001, 30);
+        let all = read_all(&bytes).unwrap();
         let [(7, Message::Entry(body))] = &all[..] else { panic!("{all:?}") };
         let tuple = |kind| {
             let (_, tuple, _) = attributes(body).unwrap().find(|(k, ..)| *k == kind).unwrap();
@@ -196,16 +196,16 @@ mod tests {
     }
 
     #[test]
-    fn an_answer_carries_its_request_and_error() {
-        let mut refused = message(NLMSG_ERROR, 0, 9, (IPV4, &[]));
+    fn a_reply_carries_its_sequence_number_and_errno() {
+        let mut refused = message(NLMSG_ERROR, 0, 9, IPV4, &[]);
         refused[16..20].copy_from_slice(&(-2_i32).to_ne_bytes());
-        assert_eq!(read_all(&refused).unwrap(), [(9, Message::Answer(2))]);
-        let done = message(NLMSG_DONE, 0, 7, (IPV4, &[]));
+        assert_eq!(read_all(&refused).unwrap(), [(9, Message::Status(2))]);
+        let done = message(NLMSG_DONE, 0, 7, IPV4, &[]);
         assert_eq!(read_all(&done).unwrap(), [(7, Message::Done)]);
     }
 
     #[test]
-    fn octets_cut_anywhere_are_refused() {
+    fn truncated_messages_are_rejected() {
         let whole = insert(7, Ipv4Addr::LOCALHOST, (5, 9), 1, 30);
         for cut in 1..whole.len() {
             assert!(read_all(&whole[..cut]).is_err(), "cut at {cut}");

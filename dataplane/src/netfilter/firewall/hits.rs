@@ -1,28 +1,28 @@
-//! How many packets each rule has decided.
+//! Hit counters of firewall and NAT rules.
 
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
-/// What a rule has matched since the kernel was told it last. Of a flow that passes it sees the first packet.
+/// Traffic that a rule has matched since it was last loaded. Of an accepted flow only the first packet counts.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Hits {
     /// Packets.
     pub packets: u64,
-    /// Their octets.
+    /// Bytes.
     pub octets: u64,
 }
 
-/// Those of filter rules and of translations, by their ids.
+/// Hit counters by rule ID.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RuleHits {
     /// Filter rules.
     pub filter: BTreeMap<String, Hits>,
-    /// Translations.
+    /// NAT rules.
     pub nat: BTreeMap<String, Hits>,
 }
 
 impl RuleHits {
-    /// Reads the table as nftables lists it. A rule may have several lines.
+    /// Parses the output of `nft list table`, summing the lines of each rule.
     pub(crate) fn read(listed: &str) -> Self {
         let (mut all, mut is_nat) = (Self::default(), false);
         for line in listed.lines().map(str::trim) {
@@ -50,7 +50,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn lines_of_a_rule_count_together_and_a_translation_of_its_name_apart() {
+    fn lines_of_a_rule_are_summed_and_nat_rules_are_counted_separately() {
         let hits = RuleHits::read(
             "table inet t {\n\tchain forward-a {\n\
              \t\tct state established,related accept\n\

@@ -1,12 +1,13 @@
-//! The operators' rules as one nftables table, whole or as what changes of it, each in one transaction.
+//! The firewall's nftables table, and scripts that load it whole or update it, each in one transaction.
 //!
-//! Rules stand in chains of some dozen, to which the chain of their hook jumps: a change sends those of one or two chains, however
-//! many there are. Where such a chain ends depends on its last rule alone, so no change moves what stands elsewhere.
+//! Rules are split into chains of a few dozen, which the base chain jumps to, so an edit rewrites only one or two
+//! chains however many rules there are. A chain boundary depends only on the ID of the rule before it, so an edit does
+//! not shift other boundaries.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
 
-/// Rules of one chain on average, and with a thousand rules the jumps in that of their hook.
+/// Average rules per chain. With a thousand rules, the base chain has about as many jumps.
 const RULES_PER_CHAIN: u64 = 32;
 
 /// The lines of one rule.
@@ -16,66 +17,66 @@ pub(super) struct Rule {
     pub(super) lines: Vec<String>,
 }
 
-/// What a packet meets at one hook.
+/// The rules of one netfilter hook.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Hook {
-    /// Name of its chain.
+    /// Name of the base chain.
     pub(super) name: &'static str,
-    /// What nftables calls it.
-    pub(super) place: &'static str,
-    /// What stands first.
+    /// Chain type, hook and priority in nftables syntax.
+    pub(super) spec: &'static str,
+    /// Built-in lines that precede the rules.
     pub(super) fixed: Vec<String>,
     pub(super) rules: Vec<Rule>,
 }
 
-/// A chain as it is written.
+/// An nftables chain.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 struct Chain {
-    /// Where packets come in from outside the table.
+    /// Type, hook and priority, if this is a base chain.
     hook: Option<&'static str>,
     lines: Vec<String>,
 }
 
-/// All that stands in the table, by name.
+/// The sets and chains of the table.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Table {
     /// Definitions of named sets.
     sets: String,
     chains: BTreeMap<String, Chain>,
-    /// Whether the table is there: it is, while no rule is in force, for those that come.
+    /// Whether the table exists. It does even while all rules are outside their schedules.
     exists: bool,
 }
 
-/// What makes one table of another.
+/// An incremental update from one table to another.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(crate) struct TableChange {
     /// The transaction.
     pub(crate) script: String,
-    /// Chains that are others afterwards.
+    /// Chains that the update adds or rewrites.
     pub(crate) written: Vec<String>,
-    /// Chains that are gone afterwards.
+    /// Chains that the update deletes.
     pub(crate) removed: Vec<String>,
 }
 
-/// Whether a chain ends with this rule: one in [`RULES_PER_CHAIN`] does, by the hash of its name.
+/// Whether a chain ends after this rule. True for one in [`RULES_PER_CHAIN`], by a hash of the ID.
 fn ends_chain(id: &str) -> bool {
-    let hash = id.bytes().fold(0_u64, |hash, octet| {
+    let hash = id.bytes().fold(0_u64, |hash, byte| {
         // 2^64 divided by the golden ratio. The upper half is mixed best.
-        let hash = (hash ^ u64::from(octet)).wrapping_mul(0x9e37_79b9_7f4a_7c15);
+        let hash = (hash ^ u64::from(byte)).wrapping_mul(0x9e37_79b9_7f4a_7c15);
         hash ^ hash >> 32
     });
     hash.is_multiple_of(RULES_PER_CHAIN)
 }
 
 impl Table {
-    /// An empty one with these sets.
+    /// Creates a table with these sets and no chains.
     pub(super) fn new(sets: String) -> Self {
         Self { sets, chains: BTreeMap::new(), exists: true }
     }
 
-    /// Adds the chains of a hook. The last rules stand in that of the hook itself: a few rules have no other.
+    /// Adds the chains of a hook. Rules after the last boundary stay in the base chain, so a short list needs no other.
     pub(super) fn add(&mut self, hook: Hook) {
-        let Hook { name, place, fixed: mut lines, rules } = hook;
+        let Hook { name, spec, fixed: mut lines, rules } = hook;
         let mut open = Vec::new();
         for rule in rules.into_iter().filter(|rule| !rule.lines.is_empty()) {
             open.extend(rule.lines);
@@ -86,16 +87,16 @@ impl Table {
             }
         }
         lines.append(&mut open);
-        self.chains.insert(name.to_owned(), Chain { hook: Some(place), lines });
+        self.chains.insert(name.to_owned(), Chain { hook: Some(spec), lines });
     }
 
-    /// Whether the kernel has such a table at all.
+    /// Whether the table should exist in the kernel.
     pub(crate) fn exists(&self) -> bool {
         self.exists
     }
 
-    /// The script that makes the table anew, or removes it.
-    pub(crate) fn whole(&self, table: &str) -> String {
+    /// Returns the script that recreates or deletes the table.
+    pub(crate) fn full_script(&self, table: &str) -> String {
         let mut s = format!("add table inet {table}\ndelete table inet {table}\n");
         if !self.exists {
             return s;
@@ -116,9 +117,9 @@ impl Table {
         s
     }
 
-    /// What makes the table another one; `None` when it is to be written whole.
-    pub(crate) fn towards(&self, new: &Self, table: &str) -> Option<TableChange> {
-        // Chains name sets, which cannot go before them.
+    /// Returns the update from this table to `new`, or `None` if a full reload is needed.
+    pub(crate) fn diff_to(&self, new: &Self, table: &str) -> Option<TableChange> {
+        // Sets cannot be replaced while chains refer to them.
         if !self.exists || !new.exists || self.sets != new.sets {
             return None;
         }
@@ -138,7 +139,7 @@ impl Table {
                 None => writeln!(s, "add chain inet {table} {name}"),
             };
         }
-        // Nothing jumps to a chain that goes once the others are written.
+        // Rewrite first, so that nothing jumps to the chains deleted below.
         for (name, chain) in &written {
             for line in &chain.lines {
                 let _ = writeln!(s, "add rule inet {table} {name} {line}");

@@ -127,7 +127,7 @@ fn a_rule_becomes_as_many_lines_as_nftables_needs() {
         ("a port of other nodes", on(Interface::Port(PortId(9)), Direction::Any), &[]),
         ("pass", rule(Verdict::Pass, any()), &["forward counter accept"]),
         (
-            "tell the sender",
+            "reject",
             rule(Verdict::Reject, any()),
             &[
                 "forward meta l4proto tcp counter reject with tcp reset",
@@ -135,7 +135,7 @@ fn a_rule_becomes_as_many_lines_as_nftables_needs() {
             ],
         ),
         (
-            "tell the sender of UDP",
+            "reject UDP",
             rule(Verdict::Reject, Traffic { protocol: Protocol::Udp, ..any() }),
             &["forward meta l4proto udp counter reject with icmpx admin-prohibited"],
         ),
@@ -157,17 +157,17 @@ fn a_rule_becomes_as_many_lines_as_nftables_needs() {
 }
 
 #[test]
-fn a_rule_counts_while_its_schedule_does_and_is_always_checked() {
+fn a_scheduled_rule_applies_during_its_schedule_and_is_always_validated() {
     let minute = |n: u64| UnixMs(n * 60_000);
     let schedule = Schedule { days: [true; 7], ranges: vec![(60, 120)] };
     let rule = FilterRule { schedule: Some(schedule), ..rule(Verdict::Drop, Traffic::default()) };
     let firewall = Firewall { rules: vec![rule], ..Firewall::default() };
     for (at, want) in [(59, false), (60, true), (119, true), (120, false)] {
-        let script = table(&firewall, &site(), Some(minute(at))).whole("t");
+        let script = table(&firewall, &site(), Some(minute(at))).full_script("t");
         assert_eq!(script.contains("drop"), want, "minute {at}");
-        assert!(script.contains("table inet t {"), "flows are known before it begins");
+        assert!(script.contains("table inet t {"), "flows are tracked before the schedule starts");
     }
-    assert!(table(&firewall, &site(), None).whole("t").contains("drop"));
+    assert!(table(&firewall, &site(), None).full_script("t").contains("drop"));
 }
 
 fn nat(id: &str, translation: Translation, traffic: Traffic) -> NatRule {
@@ -231,10 +231,10 @@ fn whole() -> Firewall {
     }
 }
 
-/// The whole table, so that a change of any line shows in a review. `UPDATE_GOLDEN=1` writes it.
+/// Golden file test, so that any change to the table shows up in review. `UPDATE_GOLDEN=1` rewrites the file.
 #[test]
-fn the_whole_table_is_as_it_was_reviewed() {
-    let script = table(&whole(), &site(), Some(UnixMs(0))).whole("tandem_bng1_firewall");
+fn the_whole_table_matches_the_golden_file() {
+    let script = table(&whole(), &site(), Some(UnixMs(0))).full_script("tandem_bng1_firewall");
     if std::env::var_os("UPDATE_GOLDEN").is_some() {
         let path = concat!(env!("CARGO_MANIFEST_DIR"), "/src/netfilter/firewall/whole.nft");
         std::fs::write(path, &script).unwrap();
@@ -246,12 +246,12 @@ fn the_whole_table_is_as_it_was_reviewed() {
 #[test]
 fn without_rules_there_is_no_table() {
     let unused = Firewall { sets: sets(), log_blocked: true, ..Firewall::default() };
-    let script = table(&unused, &site(), None).whole("t");
+    let script = table(&unused, &site(), None).full_script("t");
     assert_eq!(script, "add table inet t\ndelete table inet t\n");
 }
 
 #[test]
-fn a_node_without_ports_shows_what_the_others_have() {
+fn a_node_without_ports_renders_placeholder_interfaces() {
     let text = firewall_text(&whole(), &site().cluster, UnixMs(0));
     assert!(text.nat.iter().any(|line| line.starts_with("prerouting iifname \"core\" ip daddr")));
     assert!(

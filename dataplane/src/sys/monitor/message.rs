@@ -1,5 +1,5 @@
-//! The messages of rtnetlink (`linux/rtnetlink.h`) and nftables (`linux/netfilter/nf_tables.h`) that tell of changes, as far as it matters
-//! whose they are.
+//! Minimal decoder for rtnetlink (`linux/rtnetlink.h`) and nftables (`linux/netfilter/nf_tables.h`) notifications: the
+//! changed object and the requester.
 
 use crate::sys::netlink::{aligned, find};
 use crate::sys::syscall::CbpfInsn;
@@ -16,25 +16,26 @@ const DELQDISC: u16 = 37;
 const DELTCLASS: u16 = 41;
 const DELTFILTER: u16 = 45;
 
-const HEADER_OCTETS: usize = 16;
-/// Octets of `nfgenmsg`.
-const GENERIC_OCTETS: usize = 4;
-/// `NFNL_SUBSYS_NFTABLES` in the high octet, `NFT_MSG_NEWGEN` in the low one.
+const HEADER_BYTES: usize = 16;
+/// Bytes of `nfgenmsg`.
+const GENERIC_BYTES: usize = 4;
+/// `NFNL_SUBSYS_NFTABLES` in the high byte, `NFT_MSG_NEWGEN` in the low one.
 const NEWGEN: u16 = 10 << 8 | 15;
-/// The table in every message of nftables but the last.
+/// Attribute with the table name, present in every nftables message except `NEWGEN`.
 const TABLE: u16 = 1;
 const GEN_PROC_NAME: u16 = 3;
 
-const LOAD_OCTET: u16 = 0x30;
+const LOAD_BYTE: u16 = 0x30;
 const JUMP_IF_EQUAL: u16 = 0x15;
 const RETURN: u16 = 0x06;
-/// Where the type of a message has its low octet, and a route its protocol.
+/// Offsets of the low byte of the message type and of a route's protocol.
 const TYPE_AT: u32 = if cfg!(target_endian = "little") { 4 } else { 5 };
 const PROTOCOL_AT: u32 = 21;
 
-/// Lets removals through, of routes those with our marks alone: routing daemons change theirs by the thousand.
+/// Socket filter that passes deletions only. Routes must also have one of our protocol numbers, since routing daemons
+/// change thousands of theirs.
 pub(super) const FILTER: &[CbpfInsn] = &[
-    (LOAD_OCTET, 0, 0, TYPE_AT),
+    (LOAD_BYTE, 0, 0, TYPE_AT),
     (JUMP_IF_EQUAL, 6, 0, DELROUTE as u32),
     (JUMP_IF_EQUAL, 11, 0, DELADDR as u32),
     (JUMP_IF_EQUAL, 10, 0, DELRULE as u32),
@@ -42,8 +43,8 @@ pub(super) const FILTER: &[CbpfInsn] = &[
     (JUMP_IF_EQUAL, 8, 0, DELTCLASS as u32),
     (JUMP_IF_EQUAL, 7, 0, DELTFILTER as u32),
     (RETURN, 0, 0, 0),
-    (LOAD_OCTET, 0, 0, PROTOCOL_AT),
-    (JUMP_IF_EQUAL, 4, 0, 2), // the kernel's, as routes to single subscribers have it
+    (LOAD_BYTE, 0, 0, PROTOCOL_AT),
+    (JUMP_IF_EQUAL, 4, 0, 2), // RTPROT_KERNEL, used by subscriber host routes
     (JUMP_IF_EQUAL, 3, 0, 182),
     (JUMP_IF_EQUAL, 2, 0, 183),
     (JUMP_IF_EQUAL, 1, 0, 184),
@@ -52,31 +53,31 @@ pub(super) const FILTER: &[CbpfInsn] = &[
     (RETURN, 0, 0, 0),
 ];
 
-/// What a message is about.
+/// The object that a notification refers to.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Subject {
-    /// A route, a rule or an address went.
+    /// A route, policy rule or address was deleted.
     Route,
-    /// A queue, class or filter of the interface with this number went.
+    /// A qdisc, class or filter was deleted on this ifindex.
     Queue(u32),
-    /// Something in a table of nftables changed.
+    /// This nftables table changed.
     Table(String),
-    /// A transaction of nftables is complete.
+    /// An nftables transaction ended.
     End,
 }
 
 /// One change.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Change {
-    /// Number of the socket that asked for it; 0 for the kernel.
+    /// Netlink port ID of the requester; 0 for the kernel.
     pub(super) port: u32,
     pub(super) subject: Subject,
-    /// Name of the program, where the kernel tells it.
+    /// Process name, if the kernel reports it.
     pub(super) by: Option<String>,
 }
 
-/// Reads what the filter has let through.
-pub(super) fn routing(octets: &[u8]) -> Vec<Change> {
+/// Decodes rtnetlink messages that passed [`FILTER`].
+pub(super) fn routing(bytes: &[u8]) -> Vec<Change> {
     let change = |(kind, port, body): (u16, u32, &[u8])| {
         let subject = match kind {
             DELADDR | DELROUTE | DELRULE => Subject::Route,
@@ -86,15 +87,15 @@ pub(super) fn routing(octets: &[u8]) -> Vec<Change> {
         };
         Some(Change { port, subject, by: None })
     };
-    Messages(octets).filter_map(change).collect()
+    Messages(bytes).filter_map(change).collect()
 }
 
 /// Reads messages of nftables.
-pub(super) fn nftables(octets: &[u8]) -> Vec<Change> {
+pub(super) fn nftables(bytes: &[u8]) -> Vec<Change> {
     let change = |(kind, port, body): (u16, u32, &[u8])| {
         let text = |wanted| {
-            let value = find(body.get(GENERIC_OCTETS..)?, wanted)?;
-            let text = value.split(|octet| *octet == 0).next()?;
+            let value = find(body.get(GENERIC_BYTES..)?, wanted)?;
+            let text = value.split(|byte| *byte == 0).next()?;
             Some(String::from_utf8_lossy(text).into_owned())
         };
         if kind == NEWGEN {
@@ -102,26 +103,26 @@ pub(super) fn nftables(octets: &[u8]) -> Vec<Change> {
         }
         Some(Change { port, subject: Subject::Table(text(TABLE)?), by: None })
     };
-    Messages(octets).filter_map(change).collect()
+    Messages(bytes).filter_map(change).collect()
 }
 
-/// Type, port and body of each message; ends at the first broken one.
+/// Iterator over the type, port ID and body of each message. Stops at the first malformed one.
 struct Messages<'a>(&'a [u8]);
 
 impl<'a> Iterator for Messages<'a> {
     type Item = (u16, u32, &'a [u8]);
 
     fn next(&mut self) -> Option<Self::Item> {
-        let header = self.0.first_chunk::<HEADER_OCTETS>()?;
+        let header = self.0.first_chunk::<HEADER_BYTES>()?;
         let len = usize::try_from(word(header)?).ok()?;
-        let body = self.0.get(HEADER_OCTETS..len)?;
+        let body = self.0.get(HEADER_BYTES..len)?;
         self.0 = self.0.get(aligned(len)..).unwrap_or_default();
         Some((u16::from_ne_bytes([header[4], header[5]]), word(&header[12..])?, body))
     }
 }
 
-fn word(octets: &[u8]) -> Option<u32> {
-    Some(u32::from_ne_bytes(*octets.first_chunk()?))
+fn word(bytes: &[u8]) -> Option<u32> {
+    Some(u32::from_ne_bytes(*bytes.first_chunk()?))
 }
 
 #[cfg(test)]
@@ -129,20 +130,20 @@ mod tests {
     use super::*;
 
     fn message(kind: u16, port: u32, body: &[u8]) -> Vec<u8> {
-        let len = u32::try_from(HEADER_OCTETS + body.len()).unwrap();
+        let len = u32::try_from(HEADER_BYTES + body.len()).unwrap();
         let head = [&len.to_ne_bytes()[..], &kind.to_ne_bytes(), &[0; 6], &port.to_ne_bytes()];
         [&head.concat(), body].concat()
     }
 
     fn named(kind: u16, name: &[u8]) -> Vec<u8> {
         let len = u16::try_from(4 + name.len()).unwrap();
-        let mut octets = [&len.to_ne_bytes()[..], &kind.to_ne_bytes(), name].concat();
-        octets.resize(octets.len().next_multiple_of(4), 0);
-        octets
+        let mut bytes = [&len.to_ne_bytes()[..], &kind.to_ne_bytes(), name].concat();
+        bytes.resize(bytes.len().next_multiple_of(4), 0);
+        bytes
     }
 
     #[test]
-    fn a_transaction_of_nftables_names_its_tables_and_its_program() {
+    fn an_nftables_transaction_reports_its_tables_and_process() {
         let flushed = [&[1, 0, 0, 0][..], &named(TABLE, b"tandem_x\0")].concat();
         let end = [&[0; 4][..], &named(1, &[0; 4]), &named(GEN_PROC_NAME, b"nft\0")].concat();
         let all = [message(10 << 8 | 2, 77, &flushed), message(NEWGEN, 77, &end)].concat();
@@ -159,7 +160,7 @@ mod tests {
     }
 
     #[test]
-    fn a_queue_is_one_of_its_interface_and_a_route_one_of_anybody() {
+    fn qdisc_and_route_deletions_are_decoded() {
         let queue = [&[0; 4][..], &9_u32.to_ne_bytes(), &[0; 12]].concat();
         let all = [message(DELQDISC, 5, &queue), message(DELROUTE, 6, &[0; 12])].concat();
         let found: Vec<_> = routing(&all).into_iter().map(|c| (c.port, c.subject)).collect();

@@ -1,14 +1,14 @@
-//! Hearing the VRRP adverts of others on the core network.
+//! Listener for VRRP advertisements of other routers on the core network.
 
 use super::{CbpfInsn, JEQ, LDB_ABS, LDH_ABS, Outgoing, PacketSocket, RET, Received, WHOLE};
 use socket2::{Domain, InterfaceIndexOrAddress, Socket, Type};
 use std::io;
 use std::net::Ipv4Addr;
 
-/// Where IPv4 adverts go. RFC 9568 §5.1.1.2.
+/// The IPv4 VRRP multicast group. RFC 9568 §5.1.1.2.
 const GROUP: Ipv4Addr = Ipv4Addr::new(224, 0, 0, 18);
 
-/// Passes VRRP over IPv4, of untagged frames.
+/// Passes untagged VRRP over IPv4.
 const FILTER: [CbpfInsn; 6] = [
     (LDH_ABS, 0, 0, 12),
     (JEQ, 0, 2, 0x0800),
@@ -18,21 +18,21 @@ const FILTER: [CbpfInsn; 6] = [
     (RET, 0, 0, WHOLE),
 ];
 
-/// Takes part in the multicast group of VRRP on one interface, and sends nothing to it.
+/// Receive-only member of the VRRP multicast group on one interface.
 #[derive(Debug)]
-pub struct Adverts {
+pub struct VrrpListener {
     frames: PacketSocket,
-    /// Cards and switches pass the group on only to those who have joined it.
+    /// Holds the membership, without which NICs and switches filter the group.
     _joined: Socket,
     interface: String,
     index: u32,
 }
 
-impl Adverts {
+impl VrrpListener {
     /// Joins the group.
     ///
     /// # Errors
-    /// When the interface does not exist, or the process lacks `CAP_NET_RAW`.
+    /// If the interface does not exist, or the process lacks `CAP_NET_RAW`.
     pub fn open(interface: &str) -> io::Result<Self> {
         let index = nix::net::if_::if_nametoindex(interface)?;
         let joined = Socket::new(Domain::IPV4, Type::DGRAM, None)?;
@@ -49,9 +49,9 @@ impl Adverts {
         self.frames.recv(buf).await
     }
 
-    /// Whether the interface is still the one that was opened: one that was made anew has another number.
+    /// Whether the interface still has the ifindex it had when opened. False once it is deleted or recreated.
     #[must_use]
-    pub fn is_there(&self) -> bool {
+    pub fn is_current(&self) -> bool {
         nix::net::if_::if_nametoindex(self.interface.as_str())
             .is_ok_and(|index| index == self.index)
     }

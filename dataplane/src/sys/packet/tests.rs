@@ -3,8 +3,8 @@ use super::*;
 /// Runs a filter over a frame as the kernel would; `None` when it reads past the end.
 fn run(program: &[CbpfInsn], frame: &[u8]) -> Option<u32> {
     let (mut a, mut x, mut pc) = (0_u32, 0_u32, 0_usize);
-    let octet = |at: u32| frame.get(at as usize).map(|&b| u32::from(b));
-    let half = |at: u32| Some(octet(at)? << 8 | octet(at + 1)?);
+    let byte = |at: u32| frame.get(at as usize).map(|&b| u32::from(b));
+    let half = |at: u32| Some(byte(at)? << 8 | byte(at + 1)?);
     loop {
         let (code, jt, jf, k) = program[pc];
         pc += 1;
@@ -13,8 +13,8 @@ fn run(program: &[CbpfInsn], frame: &[u8]) -> Option<u32> {
             LDX_IMM => x = k,
             LDH_ABS => a = half(k)?,
             LDH_IND => a = half(x + k)?,
-            LDB_ABS => a = octet(k)?,
-            LDB_IND => a = octet(x + k)?,
+            LDB_ABS => a = byte(k)?,
+            LDB_IND => a = byte(x + k)?,
             ALU_AND => a &= k,
             ALU_LSH => a <<= k,
             ALU_ADD_X => a += x,
@@ -54,7 +54,7 @@ fn udp(dst_port: u16, fragment: u16, options: usize) -> Vec<u8> {
     p
 }
 
-/// An IPv6 packet to an address that begins like this.
+/// An IPv6 packet whose destination starts with the 16 bits `to`.
 fn ipv6(to: u16, next_header: u8, payload: &[u8]) -> Vec<u8> {
     let mut p = vec![0; 40];
     p[0] = 0x60;
@@ -64,7 +64,7 @@ fn ipv6(to: u16, next_header: u8, payload: &[u8]) -> Vec<u8> {
     p
 }
 
-/// The same in a PPPoE session.
+/// Wraps an IPv6 packet in a PPPoE session header.
 fn in_pppoe(packet: &[u8]) -> Vec<u8> {
     [&[0x11, 0, 0, 7, 0, 60, 0x00, 0x57], packet].concat()
 }
@@ -124,7 +124,7 @@ fn the_access_filter_passes_pppoe_and_control_frames_and_nothing_else() {
 }
 
 #[test]
-fn the_core_filter_passes_questions_only() {
+fn the_core_filter_passes_only_arp_and_solicitations() {
     let rows = [
         ("arp", 0x0806, vec![0; 28], true),
         ("solicitation", 0x86dd, ipv6(0xff02, 58, &[135, 0, 0, 0]), true),
@@ -139,8 +139,8 @@ fn the_core_filter_passes_questions_only() {
 }
 
 #[test]
-fn the_stripped_tag_returns_to_its_place() {
-    // As received: addresses, a gap of four octets, EtherType and payload.
+fn the_stripped_vlan_tag_is_reinserted() {
+    // As received: addresses, a gap of four bytes, EtherType and payload.
     let mut buf = [0_u8; 32];
     buf[..12].copy_from_slice(&[1, 1, 1, 1, 1, 1, 2, 2, 2, 2, 2, 2]);
     buf[16..20].copy_from_slice(&[0x88, 0x63, 0xaa, 0xbb]);

@@ -1,7 +1,9 @@
-use crate::frame::{Wrap, arp_request, read_udp, source_mac, udp, udp6};
+//! Fencing: a node with a shut fence neither forwards nor replies.
+
+use crate::frame::{Encap, arp_request, read_udp, source_mac, udp, udp6};
 use crate::lab::{
     ADDRESS, CLIENT_MAC, CORE_ADDRESS, GATEWAY, GROUP, Lab, NODE_ADDRESS, ROUTER_MAC, SERVER,
-    Setup, VMAC, drain, drain_udp, receive, run_unruled, session, vlans,
+    Setup, VMAC, drain, drain_udp, receive, run_nft_optional, session, vlans,
 };
 use dataplane::{PacketSocket, boottime_now};
 use model::{MacAddr, Tick};
@@ -13,26 +15,26 @@ use std::time::Duration;
 
 const PADI: [u8; 10] = [0x11, 0x09, 0, 0, 0, 4, 0x01, 0x01, 0, 0];
 const ECHO_REQUEST: [u8; 16] = [0x11, 0, 0, 7, 0, 10, 0xc0, 0x21, 9, 1, 0, 8, 0, 0, 0, 0];
-/// As of a packet from session 1 of the first group: sign `01`, slot 0, index 1.
+/// Mark of a packet from session 1 of the first group: signature `01`, slot 0, index 1.
 const SUBSCRIBER_MARK: u32 = 0x4000_0001;
 const LEASE: Duration = Duration::from_millis(150);
-/// Many more frames than the daemon may hear of in some seconds, `UNKNOWN_PER_S` of `bpf/policy.h`.
+/// Far more frames than `UNKNOWN_PER_S` in `bpf/policy.h` allows in a few seconds.
 const FLOOD: u32 = 3000;
 
 fn up(marker: u32) -> Vec<u8> {
-    Wrap::pppoe(7).data(VMAC, CLIENT_MAC, &udp((ADDRESS, 4000), (SERVER, 53), marker, 30))
+    Encap::pppoe(7).data(VMAC, CLIENT_MAC, &udp((ADDRESS, 4000), (SERVER, 53), marker, 30))
 }
 
 fn down(marker: u32) -> Vec<u8> {
-    Wrap::PLAIN.data(VMAC, ROUTER_MAC, &udp((SERVER, 53), (ADDRESS, 4000), marker, 30))
+    Encap::PLAIN.data(VMAC, ROUTER_MAC, &udp((SERVER, 53), (ADDRESS, 4000), marker, 30))
 }
 
 /// The control frames of a subscriber.
 fn control_frames() -> Vec<Vec<u8>> {
-    let tagged = Wrap { vlans: vlans(100, 200), outer_tpid: 0x88a8, ..Wrap::PLAIN };
+    let tagged = Encap { vlans: vlans(100, 200), outer_tpid: 0x88a8, ..Encap::PLAIN };
     let dhcp = udp((Ipv4Addr::UNSPECIFIED, 68), (Ipv4Addr::BROADCAST, 67), 1, 240);
     vec![
-        Wrap::PLAIN.frame(MacAddr::BROADCAST, CLIENT_MAC, 0x8863, &PADI),
+        Encap::PLAIN.frame(MacAddr::BROADCAST, CLIENT_MAC, 0x8863, &PADI),
         tagged.frame(MacAddr::BROADCAST, CLIENT_MAC, 0x8863, &PADI),
         tagged.frame(VMAC, CLIENT_MAC, 0x8864, &ECHO_REQUEST),
         tagged.frame(MacAddr::BROADCAST, CLIENT_MAC, 0x0800, &dhcp),
@@ -42,8 +44,8 @@ fn control_frames() -> Vec<Vec<u8>> {
 
 #[test]
 fn a_fence_that_runs_out_stops_everything_without_the_daemon() {
-    run_unruled("lapse", Setup::default(), async |lab: &mut Lab| {
-        lab.put(session(Wrap::pppoe(7))).await;
+    run_nft_optional("lapse", Setup::default(), async |lab: &mut Lab| {
+        lab.put(session(Encap::pppoe(7))).await;
         lab.core.stamp().unwrap();
         lab.client.stamp().unwrap();
         let until = boottime_now() + LEASE;
@@ -70,14 +72,14 @@ fn a_fence_that_runs_out_stops_everything_without_the_daemon() {
                 }
             }
         }
-        for (way, seen) in [("up", seen_up), ("down", seen_down)] {
-            assert!(seen.len() > 20, "{way}: only {} packets passed", seen.len());
+        for (direction, seen) in [("up", seen_up), ("down", seen_down)] {
+            assert!(seen.len() > 20, "{direction}: only {} packets passed", seen.len());
             let last = *seen.last().unwrap();
             // A packet that was checked in time may arrive a moment later.
             let late = last.since(until);
-            assert!(late < Duration::from_millis(5), "{way}: {late:?} after the deadline");
+            assert!(late < Duration::from_millis(5), "{direction}: {late:?} after the deadline");
             let early = until.since(last);
-            assert!(early < Duration::from_millis(50), "{way}: stopped {early:?} too early");
+            assert!(early < Duration::from_millis(50), "{direction}: stopped {early:?} too early");
         }
         assert!(lab.dropped("fence_shut") > 40);
     });
@@ -85,15 +87,15 @@ fn a_fence_that_runs_out_stops_everything_without_the_daemon() {
 
 #[test]
 fn a_late_frame_of_the_daemon_does_not_leave() {
-    run_unruled("late", Setup::default(), async |lab: &mut Lab| {
+    run_nft_optional("late", Setup::default(), async |lab: &mut Lab| {
         let access = PacketSocket::open_access("acc0").unwrap();
         let core = PacketSocket::open_core("core0").unwrap();
-        let tagged = Wrap { vlans: vlans(100, 200), outer_tpid: 0x88a8, ..Wrap::PLAIN };
+        let tagged = Encap { vlans: vlans(100, 200), outer_tpid: 0x88a8, ..Encap::PLAIN };
         let offer = udp((GATEWAY, 67), (ADDRESS, 68), 1, 240);
         let frames = [
-            (&access, &lab.client, Wrap::PLAIN.frame(CLIENT_MAC, VMAC, 0x8863, &PADI)),
+            (&access, &lab.client, Encap::PLAIN.frame(CLIENT_MAC, VMAC, 0x8863, &PADI)),
             (&access, &lab.client, tagged.frame(CLIENT_MAC, VMAC, 0x8864, &ECHO_REQUEST)),
-            (&access, &lab.client, Wrap::PLAIN.frame(CLIENT_MAC, VMAC, 0x0800, &offer)),
+            (&access, &lab.client, Encap::PLAIN.frame(CLIENT_MAC, VMAC, 0x0800, &offer)),
             (&access, &lab.client, arp_request(VMAC, GATEWAY, GATEWAY)),
             (&core, &lab.core, arp_request(VMAC, CORE_ADDRESS, CORE_ADDRESS)),
         ];
@@ -105,7 +107,7 @@ fn a_late_frame_of_the_daemon_does_not_leave() {
         lab.dp().shut_fence(GROUP).unwrap();
         for (socket, _, frame) in &frames {
             let before = lab.dropped("fence_shut");
-            // The kernel tells the sender of a dropped frame nothing, or ENOBUFS: both are Ok here.
+            // The send of a dropped frame succeeds or fails with ENOBUFS; both are Ok here.
             socket.send(frame).unwrap();
             lab.wait_dropped("fence_shut", before, 1).await;
         }
@@ -119,8 +121,8 @@ fn a_late_frame_of_the_daemon_does_not_leave() {
 
 #[test]
 fn control_frames_reach_the_daemon_only_while_the_fence_is_open() {
-    run_unruled("control", Setup::default(), async |lab: &mut Lab| {
-        lab.put(session(Wrap::pppoe(7))).await;
+    run_nft_optional("control", Setup::default(), async |lab: &mut Lab| {
+        lab.put(session(Encap::pppoe(7))).await;
         let access = PacketSocket::open_access("acc0").unwrap();
         for (i, frame) in (1..).zip(control_frames()) {
             lab.client.send(&frame).unwrap();
@@ -129,7 +131,7 @@ fn control_frames_reach_the_daemon_only_while_the_fence_is_open() {
         assert_eq!(drain(&access), Vec::<Vec<u8>>::new());
         lab.open_fence();
         for frame in control_frames() {
-            // Data that must not reach the daemon goes ahead of it.
+            // Send a data packet first; it must not reach the daemon.
             lab.client.send(&up(1)).unwrap();
             lab.client.send(&frame).unwrap();
             let (got, _) = receive(&access, "control frame", |_| true).await;
@@ -138,8 +140,8 @@ fn control_frames_reach_the_daemon_only_while_the_fence_is_open() {
     });
 }
 
-/// Keeps this thread on one processor, since each has a budget of its own.
-fn stay_on_one_processor() {
+/// Pins this thread to one CPU, since the report budget is per CPU.
+fn pin_to_one_cpu() {
     let this = Pid::from_raw(0);
     let allowed = sched_getaffinity(this).unwrap();
     let first = (0..CpuSet::count()).find(|n| allowed.is_set(*n).unwrap()).unwrap();
@@ -149,22 +151,22 @@ fn stay_on_one_processor() {
 }
 
 #[test]
-fn the_daemon_hears_of_pppoe_sessions_that_are_no_more_and_a_flood_of_them_is_bounded() {
-    run_unruled("no-more", Setup::default(), async |lab: &mut Lab| {
-        stay_on_one_processor();
+fn unknown_pppoe_sessions_reach_the_daemon_at_a_bounded_rate() {
+    run_nft_optional("no-more", Setup::default(), async |lab: &mut Lab| {
+        pin_to_one_cpu();
         let access = PacketSocket::open_access("acc0").unwrap();
         let host = |n| Ipv6Addr::new(0x2001, 0xdb8, n, 0, 0, 0, 0, 1);
-        let tagged = Wrap { vlans: vlans(100, 200), outer_tpid: 0x88a8, ..Wrap::pppoe(7) };
+        let tagged = Encap { vlans: vlans(100, 200), outer_tpid: 0x88a8, ..Encap::pppoe(7) };
         let ipv6 = tagged.data(VMAC, CLIENT_MAC, &udp6((host(1), 1), (host(2), 53), 1, 20));
         lab.client.send(&up(1)).unwrap();
         lab.client.send(&ipv6).unwrap();
         lab.wait_dropped("no_session", 0, 2).await;
-        assert_eq!(drain(&access), Vec::<Vec<u8>>::new(), "a standby tells nobody anything");
+        assert_eq!(drain(&access), Vec::<Vec<u8>>::new(), "a standby reports nothing");
 
         lab.open_fence();
-        // That of another concentrator goes ahead of them.
+        // A frame for another access concentrator goes first and must not arrive.
         let foreign = udp((ADDRESS, 4000), (SERVER, 53), 1, 30);
-        lab.client.send(&Wrap::pppoe(7).data(ROUTER_MAC, CLIENT_MAC, &foreign)).unwrap();
+        lab.client.send(&Encap::pppoe(7).data(ROUTER_MAC, CLIENT_MAC, &foreign)).unwrap();
         for frame in [up(2), ipv6] {
             lab.client.send(&frame).unwrap();
             let (got, _) = receive(&access, "frame of an unknown session", |_| true).await;
@@ -176,8 +178,8 @@ fn the_daemon_hears_of_pppoe_sessions_that_are_no_more_and_a_flood_of_them_is_bo
             lab.client.send_async(&up(marker)).await.unwrap();
         }
         lab.wait_dropped("no_session", before, u64::from(FLOOD)).await;
-        let heard = drain(&access).len();
-        assert!((1..1500).contains(&heard), "{heard} of {FLOOD} reached the daemon");
+        let received = drain(&access).len();
+        assert!((1..1500).contains(&received), "{received} of {FLOOD} reached the daemon");
         assert_eq!(drain_udp(&lab.core), [], "the kernel itself routes none");
         assert_eq!(drain(&lab.client), Vec::<Vec<u8>>::new(), "nor does it answer");
     });
@@ -185,7 +187,7 @@ fn the_daemon_hears_of_pppoe_sessions_that_are_no_more_and_a_flood_of_them_is_bo
 
 #[test]
 fn the_kernel_itself_answers_nothing_for_the_group() {
-    run_unruled("kernel", Setup::default(), async |lab: &mut Lab| {
+    run_nft_optional("kernel", Setup::default(), async |lab: &mut Lab| {
         for open in [false, true] {
             if open {
                 lab.open_fence();
@@ -195,11 +197,11 @@ fn the_kernel_itself_answers_nothing_for_the_group() {
             }
             // As DHCP this passes to the packet socket unchecked; the kernel must not route it.
             let detour = udp((ADDRESS, 68), (SERVER, 67), 1, 30);
-            lab.client.send(&Wrap::PLAIN.data(lab.access_mac(), CLIENT_MAC, &detour)).unwrap();
+            lab.client.send(&Encap::PLAIN.data(lab.access_mac(), CLIENT_MAC, &detour)).unwrap();
             let router = Ipv4Addr::new(192, 0, 2, 254);
             lab.core.send(&arp_request(ROUTER_MAC, router, CORE_ADDRESS)).unwrap();
             lab.core.send(&arp_request(ROUTER_MAC, router, GATEWAY)).unwrap();
-            // The node's own address is answered, after whatever the others would have caused.
+            // Only the node's own address gets a reply. Replies to the earlier requests would have arrived first.
             lab.core.send(&arp_request(ROUTER_MAC, router, NODE_ADDRESS)).unwrap();
             let (got, _) = receive(&lab.core, "an ARP reply", |f| {
                 assert_eq!(read_udp(f), None, "routed past the session check");
@@ -214,12 +216,12 @@ fn the_kernel_itself_answers_nothing_for_the_group() {
 
 #[test]
 fn nothing_but_the_virtual_mac_and_sessions_leaves_an_access_port() {
-    run_unruled("foreign", Setup::default(), async |lab: &mut Lab| {
+    run_nft_optional("foreign", Setup::default(), async |lab: &mut Lab| {
         lab.open_fence();
         let any = PacketSocket::open_access("acc0").unwrap();
         let other = MacAddr([2, 0, 0, 0, 0, 0x77]);
         let before = lab.dropped("foreign_frame");
-        any.send(&Wrap::PLAIN.frame(MacAddr::BROADCAST, other, 0x8863, &PADI)).unwrap();
+        any.send(&Encap::PLAIN.frame(MacAddr::BROADCAST, other, 0x8863, &PADI)).unwrap();
         lab.wait_dropped("foreign_frame", before, 1).await;
         let before = lab.dropped("no_session");
         lab.core.send(&down(1)).unwrap();
@@ -229,9 +231,9 @@ fn nothing_but_the_virtual_mac_and_sessions_leaves_an_access_port() {
 }
 
 #[test]
-fn each_of_the_four_gates_is_shut_by_itself() {
-    run_unruled("gates", Setup::default(), async |lab: &mut Lab| {
-        let entry = session(Wrap::pppoe(7));
+fn each_of_the_four_hooks_checks_the_fence() {
+    run_nft_optional("gates", Setup::default(), async |lab: &mut Lab| {
+        let entry = session(Encap::pppoe(7));
         lab.put(entry).await;
         let shut = async |what: &str, send: &dyn Fn()| {
             let before = lab.dropped("fence_shut");
@@ -240,15 +242,15 @@ fn each_of_the_four_gates_is_shut_by_itself() {
                 .await;
         };
         shut("access, in", &|| lab.client.send(&up(1)).unwrap()).await;
-        // The gate at the core would drop it too, but after it was counted.
+        // The core egress check would also drop it, but only after it was counted.
         assert_eq!(lab.dp().counters(entry.id).unwrap().packets_up, 0);
 
-        // To nobody: past the gate, it would be dropped for want of a session.
-        let nobody = udp((SERVER, 53), (Ipv4Addr::new(100, 64, 9, 9), 4000), 1, 30);
-        let frame = Wrap::PLAIN.data(VMAC, ROUTER_MAC, &nobody);
+        // An unassigned address: past the fence check, it would be dropped as `no_session`.
+        let unassigned = udp((SERVER, 53), (Ipv4Addr::new(100, 64, 9, 9), 4000), 1, 30);
+        let frame = Encap::PLAIN.data(VMAC, ROUTER_MAC, &unassigned);
         shut("core, in", &|| lab.core.send(&frame).unwrap()).await;
 
-        // From this host, so past the gates for what comes in.
+        // Locally generated packets bypass the ingress checks.
         let socket = std::net::UdpSocket::bind("0.0.0.0:0").unwrap();
         let send = |to| drop(socket.send_to(&[0; 30], (to, 9)));
         shut("access, out", &|| send(ADDRESS)).await;

@@ -1,23 +1,23 @@
-//! A large network's sessions and mappings at once.
+//! Scale test: 60,000 sessions with their NAT mappings.
 
 use crate::frame::{read_udp, udp};
 use crate::lab::{
     ADDRESS, CLIENT_MAC, GROUP, Lab, SERVER, Setup, VMAC, group, receive, run, session,
 };
-use crate::nat::WRAP;
-use dataplane::{Mapping, MappingsAt, SessionEntry};
+use crate::nat::ENCAP;
+use dataplane::{Mapping, MappingCursor, SessionEntry};
 use model::{NatBlock, NatPool, SessionId};
 use std::net::Ipv4Addr;
 
 const SESSIONS: u32 = 60_000;
 const MAPPINGS_EACH: u16 = 10;
 const PORTS: u16 = 1024;
-/// Blocks on one address, above the well-known ports.
+/// Port blocks per public address, above the well-known ports.
 const BLOCKS: u32 = 63;
 const FIRST_PUBLIC: Ipv4Addr = Ipv4Addr::new(203, 0, 100, 0);
 const UDP: u8 = 17;
 
-/// The subscriber with this number; the first one is at the wire.
+/// Returns subscriber `n`. Only the first one sends packets.
 fn subscriber(n: u32) -> SessionEntry {
     let first_port = u16::try_from(1 + n % BLOCKS).unwrap() * PORTS;
     let public = Ipv4Addr::from(u32::from(FIRST_PUBLIC) + n / BLOCKS);
@@ -27,12 +27,12 @@ fn subscriber(n: u32) -> SessionEntry {
         address: Ipv4Addr::from(u32::from(ADDRESS) + n),
         pppoe_sid: Some(u16::try_from(n + 1).unwrap()),
         nat: Some(NatBlock { public, first_port, last_port }),
-        ..session(WRAP)
+        ..session(ENCAP)
     }
 }
 
-/// What another node tells of a flow from one of the first ports of a block, which subscribers keep outside.
-fn told(subscriber: &SessionEntry, at: u16) -> Mapping {
+/// Returns a replicated mapping for port `at` of a block, with the same port inside and outside.
+fn replicated(subscriber: &SessionEntry, at: u16) -> Mapping {
     let block = subscriber.nat.unwrap();
     let session = u32::try_from(subscriber.id.0).unwrap().to_be_bytes();
     let (open, flags) = (1, 0);
@@ -52,7 +52,7 @@ fn told(subscriber: &SessionEntry, at: u16) -> Mapping {
 }
 
 fn count(lab: &Lab) -> usize {
-    let (mut count, mut at) = (0, Some(MappingsAt::default()));
+    let (mut count, mut at) = (0, Some(MappingCursor::default()));
     while let Some(from) = at {
         let (page, next) = lab.dp().mappings(GROUP, from).unwrap();
         (count, at) = (count + page.len(), next);
@@ -61,16 +61,16 @@ fn count(lab: &Lab) -> usize {
 }
 
 async fn source_outside(lab: &Lab, port: u16, marker: u32) -> u16 {
-    let wrap = crate::frame::Wrap { pppoe_sid: Some(1), ..WRAP };
+    let encap = crate::frame::Encap { pppoe_sid: Some(1), ..ENCAP };
     let packet = udp((ADDRESS, port), (SERVER, 9), marker, 20);
-    lab.client.send(&wrap.data(VMAC, CLIENT_MAC, &packet)).unwrap();
+    lab.client.send(&encap.data(VMAC, CLIENT_MAC, &packet)).unwrap();
     let is_it = |f: &[u8]| read_udp(f).is_some_and(|u| u.2 == marker);
     let (got, _) = receive(&lab.core, "packet", is_it).await;
     read_udp(&got).unwrap().0.1
 }
 
 #[test]
-fn sixty_thousand_sessions_bring_and_take_their_mappings() {
+fn mappings_of_sixty_thousand_sessions_are_installed_and_released() {
     run("size", Setup::default(), async |lab: &mut Lab| {
         let last = Ipv4Addr::from(u32::from(FIRST_PUBLIC) + SESSIONS / BLOCKS);
         let public = format!("{FIRST_PUBLIC}-{last}").parse().unwrap();
@@ -80,12 +80,12 @@ fn sixty_thousand_sessions_bring_and_take_their_mappings() {
         let subscribers: Vec<_> = (0..SESSIONS).map(subscriber).collect();
         lab.dp().reconcile(&subscribers).await.unwrap();
         for some in subscribers.chunks(1000) {
-            let all = some.iter().flat_map(|s| (0..MAPPINGS_EACH).map(|at| told(s, at)));
+            let all = some.iter().flat_map(|s| (0..MAPPINGS_EACH).map(|at| replicated(s, at)));
             lab.dp().learn_mappings(&all.collect::<Vec<_>>()).unwrap();
         }
         assert_eq!(count(lab), subscribers.len() * usize::from(MAPPINGS_EACH));
 
-        // What was told holds, and there is room for more.
+        // Replicated mappings work, and there is room for more.
         let first_port = subscribers[0].nat.unwrap().first_port;
         assert_eq!(source_outside(lab, first_port + 3, 1).await, first_port + 3);
         assert!(source_outside(lab, 6000, 2).await >= first_port);
