@@ -1,19 +1,21 @@
-//! The programs against real packets, in network namespaces. Needs root; prints `SKIPPED:` without.
+//! Tests of the eBPF programs with real packets in network namespaces. They need root and print `SKIPPED:` without it.
 
 #![expect(clippy::unwrap_used, reason = "a test; the lint only exempts functions marked as tests")]
 
 mod bonds;
-mod felt;
+mod conntrack_cleanup;
+mod drift_repair;
+mod fencing;
 mod firewall;
-mod former;
+mod flow_cache;
 mod forwarding;
 mod frame;
-mod interface_anew;
+mod interface_recreated;
 mod interfaces;
 mod ipsec;
 mod ipv6;
-mod known;
 mod lab;
+mod loaded_latency;
 mod nat;
 mod networkd;
 mod policy;
@@ -21,12 +23,10 @@ mod programming;
 mod queues;
 mod routed;
 mod routes;
+mod scale;
 mod shaping;
 mod shared_port;
-mod silence;
-mod size;
 mod steering;
-mod taken;
 mod translation;
 mod uplinks;
 mod vlan_devices;

@@ -1,0 +1,123 @@
+//! Per-session traffic counters, read from a memory-mapped eBPF array.
+//!
+//! One system call per session would take tenths of a second for 100,000 sessions. All counters are read during a
+//! takeover, when CPU time is scarce.
+
+use crate::config::Counters;
+use crate::error::DataplaneError;
+use crate::session_table::SESSIONS_MAX;
+use aya::maps::{Map, MapData};
+use nix::sys::mman::{MapFlags, ProtFlags, mmap, munmap};
+use std::ffi::c_void;
+use std::num::NonZeroUsize;
+use std::ptr::NonNull;
+use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
+
+/// `struct flow` of `bpf/common.h`: one direction of a session.
+#[repr(C)]
+struct Flow {
+    packets: AtomicU64,
+    bytes: AtomicU64,
+    dropped: AtomicU64,
+    tat_ns: AtomicU64,
+    refused: AtomicU64,
+    /// Port search state for TCP, UDP and ICMP: the tick when the block was full, and the part to search next.
+    search: [AtomicU32; 6],
+}
+
+/// `struct flows`.
+#[repr(C)]
+struct Flows {
+    up: Flow,
+    down: Flow,
+}
+
+const _: () = assert!(size_of::<Flows>() == 128);
+const ENTRIES: usize = SESSIONS_MAX as usize;
+const MAP_BYTES: NonZeroUsize = NonZeroUsize::new(ENTRIES * size_of::<Flows>()).unwrap();
+
+/// The `session_flows` map, indexed by session index.
+pub(crate) struct CounterMap {
+    at: NonNull<c_void>,
+    /// Keeps the map alive in case it is not pinned.
+    _map: MapData,
+}
+
+// SAFETY: the memory belongs to this value alone, and everything in it that changes is an atomic.
+unsafe impl Send for CounterMap {}
+// SAFETY: as above.
+unsafe impl Sync for CounterMap {}
+
+impl CounterMap {
+    /// Maps the counter array into this process.
+    ///
+    /// # Errors
+    /// [`DataplaneError::Map`] if the map is not an array or `mmap` fails.
+    pub(crate) fn open(map: Map) -> Result<Self, DataplaneError> {
+        let refused = |detail| DataplaneError::Map { map: "session_flows", detail };
+        let Map::Array(map) = map else { return Err(refused("not an array".to_owned())) };
+        let access = ProtFlags::PROT_READ | ProtFlags::PROT_WRITE;
+        // SAFETY: no address is given, so the kernel picks an unused range.
+        let at = unsafe { mmap(None, MAP_BYTES, access, MapFlags::MAP_SHARED, map.fd(), 0) }
+            .map_err(|e| refused(format!("mmap failed: {e}")))?;
+        Ok(Self { at, _map: map })
+    }
+
+    fn flows(&self) -> &[Flows] {
+        // SAFETY: `open` mapped this many entries, page-aligned, and they stay mapped until drop. Any bit pattern is a
+        // valid integer.
+        unsafe { std::slice::from_raw_parts(self.at.cast().as_ptr(), ENTRIES) }
+    }
+
+    fn at(&self, index: u32) -> Option<&Flows> {
+        self.flows().get(usize::try_from(index).ok()?)
+    }
+
+    /// Returns the counters of the session at this index.
+    pub(crate) fn get(&self, index: u32) -> Counters {
+        let Some(Flows { up, down }) = self.at(index) else { return Counters::default() };
+        Counters {
+            bytes_up: up.bytes.load(Ordering::Relaxed),
+            packets_up: up.packets.load(Ordering::Relaxed),
+            bytes_down: down.bytes.load(Ordering::Relaxed),
+            packets_down: down.packets.load(Ordering::Relaxed),
+            dropped_up: up.dropped.load(Ordering::Relaxed),
+            dropped_down: down.dropped.load(Ordering::Relaxed),
+        }
+    }
+
+    /// Returns how many of the session's packets were dropped because its port block was full.
+    pub(crate) fn refused(&self, index: u32) -> u64 {
+        self.at(index).map_or(0, |flows| flows.up.refused.load(Ordering::Relaxed))
+    }
+
+    /// Adds traffic counted on other nodes. Concurrent updates by the eBPF programs are not lost.
+    pub(crate) fn add(&self, index: u32, by: Counters) {
+        let Some(Flows { up, down }) = self.at(index) else { return };
+        up.bytes.fetch_add(by.bytes_up, Ordering::Relaxed);
+        up.packets.fetch_add(by.packets_up, Ordering::Relaxed);
+        up.dropped.fetch_add(by.dropped_up, Ordering::Relaxed);
+        down.bytes.fetch_add(by.bytes_down, Ordering::Relaxed);
+        down.packets.fetch_add(by.packets_down, Ordering::Relaxed);
+        down.dropped.fetch_add(by.dropped_down, Ordering::Relaxed);
+    }
+
+    /// Resets the counters for a new session at this index.
+    pub(crate) fn clear(&self, index: u32) {
+        let Some(Flows { up, down }) = self.at(index) else { return };
+        for flow in [up, down] {
+            let words = [&flow.packets, &flow.bytes, &flow.dropped, &flow.tat_ns, &flow.refused];
+            words.into_iter().for_each(|word| word.store(0, Ordering::Relaxed));
+            flow.search.iter().for_each(|word| word.store(0, Ordering::Relaxed));
+        }
+    }
+}
+
+impl Drop for CounterMap {
+    fn drop(&mut self) {
+        // SAFETY: mapped by `open`, and no reference into it outlives `self`.
+        if let Err(error) = unsafe { munmap(self.at, MAP_BYTES.get()) } {
+            tracing::warn!(%error, "cannot unmap the session counters");
+        }
+    }
+}

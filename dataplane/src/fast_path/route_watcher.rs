@@ -1,0 +1,56 @@
+//! Invalidates the fast path's route cache (`bpf/fast_path.h`) when routes, rules, links or neighbours change. Entries
+//! would otherwise expire within about a second.
+
+use crate::error::DataplaneError;
+use crate::sys::monitor::subscribe;
+use crate::sys::rtnl::failed;
+use crate::sys::syscall;
+use aya::maps::{Array, MapData};
+use nix::errno::Errno;
+use nix::sys::socket::{MsgFlags, SockProtocol, recv};
+use std::os::fd::AsRawFd;
+use std::time::Duration;
+use tokio::task::JoinHandle;
+
+/// Groups of rtnetlink: `RTNLGRP_LINK`, `_NEIGH`, `_IPV4_ROUTE`, `_IPV4_RULE`, `_IPV6_ROUTE`, `_IPV6_RULE`, `_NEXTHOP`.
+const GROUPS: [u32; 7] = [1, 3, 7, 8, 11, 19, 32];
+/// Changes within this interval are coalesced, since routing daemons make thousands at once.
+const BURST: Duration = Duration::from_millis(50);
+/// Messages discarded per round; more than the socket can hold.
+const MESSAGES_MAX: usize = 1024;
+
+/// Background task that watches rtnetlink until dropped.
+#[derive(Debug)]
+pub(crate) struct RouteWatcher(JoinHandle<()>);
+
+impl Drop for RouteWatcher {
+    fn drop(&mut self) {
+        self.0.abort();
+    }
+}
+
+impl RouteWatcher {
+    pub(crate) fn follow(mut changes: Array<MapData, u32>) -> Result<Self, DataplaneError> {
+        let socket = subscribe(SockProtocol::NetlinkRoute, &GROUPS, |_| Ok(()))
+            .and_then(syscall::register)
+            .map_err(|e| failed("subscribe to route changes".to_owned(), &e))?;
+        let mut count = 0_u32;
+        let mut invalidate = move || {
+            count = count.wrapping_add(1);
+            let _ = changes.set(0, count, 0);
+        };
+        Ok(Self(tokio::spawn(async move {
+            while let Ok(mut ready) = socket.readable().await {
+                // Only the fact of a change matters, not its content or lost messages.
+                let read = |_| recv(socket.as_raw_fd(), &mut [0], MsgFlags::MSG_DONTWAIT);
+                if (0..MESSAGES_MAX).map(read).any(|read| read == Err(Errno::EAGAIN)) {
+                    ready.clear_ready();
+                }
+                invalidate();
+                tokio::time::sleep(BURST).await;
+                // Invalidate again: the kernel announces a deletion before it takes effect.
+                invalidate();
+            }
+        })))
+    }
+}

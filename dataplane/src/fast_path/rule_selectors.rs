@@ -1,0 +1,54 @@
+//! Classifies policy routing rules by their selectors, which limit what the fast path can cache.
+
+use crate::error::DataplaneError;
+use crate::sys::rtnl::failed;
+use futures::TryStreamExt as _;
+use netlink_packet_route::rule::{RuleAttribute, RuleMessage};
+use rtnetlink::{Handle, IpVersion};
+
+/// The most demanding selector in the policy routing rules, apart from interface and destination.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum RuleSelector {
+    Nothing,
+    Source,
+    /// Protocol or ports, which the fast path cannot evaluate.
+    Ports,
+}
+
+impl RuleSelector {
+    fn of(rule: &RuleMessage) -> Self {
+        let selects_ports = |attribute: &RuleAttribute| {
+            matches!(
+                attribute,
+                RuleAttribute::IpProtocol(_)
+                    | RuleAttribute::SourcePortRange(_)
+                    | RuleAttribute::DestinationPortRange(_)
+            )
+        };
+        let has = |attribute| rule.attributes.contains(&attribute);
+        // Multi-WAN load balancing also hashes on the source address.
+        let is_uplinks = has(RuleAttribute::Protocol(crate::routing::uplinks::PROTOCOL));
+        if has(RuleAttribute::Iifname("lo".to_owned())) {
+            // The rule matches only locally generated packets.
+            Self::Nothing
+        } else if rule.attributes.iter().any(selects_ports) {
+            Self::Ports
+        } else if rule.header.src_len > 0 || rule.header.tos > 0 || is_uplinks {
+            Self::Source
+        } else {
+            Self::Nothing
+        }
+    }
+
+    pub(crate) async fn of_all(handle: &Handle) -> Result<Self, DataplaneError> {
+        let mut selector = Self::Nothing;
+        for family in [IpVersion::V4, IpVersion::V6] {
+            let mut rules = handle.rule().get(family).execute();
+            let failed = |e| failed("list policy routing rules".to_owned(), &e);
+            while let Some(rule) = rules.try_next().await.map_err(failed)? {
+                selector = selector.max(Self::of(&rule));
+            }
+        }
+        Ok(selector)
+    }
+}

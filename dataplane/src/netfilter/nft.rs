@@ -1,0 +1,517 @@
+//! The node's built-in nftables table, and access to nftables through `nft`.
+
+use crate::config::{Config, GroupConfig, Ipv6Route, RemoteSubscribers, Services, VpnEndpoint};
+use crate::ebpf::abi::{MARK_FRAGMENT, MARK_SIGN, MARK_SIGN_FLOW, MARK_SIGN_MASK, MARK_SLOT_SHIFT};
+use crate::error::DataplaneError;
+use crate::interfaces::wireguard::MARK;
+use crate::sys::tool::NFT;
+use model::{GroupId, NatPool};
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt::Write as _;
+use std::net::Ipv4Addr;
+
+/// Size of the IPv6 and TCP headers without options: the difference between MTU and MSS. RFC 9293 §3.7.1.
+const TCP6_HEADERS_BYTES: u16 = 60;
+/// MSS that fits a 1500-byte MTU with UDP-encapsulated ESP and any cipher.
+const IPSEC_MSS_BYTES: u16 = 1360;
+/// Pools with this MTU or more need no clamping.
+const ETHERNET_MTU_BYTES: u16 = 1500;
+
+/// The script that loads the firewall table.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Script {
+    pub(crate) text: String,
+    /// Whether the table has rules. If not, the script only deletes it.
+    pub(crate) has_rules: bool,
+}
+
+/// A table listing keyed by chain and set, so that comparisons ignore creation order.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Listed(BTreeMap<String, String>);
+
+impl Listed {
+    /// Parses the output of `nft list`. Lines outside any chain or set go under the empty name.
+    fn read(text: &str) -> Self {
+        let mut parts = BTreeMap::<String, String>::new();
+        let mut part = String::new();
+        for line in text.lines().filter(|line| !line.is_empty()) {
+            let inner = line.strip_prefix('\t').filter(|inner| !inner.starts_with('\t'));
+            match inner.and_then(|inner| inner.strip_suffix(" {")) {
+                Some(name) => name.clone_into(&mut part),
+                None if inner == Some("}") => part.clear(),
+                None => {
+                    let text = parts.entry(part.clone()).or_default();
+                    text.push_str(line);
+                    text.push('\n');
+                }
+            }
+        }
+        Self(parts)
+    }
+
+    /// Replaces the listings of these chains.
+    pub(crate) fn update(&mut self, chains: Self) {
+        self.0.extend(chains.0.into_iter().filter(|(name, _)| !name.is_empty()));
+    }
+
+    /// Removes the listings of deleted chains.
+    pub(crate) fn forget(&mut self, chains: &[String]) {
+        for chain in chains {
+            self.0.remove(&format!("chain {chain}"));
+        }
+    }
+}
+
+/// Inputs of the built-in rules other than ports and groups.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct RuleContext<'a> {
+    pub(crate) remote: &'a RemoteSubscribers,
+    pub(crate) services: &'a Services,
+    /// Slot of the VPN endpoint's group.
+    pub(crate) vpn_slot: Option<u8>,
+}
+
+/// The daemon's built-in nftables table: protects the node from subscribers and private addresses from the core, clamps
+/// the MSS, and disables conntrack unless firewall rules need it. NAT happens in eBPF (`bpf/nat.h`), so rules see
+/// inside addresses.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Nft {
+    table: String,
+}
+
+impl Nft {
+    /// Names the table after the daemon's pin directory, which is unique on the machine.
+    pub(crate) fn new(cfg: &Config) -> Self {
+        let name = cfg.pin_dir.file_name().map(|n| n.to_string_lossy().into_owned());
+        let name: String = name
+            .unwrap_or_default()
+            .chars()
+            .map(|c| if c.is_ascii_alphanumeric() { c.to_ascii_lowercase() } else { '_' })
+            .collect();
+        Self { table: format!("tandem_{name}") }
+    }
+
+    /// Recreates the built-in table. If a firewall script is given, it runs in the same transaction.
+    pub(crate) async fn open(
+        &self,
+        cfg: &Config,
+        groups: &BTreeMap<GroupId, GroupConfig>,
+        context: RuleContext<'_>,
+        firewall: Option<&Script>,
+    ) -> Result<(), DataplaneError> {
+        let tracked = firewall.is_some_and(|f| f.has_rules);
+        let mut script = self.rules(cfg, groups, context, tracked);
+        script += firewall.map_or("", |f| &f.text);
+        self.run(&script).await
+    }
+
+    /// Runs a script as one transaction.
+    pub(crate) async fn run(&self, script: &str) -> Result<(), DataplaneError> {
+        NFT.run(&["-f", "-"], script).await.map(drop)
+    }
+
+    /// Returns the name of the firewall table.
+    pub(crate) fn firewall_table(&self) -> String {
+        format!("{}_firewall", self.table)
+    }
+
+    /// Validates a script in the kernel without applying it.
+    pub(crate) async fn check(&self, script: &str) -> Result<(), DataplaneError> {
+        NFT.run(&["-c", "-f", "-"], script).await.map(drop)
+    }
+
+    /// Lists the firewall table without counters.
+    pub(crate) async fn firewall(&self) -> Result<Listed, DataplaneError> {
+        let listed = NFT.run(&["-s", "list", "table", "inet", &self.firewall_table()], "").await;
+        listed.map(|text| Listed::read(&text))
+    }
+
+    /// Lists the firewall table with counters.
+    pub(crate) async fn counted_firewall(&self) -> Result<String, DataplaneError> {
+        NFT.run(&["-t", "list", "table", "inet", &self.firewall_table()], "").await
+    }
+
+    /// Lists one chain of the firewall table.
+    pub(crate) async fn firewall_chain(&self, chain: &str) -> Result<Listed, DataplaneError> {
+        let table = self.firewall_table();
+        let listed = NFT.run(&["-s", "list", "chain", "inet", &table, chain], "").await;
+        listed.map(|text| Listed::read(&text))
+    }
+
+    /// Returns the names of both tables.
+    pub(crate) fn tables(&self) -> Vec<String> {
+        vec![self.table.clone(), self.firewall_table()]
+    }
+
+    /// Lists the built-in table without counters.
+    pub(crate) async fn own_rules(&self) -> Result<String, DataplaneError> {
+        NFT.run(&["-s", "-t", "list", "table", "inet", &self.table], "").await
+    }
+
+    /// Renders the built-in table. `tracked` keeps conntrack enabled for all pools, as firewall rules require.
+    pub(crate) fn rules(
+        &self,
+        cfg: &Config,
+        groups: &BTreeMap<GroupId, GroupConfig>,
+        context: RuleContext<'_>,
+        tracked: bool,
+    ) -> String {
+        let RuleContext { remote, services, vpn_slot } = context;
+        let t = &self.table;
+        let mut s = format!(
+            "add table inet {t}\n\
+             delete table inet {t}\n\
+             add table inet {t}\n\
+             add chain inet {t} input {{ type filter hook input priority filter ; policy accept ; }}\n\
+             add chain inet {t} plain {{ type filter hook prerouting priority raw ; policy accept ; }}\n\
+             add chain inet {t} forward {{ type filter hook forward priority mangle ; policy accept ; }}\n"
+        );
+        from_access(&mut s, t, cfg, &service_rules(groups, &services.ports));
+        if !tracked {
+            untrack_replies(&mut s, t, &services.ports);
+        }
+        if let Some(endpoint) = &services.tunnels {
+            tunnels(&mut s, t, endpoint, cfg.core.as_deref(), vpn_slot);
+        }
+        protect_node(&mut s, t, cfg.core.as_deref(), groups, remote);
+        let pools = || groups.values().flat_map(|g| &g.pools);
+        for pool in pools() {
+            let net = format!("{}/{}", pool.network, pool.prefix_len);
+            if let (Some(core), Some(nat)) = (&cfg.core, &pool.nat) {
+                guard_private(&mut s, t, core, &net, nat);
+            }
+            for field in ["saddr", "daddr"] {
+                if !tracked {
+                    let _ = writeln!(s, "add rule inet {t} plain ip {field} {net} notrack");
+                }
+                if pool.mtu < ETHERNET_MTU_BYTES {
+                    // Use the route's MTU: a subscriber may have a host route with a different one.
+                    let _ = writeln!(
+                        s,
+                        "add rule inet {t} forward ip {field} {net} tcp flags syn tcp option maxseg size set rt mtu"
+                    );
+                }
+            }
+        }
+        let routes6 = || groups.values().flat_map(|g| &g.ipv6);
+        // Unlike a private IPv4 gateway, this address is reachable from the core.
+        for router in routes6().map(|route| route.router).collect::<BTreeSet<_>>() {
+            let _ = writeln!(
+                s,
+                "add rule inet {t} input ip6 daddr {router} meta l4proto != ipv6-icmp counter drop"
+            );
+        }
+        for route in routes6() {
+            rules6(&mut s, t, route, tracked);
+        }
+        s
+    }
+
+    /// Removes both tables.
+    pub(crate) async fn purge(&self) -> Result<(), DataplaneError> {
+        let gone = |t: &str| format!("add table inet {t}\ndelete table inet {t}\n");
+        self.run(&(gone(&self.table) + &gone(&self.firewall_table()))).await
+    }
+}
+
+/// Returns the match for services on the gateway addresses, one per IP version in use.
+fn service_rules(groups: &BTreeMap<GroupId, GroupConfig>, services: &BTreeSet<u16>) -> Vec<String> {
+    if services.is_empty() {
+        return Vec::new();
+    }
+    let all = |addresses: BTreeSet<String>| addresses.into_iter().collect::<Vec<_>>().join(", ");
+    let gateways = groups.values().flat_map(|g| &g.gateways).map(ToString::to_string).collect();
+    let routers = groups.values().flat_map(|g| &g.ipv6).map(|route| route.router.to_string());
+    let places = [("ip", all(gateways)), ("ip6", all(routers.collect()))];
+    let ports = port_set(services);
+    let in_use = places.iter().filter(|(_, addresses)| !addresses.is_empty());
+    let rule = |(ip, addresses): &(&str, String)| {
+        format!("{ip} daddr {{ {addresses} }} meta l4proto {{ tcp, udp }} th dport {ports}")
+    };
+    in_use.map(rule).collect()
+}
+
+fn port_set(ports: &BTreeSet<u16>) -> String {
+    let all: Vec<String> = ports.iter().map(ToString::to_string).collect();
+    format!("{{ {} }}", all.join(", "))
+}
+
+/// Opens only the tunnel ports on the VPN endpoint address.
+///
+/// WireGuard packets are sent from that address, because peers roam to the source they see and would stick to a node
+/// that has lost the group. They are also fenced like subscriber packets: handshakes from a node whose daemon died
+/// would keep peers from connecting to the new active node.
+fn tunnels(s: &mut String, t: &str, endpoint: &VpnEndpoint, core: Option<&str>, slot: Option<u8>) {
+    let core = core.zip(slot);
+    let VpnEndpoint { address, ports, .. } = endpoint;
+    let (input, ports) = (format!("add rule inet {t} input ip daddr {address}"), port_set(ports));
+    if !endpoint.protected.is_empty() {
+        let _ = writeln!(s, "{input} meta l4proto esp accept");
+        protect_ipsec(s, t, endpoint, core.map(|(core, _)| core));
+    }
+    let _ = writeln!(
+        s,
+        "{input} udp dport {ports} accept\n\
+         {input} meta l4proto != icmp counter drop\n\
+         add chain inet {t} tunnels {{ type filter hook output priority raw ; policy accept ; }}\n\
+         add rule inet {t} tunnels meta mark {MARK:#x} meta l4proto udp ip saddr set {address}"
+    );
+    let Some((core, slot)) = core else { return };
+    // Runs after the operator's NAT rules, which would treat a packet with this mark as a subscriber's.
+    let fenced = MARK_SIGN | u32::from(slot) << MARK_SLOT_SHIFT;
+    let _ = writeln!(
+        s,
+        "add chain inet {t} fenced {{ type filter hook postrouting priority srcnat + 20 ; policy accept ; }}\n\
+         add rule inet {t} fenced meta mark {MARK:#x} oifname \"{core}\" meta mark set {fenced:#x}"
+    );
+}
+
+/// Accepts decrypted IPsec traffic, which arrives on the core interface and would hit the later rules that protect
+/// private addresses. Drops cleartext, so nothing leaks while there are no keys, as just after a takeover.
+fn protect_ipsec(s: &mut String, t: &str, endpoint: &VpnEndpoint, core: Option<&str>) {
+    let Some(core) = core else { return };
+    let rule = format!("add rule inet {t} forward");
+    for net in &endpoint.protected {
+        let (from, to) = (format!("ip saddr {net}"), format!("ip daddr {net}"));
+        for field in [&from, &to] {
+            let _ = writeln!(
+                s,
+                "{rule} {field} tcp flags syn tcp option maxseg size set {IPSEC_MSS_BYTES}"
+            );
+        }
+        let _ = writeln!(
+            s,
+            "{rule} iifname \"{core}\" {from} meta ipsec exists accept\n\
+             {rule} iifname \"{core}\" {from} counter drop\n\
+             {rule} oifname \"{core}\" {to} rt ipsec missing counter drop"
+        );
+    }
+}
+
+/// Disables conntrack for service replies. The requests are untracked, so replies would look like new flows.
+fn untrack_replies(s: &mut String, t: &str, services: &BTreeSet<u16>) {
+    if services.is_empty() {
+        return;
+    }
+    let _ = writeln!(
+        s,
+        "add chain inet {t} answers {{ type filter hook output priority raw ; policy accept ; }}"
+    );
+    let ports = port_set(services);
+    let _ = writeln!(
+        s,
+        "add rule inet {t} answers meta l4proto {{ tcp, udp }} th sport {ports} notrack"
+    );
+}
+
+/// Limits subscribers to ping and `services` on this node, and blocks them from the management network. DHCP is
+/// unaffected because it uses a packet socket.
+fn from_access(s: &mut String, t: &str, cfg: &Config, services: &[String]) {
+    let access: Vec<String> = cfg.access.iter().map(|p| format!("\"{}\"", p.interface)).collect();
+    if access.is_empty() {
+        return;
+    }
+    let from = format!("iifname {{ {} }}", access.join(", "));
+    let _ = writeln!(s, "add rule inet {t} input {from} meta l4proto icmp accept");
+    let _ = writeln!(s, "add rule inet {t} input {from} icmpv6 type echo-request accept");
+    for service in services {
+        let _ = writeln!(s, "add rule inet {t} input {from} {service} accept");
+    }
+    let _ = writeln!(s, "add rule inet {t} input {from} counter drop");
+    if let Some(management) = &cfg.management {
+        let _ =
+            writeln!(s, "add rule inet {t} forward {from} oifname \"{management}\" counter drop");
+    }
+}
+
+/// Drops everything but ICMP that is sent to gateway addresses, or that reaches the node from subscribers through the
+/// core.
+fn protect_node(
+    s: &mut String,
+    t: &str,
+    core: Option<&str>,
+    groups: &BTreeMap<GroupId, GroupConfig>,
+    remote_subscribers: &RemoteSubscribers,
+) {
+    let gateways: BTreeSet<Ipv4Addr> = groups.values().flat_map(|g| &g.gateways).copied().collect();
+    for gateway in gateways {
+        let _ = writeln!(
+            s,
+            "add rule inet {t} input iifname != \"lo\" ip daddr {gateway} meta l4proto != icmp counter drop"
+        );
+    }
+    let Some(core) = core else { return };
+    // Subscribers could reach another node through the core, with or without NAT.
+    let pools = || groups.values().flat_map(|g| &g.pools);
+    let own = pools().map(|pool| format!("{}/{}", pool.network, pool.prefix_len));
+    let public = pools().filter_map(|pool| pool.nat.as_ref()).map(|nat| nat.public);
+    let networks = own.chain(remote_subscribers.networks.iter().map(ToString::to_string));
+    let public =
+        public.chain(remote_subscribers.public.iter().copied()).map(|range| range.to_string());
+    for source in networks.chain(public).collect::<BTreeSet<_>>() {
+        let _ = writeln!(
+            s,
+            "add rule inet {t} input iifname \"{core}\" ip saddr {source} meta l4proto != icmp counter drop"
+        );
+    }
+    let networks6 = groups.values().flat_map(|g| &g.ipv6).map(|route| route.network);
+    for network in
+        networks6.chain(remote_subscribers.networks6.iter().copied()).collect::<BTreeSet<_>>()
+    {
+        let _ = writeln!(
+            s,
+            "add rule inet {t} input iifname \"{core}\" ip6 saddr {network} meta l4proto != ipv6-icmp counter drop"
+        );
+    }
+    // Drop packets that would return to the core: traffic for unassigned addresses would loop until its TTL expires.
+    // Untracked packets have no status and need their own rule. Fragments take this path once, for reassembly.
+    for state in ["ct state { invalid, untracked }", "ct status ! dnat"] {
+        let _ = writeln!(
+            s,
+            "add rule inet {t} forward iifname \"{core}\" oifname \"{core}\" meta mark != {MARK_FRAGMENT:#x} {state} counter drop"
+        );
+    }
+}
+
+/// Adds the rules for an IPv6 pool: MSS clamping, and no conntrack unless firewall rules need it.
+fn rules6(s: &mut String, t: &str, route: &Ipv6Route, tracked: bool) {
+    let Ipv6Route { network, mtu, .. } = route;
+    for field in ["saddr", "daddr"] {
+        if !tracked {
+            let _ = writeln!(s, "add rule inet {t} plain ip6 {field} {network} notrack");
+        }
+        if *mtu < ETHERNET_MTU_BYTES {
+            let mss = mtu.saturating_sub(TCP6_HEADERS_BYTES);
+            let _ = writeln!(
+                s,
+                "add rule inet {t} forward ip6 {field} {network} tcp flags syn tcp option maxseg size set {mss}"
+            );
+        }
+    }
+}
+
+/// Blocks unsolicited traffic to a private network.
+fn guard_private(s: &mut String, t: &str, core: &str, net: &str, nat: &NatPool) {
+    // Packets with a mapping have been translated by now. The rest would loop through the core router until their TTL
+    // expires.
+    let (first, last) = (nat.public.first, nat.public.last);
+    let _ = writeln!(
+        s,
+        "add rule inet {t} forward iifname \"{core}\" ip daddr {first}-{last} meta mark != {MARK_FRAGMENT:#x} counter drop"
+    );
+    // A private address is reachable only through a NAT mapping or an operator's DNAT rule.
+    let (mask, flow) = (MARK_SIGN_MASK, MARK_SIGN_FLOW);
+    for state in ["ct state { invalid, untracked }", "ct direction original ct status ! dnat"] {
+        let _ = writeln!(
+            s,
+            "add rule inet {t} forward iifname \"{core}\" ip daddr {net} meta mark and {mask:#x} != {flow:#x} {state} counter drop"
+        );
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::config::{AccessPort, PoolRoute, Shaper, XdpMode};
+    use model::{MacAddr, PortId};
+
+    fn context<'a>(remote: &'a RemoteSubscribers, services: &'a Services) -> RuleContext<'a> {
+        RuleContext { remote, services, vpn_slot: None }
+    }
+
+    fn nft() -> Nft {
+        Nft::new(&config())
+    }
+
+    fn config() -> Config {
+        Config {
+            access: vec![],
+            core: Some("core0".into()),
+            management: Some("mgmt0".into()),
+            xdp: XdpMode::Auto,
+            shaper: Shaper::Policer,
+            fast: true,
+            pin_dir: "/sys/fs/bpf/tandem/Node-1".into(),
+        }
+    }
+
+    #[test]
+    fn conntrack_is_on_only_with_firewall_rules_and_only_small_mtus_are_clamped() {
+        let pool = |n: u8, mtu, nat: Option<model::NatPool>| PoolRoute {
+            network: Ipv4Addr::new(10, n, 0, 0),
+            prefix_len: 16,
+            port: PortId(1),
+            mtu,
+            nat,
+        };
+        let nat = model::NatPool {
+            public: "203.0.113.1-203.0.113.9".parse().unwrap(),
+            ports_per_block: 64,
+        };
+        let group = GroupConfig {
+            id: GroupId(1),
+            vmac: MacAddr::virtual_router(1),
+            core_address: Ipv4Addr::new(192, 0, 2, 1),
+            core_prefix_len: 24,
+            ports: vec![PortId(1), PortId(2)],
+            gateways: vec![Ipv4Addr::new(10, 1, 0, 1)],
+            pools: vec![pool(1, 1492, Some(nat)), pool(2, 1500, None)],
+            ipv6: vec![Ipv6Route {
+                network: "2001:db8:100::/40".parse().unwrap(),
+                router: "2001:db8:100::1".parse().unwrap(),
+                port: PortId(1),
+                mtu: 1492,
+            }],
+        };
+        let remote_subscribers = RemoteSubscribers {
+            networks: BTreeSet::from(["10.9.0.0/16".parse().unwrap()]),
+            ..RemoteSubscribers::default()
+        };
+        let groups = BTreeMap::from([(group.id, group)]);
+        let rules = nft().rules(
+            &config(),
+            &groups,
+            context(&remote_subscribers, &Services::default()),
+            false,
+        );
+        assert!(rules.contains(
+            "forward ip saddr 10.1.0.0/16 tcp flags syn tcp option maxseg size set rt mtu"
+        ));
+        assert!(!rules.contains("forward ip saddr 10.2.0.0/16"));
+        for subscribers in ["10.1.0.0/16", "203.0.113.1-203.0.113.9", "10.9.0.0/16"] {
+            let rule = format!(
+                "input iifname \"core0\" ip saddr {subscribers} meta l4proto != icmp counter drop"
+            );
+            assert!(rules.contains(&rule), "{rule}");
+        }
+        assert!(rules.contains("iifname \"core0\" ip daddr 203.0.113.1-203.0.113.9 meta mark"));
+        assert!(rules.contains("plain ip daddr 10.1.0.0/16 notrack"));
+        assert!(rules.contains("plain ip daddr 10.2.0.0/16 notrack"));
+        assert!(rules.contains("iifname \"core0\" ip daddr 10.1.0.0/16 meta mark"));
+        assert!(!rules.contains("ip daddr 10.2.0.0/16 meta mark"));
+        assert!(rules.contains("plain ip6 saddr 2001:db8:100::/40 notrack"));
+        assert!(rules.contains(
+            "forward ip6 daddr 2001:db8:100::/40 tcp flags syn tcp option maxseg size set 1432"
+        ));
+        assert!(!rules.contains("dport"), "no service is open to subscribers");
+        let (config, services) = (with_port(), Services { ports: [53, 123].into(), tunnels: None });
+        let rules = nft().rules(&config, &groups, context(&remote_subscribers, &services), false);
+        for rule in [
+            "input iifname { \"acc0\" } ip daddr { 10.1.0.1 } meta l4proto { tcp, udp } th dport { 53, 123 } accept",
+            "input iifname { \"acc0\" } ip6 daddr { 2001:db8:100::1 } meta l4proto { tcp, udp } th dport { 53, 123 } accept",
+            "answers meta l4proto { tcp, udp } th sport { 53, 123 } notrack",
+        ] {
+            assert!(rules.contains(rule), "{rule}");
+        }
+        let place = |part: &str| rules.find(part).unwrap_or(usize::MAX);
+        assert!(place("th dport") < place("\"acc0\" } counter drop"), "{rules}");
+        let rules = nft().rules(&config, &groups, context(&remote_subscribers, &services), true);
+        assert!(!rules.contains("notrack"), "firewall rules need all flows tracked");
+    }
+
+    fn with_port() -> Config {
+        let interface = "acc0".to_owned();
+        let port = AccessPort { port: PortId(1), interface, ..AccessPort::default() };
+        Config { access: vec![port], ..config() }
+    }
+}

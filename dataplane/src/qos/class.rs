@@ -1,0 +1,179 @@
+//! HTB classes. They are read over netlink because `tc` rounds the rates that it prints.
+
+use super::ClassKey;
+use super::leaf::Leaf;
+use crate::config::overhead::{Encoding, Overhead};
+use crate::error::DataplaneError;
+use crate::interfaces::setup::Links;
+use crate::sys::netlink::find;
+use crate::sys::rtnl::failed;
+use futures::TryStreamExt as _;
+use netlink_packet_route::tc::{TcAttribute, TcMessage, TcOption};
+use rtnetlink::Handle;
+use rtnetlink::packet_core::Nla as _;
+use std::collections::{BTreeMap, BTreeSet};
+
+/// Major number of our root.
+const ROOT: u16 = 1;
+// Attributes of a class, `linux/pkt_sched.h`.
+const TCA_HTB_PARMS: u16 = 1;
+const TCA_HTB_RATE64: u16 = 6;
+const TCA_HTB_CEIL64: u16 = 7;
+/// Offsets of rate and ceil in `tc_htb_opt`: the last word of each `tc_ratespec`.
+const RATE_AT: usize = 8;
+const CEIL_AT: usize = 20;
+// Offsets of the other fields of the first `tc_ratespec`.
+const LINK_LAYER_AT: usize = 1;
+const OVERHEAD_AT: usize = 2;
+const MPU_AT: usize = 6;
+/// `TC_LINKLAYER_ATM` and its mask.
+const ATM: u8 = 2;
+const LINK_LAYER_MASK: u8 = 0x0f;
+
+/// Burst size as a fraction (1/n) of a second, so that timer granularity does not limit a fast class.
+const BURST_PARTS_OF_S: u64 = 100;
+/// Smallest burst in bytes: two packets.
+const BURST_BYTES_MIN: u64 = 2 * 1600;
+
+/// A class with its queue.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Class {
+    /// Bits per second; 0 for a class whose ceil differs from its rate, which is never one of ours.
+    rate_bps: u64,
+    /// Bytes added to the Ethernet frame length of each packet.
+    overhead: u16,
+    /// Minimum packet unit, in bytes.
+    mpu: u16,
+    is_atm: bool,
+    /// `None` if the kernel has a qdisc of a kind that we do not use.
+    pub(super) leaf: Option<Leaf>,
+}
+
+impl Class {
+    /// Returns the class for a session with this rate and line type.
+    pub(super) fn of(leaf: Leaf, line: Overhead, rate_bps: u64) -> Self {
+        let rate_bps = if line.encoding == Encoding::Ptm { rate_bps / 65 * 64 } else { rate_bps };
+        Self {
+            // The kernel keeps bytes per second.
+            rate_bps: (rate_bps / 8).max(1) * 8,
+            // HTB already counts the Ethernet header, but not VLAN tags or PPPoE. The overhead cannot be negative.
+            overhead: line.bytes.saturating_sub(Overhead::RAW.bytes),
+            mpu: line.mpu,
+            is_atm: line.encoding == Encoding::Atm,
+            leaf: Some(leaf),
+        }
+    }
+
+    /// Whether two classes are equal apart from their leaf qdiscs.
+    pub(super) fn is_sized_like(&self, other: &Self) -> bool {
+        Self { leaf: other.leaf, ..*self } == *other
+    }
+
+    /// Returns the `tc` arguments for the class.
+    pub(super) fn tc_args(&self, key: &ClassKey) -> String {
+        let ClassKey { interface, index } = key;
+        let Self { rate_bps, overhead, mpu, is_atm, .. } = *self;
+        let burst = (rate_bps / 8 / BURST_PARTS_OF_S).max(BURST_BYTES_MIN);
+        let mut tc_args = format!(
+            "dev {interface} parent 1: classid 1:{index:x} htb rate {rate_bps}bit \
+             burst {burst}b cburst {burst}b quantum 1514"
+        );
+        for (word, bytes) in [("overhead", overhead), ("mpu", mpu)] {
+            if bytes > 0 {
+                tc_args.push_str(&format!(" {word} {bytes}"));
+            }
+        }
+        if is_atm {
+            tc_args.push_str(" linklayer atm");
+        }
+        tc_args
+    }
+
+    /// Returns the `tc` arguments for its leaf qdisc.
+    pub(super) fn leaf_tc_args(&self) -> Option<String> {
+        self.leaf.map(|leaf| leaf.tc_args(self.rate_bps))
+    }
+}
+
+/// Reads the classes of these interfaces.
+pub(crate) async fn classes(
+    handle: &Handle,
+    interfaces: &BTreeSet<&str>,
+) -> Result<BTreeMap<ClassKey, Class>, DataplaneError> {
+    let (mut found, mut names) = (BTreeMap::new(), BTreeMap::new());
+    for interface in interfaces {
+        let number = i32::try_from(Links::index(interface)?).unwrap_or(i32::MAX);
+        names.insert(number, *interface);
+        let mut listed = handle.traffic_class(number).get().execute();
+        while let Some(message) = listed
+            .try_next()
+            .await
+            .map_err(|e| failed(format!("list the classes of {interface}"), &e))?
+        {
+            if let Some((index, class)) = class(&message) {
+                found.insert(ClassKey { interface: (*interface).to_owned(), index }, class);
+            }
+        }
+    }
+    if !found.is_empty() {
+        add_queues(handle, &names, &mut found).await?;
+    }
+    Ok(found)
+}
+
+/// Dumps the qdiscs of all interfaces and records the leaf of each of these classes.
+async fn add_queues(
+    handle: &Handle,
+    names: &BTreeMap<i32, &str>,
+    classes: &mut BTreeMap<ClassKey, Class>,
+) -> Result<(), DataplaneError> {
+    let mut listed = handle.qdisc().get().execute();
+    while let Some(queue) =
+        listed.try_next().await.map_err(|e| failed("list queues".to_owned(), &e))?
+    {
+        let parent = queue.header.parent;
+        let Some(interface) = names.get(&queue.header.index).filter(|_| parent.major == ROOT)
+        else {
+            continue;
+        };
+        let key = ClassKey { interface: (*interface).to_owned(), index: parent.minor.into() };
+        if let Some(class) = classes.get_mut(&key) {
+            class.leaf = queue.attributes.iter().find_map(|attribute| {
+                let TcAttribute::Kind(kind) = attribute else { return None };
+                Leaf::of_kind(kind)
+            });
+        }
+    }
+    Ok(())
+}
+
+/// Parses a class message into the minor number and the class, without its leaf.
+fn class(message: &TcMessage) -> Option<(u32, Class)> {
+    let handle = message.header.handle;
+    let options = message.attributes.iter().find_map(|attribute| {
+        let TcAttribute::Options(options) = attribute else { return None };
+        // The netlink library leaves HTB options undecoded.
+        let [TcOption::Other(all)] = options.as_slice() else { return None };
+        let mut bytes = vec![0; all.value_len()];
+        all.emit_value(&mut bytes);
+        Some(bytes)
+    })?;
+    let parameters = find(&options, TCA_HTB_PARMS)?;
+    let bytes_per_s = |at: usize, long| {
+        // Rates above 32 bits are in a separate attribute.
+        let long = find(&options, long).and_then(|o| Some(u64::from_ne_bytes(*o.first_chunk()?)));
+        let short = || Some(u32::from_ne_bytes(*parameters.get(at..)?.first_chunk()?).into());
+        long.or_else(short)
+    };
+    let short = |at: usize| Some(u16::from_ne_bytes(*parameters.get(at..)?.first_chunk()?));
+    let (rate, ceil) =
+        (bytes_per_s(RATE_AT, TCA_HTB_RATE64)?, bytes_per_s(CEIL_AT, TCA_HTB_CEIL64)?);
+    let class = Class {
+        rate_bps: if rate == ceil { rate.saturating_mul(8) } else { 0 },
+        overhead: short(OVERHEAD_AT)?,
+        mpu: short(MPU_AT)?,
+        is_atm: parameters.get(LINK_LAYER_AT)? & LINK_LAYER_MASK == ATM,
+        leaf: None,
+    };
+    (handle.major == ROOT).then_some((handle.minor.into(), class))
+}

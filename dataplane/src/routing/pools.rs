@@ -1,0 +1,303 @@
+//! IPv4 pool routes and their gateway addresses.
+
+use crate::config::{GroupConfig, PoolRoute};
+use crate::error::DataplaneError;
+use crate::routing::host_routes::{self, HostRoutes};
+use crate::sys::mutex::lock;
+use crate::sys::rtnl::{connect_strictly, failed, ignore_missing};
+use futures::TryStreamExt;
+use netlink_packet_route::address::AddressAttribute;
+use netlink_packet_route::route::{
+    RouteAddress, RouteAttribute, RouteMessage, RouteMetric, RouteProtocol, RouteScope,
+};
+use rtnetlink::{AddressMessageBuilder, Handle, RouteMessageBuilder};
+use std::collections::BTreeSet;
+use std::net::{IpAddr, Ipv4Addr};
+use std::sync::Mutex;
+use tracing::warn;
+
+/// Protocol number that identifies our pool routes (`/etc/iproute2/rt_protos`).
+pub(crate) const ROUTE_PROTOCOL: RouteProtocol = RouteProtocol::Other(182);
+/// Bit of `RTAX_MTU` in `RTAX_LOCK`: path MTU discovery must not change it.
+const LOCK_MTU: u32 = 1 << 2;
+
+/// Next hop used when the core address is local to this host: the IPv4 dummy address of RFC 7600.
+const DUMMY: Ipv4Addr = Ipv4Addr::new(192, 0, 0, 8);
+/// Metric of a last-resort route.
+const LAST_METRIC: u32 = u32::MAX;
+
+/// Addresses and routes, in the network namespace that the data plane was opened in.
+#[derive(Debug)]
+pub(crate) struct Routes {
+    pub(crate) handle: Handle,
+    task: tokio::task::JoinHandle<()>,
+    pub(crate) loopback: u32,
+    /// Core addresses that are local to this host, which the kernel rejects as next hops.
+    local_core_addresses: Mutex<BTreeSet<Ipv4Addr>>,
+}
+
+impl Drop for Routes {
+    fn drop(&mut self) {
+        self.task.abort();
+    }
+}
+
+/// A pool route and the interface that it points at.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Via<'a> {
+    pub(crate) pool: &'a PoolRoute,
+    pub(crate) interface: u32,
+}
+
+/// The two kinds of route that each pool has.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum RouteKind {
+    /// The forwarding route, with one next hop for all subscribers. Without it the kernel would keep a neighbour entry
+    /// per destination and evict others above 1,024. The hop is never resolved: `access_egress` addresses the frame.
+    NextHop,
+    /// A link-scope route that carries no traffic. The kernel needs it to accept a subscriber as another route's
+    /// gateway.
+    Direct,
+}
+
+/// The identity of a pool route.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct RouteKey {
+    pub(crate) network: Ipv4Addr,
+    pub(crate) prefix_len: u8,
+    pub(crate) interface: u32,
+    kind: RouteKind,
+}
+
+impl Via<'_> {
+    /// The two routes of a pool.
+    pub(crate) fn route_keys(&self) -> [RouteKey; 2] {
+        // Install the forwarding route last: it replaces the route that older releases installed.
+        [RouteKind::Direct, RouteKind::NextHop].map(|kind| RouteKey {
+            network: self.pool.network,
+            prefix_len: self.pool.prefix_len,
+            interface: self.interface,
+            kind,
+        })
+    }
+}
+
+impl Routes {
+    /// Opens a netlink socket and brings the loopback interface up.
+    pub(crate) async fn open() -> Result<Self, DataplaneError> {
+        let (handle, task) = connect_strictly()?;
+        let loopback = crate::interfaces::setup::Links::index("lo")?;
+        let up = rtnetlink::LinkUnspec::new_with_index(loopback).up().build();
+        handle
+            .link()
+            .set(up)
+            .execute()
+            .await
+            .map_err(|e| failed("set the loopback interface up".to_owned(), &e))?;
+        Ok(Self { handle, task, loopback, local_core_addresses: Mutex::default() })
+    }
+
+    /// Puts the gateways on the loopback interface and routes each pool to its port.
+    pub(crate) async fn put(
+        &self,
+        group: &GroupConfig,
+        vias: &[Via<'_>],
+    ) -> Result<(), DataplaneError> {
+        for &gateway in &group.gateways {
+            self.handle
+                .address()
+                .add(self.loopback, gateway.into(), 32)
+                .replace()
+                .execute()
+                .await
+                .map_err(|e| failed(format!("add gateway address {gateway}"), &e))?;
+        }
+        for via in vias {
+            for key in via.route_keys() {
+                self.put_route(group, via.pool, key)
+                    .await
+                    .map_err(|e| failed(format!("route {}", network(via.pool)), &e))?;
+            }
+        }
+        Ok(())
+    }
+
+    async fn put_route(
+        &self,
+        group: &GroupConfig,
+        pool: &PoolRoute,
+        key: RouteKey,
+    ) -> Result<(), rtnetlink::Error> {
+        let put = async |message: RouteMessageBuilder<Ipv4Addr>| {
+            let mut message = message.build();
+            if let Some(gateway) = source_of(group, pool) {
+                message.attributes.push(RouteAttribute::PrefSource(gateway.into()));
+            }
+            message.attributes.push(locked_mtu(pool.mtu));
+            self.handle.route().add(message).replace().execute().await
+        };
+        match key.kind {
+            RouteKind::Direct => put(message(key).scope(RouteScope::Link)).await,
+            RouteKind::NextHop => match put(via_onlink(message(key), self.next_hop(group))).await {
+                Err(rtnetlink::Error::NetlinkError(e)) if e.raw_code() == -libc::EINVAL => {
+                    warn!(
+                        address = %group.core_address, group = %group.id,
+                        "the group's core address is local to this host; using a dummy next hop for its subscribers"
+                    );
+                    lock(&self.local_core_addresses).insert(group.core_address);
+                    put(via_onlink(message(key), DUMMY)).await
+                }
+                done => done,
+            },
+        }
+    }
+
+    /// Returns the next hop towards a group's subscribers. Routing daemons that redistribute the routes announce it, so
+    /// the core reaches the group at its core address whichever node is active.
+    pub(crate) fn next_hop(&self, group: &GroupConfig) -> Ipv4Addr {
+        if lock(&self.local_core_addresses).contains(&group.core_address) {
+            DUMMY
+        } else {
+            group.core_address
+        }
+    }
+
+    /// Removes gateways and pool routes, ignoring missing ones.
+    pub(crate) async fn remove(
+        &self,
+        gateways: &[Ipv4Addr],
+        vias: &[Via<'_>],
+    ) -> Result<(), DataplaneError> {
+        for via in vias {
+            for key in via.route_keys() {
+                let message = message(key).scope(RouteScope::NoWhere).build();
+                let deleted = self.handle.route().del(message).execute().await;
+                ignore_missing(deleted)
+                    .map_err(|e| failed(format!("remove route {}", network(via.pool)), &e))?;
+            }
+        }
+        for &gateway in gateways {
+            let address = AddressMessageBuilder::<Ipv4Addr>::new()
+                .index(self.loopback)
+                .address(gateway, 32)
+                .build();
+            let deleted = self.handle.address().del(address).execute().await;
+            ignore_missing(deleted)
+                .map_err(|e| failed(format!("remove gateway address {gateway}"), &e))?;
+        }
+        Ok(())
+    }
+
+    /// Lists our pool routes, and all host routes that look like ours.
+    pub(crate) async fn list(&self) -> Result<(BTreeSet<RouteKey>, HostRoutes), DataplaneError> {
+        let (mut found, mut own) = (BTreeSet::new(), HostRoutes::new());
+        for protocol in [ROUTE_PROTOCOL, host_routes::PROTOCOL] {
+            let query = RouteMessageBuilder::<Ipv4Addr>::new().protocol(protocol).build();
+            let mut routes = self.handle.route().get(query).execute();
+            while let Some(route) =
+                routes.try_next().await.map_err(|e| failed("list routes".to_owned(), &e))?
+            {
+                // Before Linux 4.20 the kernel ignores the dump filter.
+                if route.header.protocol == ROUTE_PROTOCOL {
+                    found.extend(route_key(&route));
+                }
+                own.extend(host_routes::parse(&route));
+            }
+        }
+        Ok((found, own))
+    }
+
+    /// Returns the IPv4 addresses of the loopback interface.
+    pub(crate) async fn addresses(&self) -> Result<BTreeSet<Ipv4Addr>, DataplaneError> {
+        let query = self.handle.address().get().set_link_index_filter(self.loopback);
+        let mut listed = query.execute();
+        let mut found = BTreeSet::new();
+        while let Some(message) =
+            listed.try_next().await.map_err(|e| failed("list addresses".to_owned(), &e))?
+        {
+            found.extend(message.attributes.iter().filter_map(|attribute| {
+                let AddressAttribute::Address(IpAddr::V4(address)) = attribute else { return None };
+                Some(*address)
+            }));
+        }
+        Ok(found)
+    }
+}
+
+/// Returns a route MTU attribute that path MTU discovery cannot change.
+pub(crate) fn locked_mtu(mtu: u16) -> RouteAttribute {
+    RouteAttribute::Metrics(vec![RouteMetric::Lock(LOCK_MTU), RouteMetric::Mtu(u32::from(mtu))])
+}
+
+fn message(
+    RouteKey { network, prefix_len, interface, kind }: RouteKey,
+) -> RouteMessageBuilder<Ipv4Addr> {
+    let message = RouteMessageBuilder::<Ipv4Addr>::new()
+        .destination_prefix(network, prefix_len)
+        .output_interface(interface)
+        .protocol(ROUTE_PROTOCOL);
+    match kind {
+        RouteKind::Direct => message.priority(LAST_METRIC),
+        RouteKind::NextHop => message,
+    }
+}
+
+/// Adds an `onlink` next hop, which need not be reachable.
+pub(crate) fn via_onlink(
+    message: RouteMessageBuilder<Ipv4Addr>,
+    next_hop: Ipv4Addr,
+) -> RouteMessageBuilder<Ipv4Addr> {
+    message.gateway(next_hop).onlink()
+}
+
+pub(crate) fn route_key(route: &RouteMessage) -> Option<RouteKey> {
+    let (mut network, mut interface, mut kind) = (None, None, RouteKind::Direct);
+    for attribute in &route.attributes {
+        if let RouteAttribute::Destination(RouteAddress::Inet(address)) = attribute {
+            network = Some(*address);
+        } else if let RouteAttribute::Oif(index) = attribute {
+            interface = Some(*index);
+        } else if let RouteAttribute::Gateway(_) = attribute {
+            kind = RouteKind::NextHop;
+        }
+    }
+    let prefix_len = route.header.destination_prefix_length;
+    Some(RouteKey { network: network?, prefix_len, interface: interface?, kind })
+}
+
+/// Returns the source address for packets that the kernel sends to a pool's subscribers, such as ICMP errors.
+pub(crate) fn source_of(group: &GroupConfig, pool: &PoolRoute) -> Option<Ipv4Addr> {
+    let own = group.gateways.iter().find(|g| contains(pool, **g));
+    // A pool behind routers contains none of our gateways.
+    own.or(group.gateways.first()).copied()
+}
+
+pub(crate) fn contains(pool: &PoolRoute, address: Ipv4Addr) -> bool {
+    let shift = 32 - u32::from(pool.prefix_len.min(32));
+    let net = |a: Ipv4Addr| u64::from(u32::from(a)) >> shift;
+    net(address) == net(pool.network)
+}
+
+fn network(pool: &PoolRoute) -> String {
+    format!("{}/{}", pool.network, pool.prefix_len)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use model::PortId;
+
+    #[test]
+    fn a_gateway_belongs_to_the_pool_that_contains_it() {
+        let pool = |prefix_len| PoolRoute {
+            network: Ipv4Addr::new(100, 64, 0, 0),
+            prefix_len,
+            port: PortId(1),
+            mtu: 1492,
+            nat: None,
+        };
+        assert!(contains(&pool(16), Ipv4Addr::new(100, 64, 255, 1)));
+        assert!(!contains(&pool(24), Ipv4Addr::new(100, 64, 1, 1)));
+        assert!(contains(&pool(0), Ipv4Addr::new(8, 8, 8, 8)));
+    }
+}

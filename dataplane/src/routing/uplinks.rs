@@ -1,0 +1,267 @@
+//! Multi-WAN: policy routing rules that select a table, and a default route in each table.
+//!
+//! Both have their own protocol number, so rules and routes of other software are never changed.
+
+use crate::error::{DataplaneError, chain};
+use crate::interfaces::setup::{Links, read_sysctl, sysctl};
+use crate::sys::rtnl::{connect_strictly, failed, ignore_missing};
+use futures::TryStreamExt as _;
+use ipnet::IpNet;
+use model::firewall::PortRange;
+use netlink_packet_route::AddressFamily;
+use netlink_packet_route::route::{RouteAttribute, RouteMessage, RouteNextHop, RouteProtocol};
+use netlink_packet_route::rule::{RuleAction, RuleAttribute, RuleMessage, RulePortRange};
+use rtnetlink::{Handle, IpVersion, RouteMessageBuilder};
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::{IpAddr, Ipv4Addr};
+
+/// Protocol number of multi-WAN rules and routes.
+pub(crate) const PROTOCOL: RouteProtocol = RouteProtocol::Other(185);
+/// First routing table for gateways and gateway groups, and the priority of the first rule.
+pub const FIRST_TABLE: u32 = 18_500;
+/// Priority of the last rule, a no-op that serves as a `goto` target.
+const END: u32 = 18_999;
+/// High metric, so that an operator's default route in a routing instance's table takes precedence.
+const METRIC: u32 = 18_500;
+
+/// A policy routing rule. A selector that is `None` matches anything.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Rule {
+    /// Evaluation order, lowest first; below 499.
+    pub rank: u32,
+    /// IP version.
+    pub is_v6: bool,
+    /// Ingress interface.
+    pub interface: Option<String>,
+    /// Socket mark (fwmark).
+    pub mark: Option<u32>,
+    /// IP protocol number.
+    pub protocol: Option<u8>,
+    /// Source and destination.
+    pub networks: [Option<IpNet>; 2],
+    /// Source and destination ports.
+    pub ports: [Option<PortRange>; 2],
+    /// Table to look up. `None` skips to the host's own rules, as happens when no matching table has a route.
+    pub table: Option<u32>,
+}
+
+/// A next hop of a default route.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Hop {
+    /// Gateway address.
+    pub address: IpAddr,
+    /// Egress interface.
+    pub interface: String,
+    /// Load-balancing weight.
+    pub weight: u32,
+}
+
+/// Default routes by table and whether they are for IPv6.
+pub type Defaults = BTreeMap<(u32, bool), Vec<Hop>>;
+
+/// Installs multi-WAN rules and routes in the network namespace where it was opened.
+#[derive(Debug)]
+pub struct UplinkRoutes {
+    handle: Handle,
+    task: tokio::task::JoinHandle<()>,
+    written: Defaults,
+}
+
+impl Drop for UplinkRoutes {
+    fn drop(&mut self) {
+        self.task.abort();
+    }
+}
+
+fn family(is_v6: bool) -> AddressFamily {
+    if is_v6 { AddressFamily::Inet6 } else { AddressFamily::Inet }
+}
+
+impl Rule {
+    fn message(&self) -> RuleMessage {
+        // The kernel rejects ranges that include port 65535.
+        let range = |ports: PortRange| RulePortRange {
+            start: ports.first.min(u16::MAX - 1),
+            end: ports.last.min(u16::MAX - 1),
+        };
+        let [source, destination] = self.networks.map(|net| net.filter(|net| net.prefix_len() > 0));
+        let mut message = RuleMessage::default();
+        message.header.family = family(self.is_v6);
+        message.header.action = self.table.map_or(RuleAction::Goto, |_| RuleAction::ToTable);
+        message.header.src_len = source.map_or(0, |net| net.prefix_len());
+        message.header.dst_len = destination.map_or(0, |net| net.prefix_len());
+        let attributes = [
+            Some(RuleAttribute::Protocol(PROTOCOL)),
+            Some(RuleAttribute::Priority(FIRST_TABLE + self.rank)),
+            Some(self.table.map_or(RuleAttribute::Goto(END), RuleAttribute::Table)),
+            self.interface.clone().map(RuleAttribute::Iifname),
+            self.mark.map(RuleAttribute::FwMark),
+            self.protocol.map(|number| RuleAttribute::IpProtocol(number.into())),
+            source.map(|net| RuleAttribute::Source(net.network())),
+            destination.map(|net| RuleAttribute::Destination(net.network())),
+            self.ports[0].map(range).map(RuleAttribute::SourcePortRange),
+            self.ports[1].map(range).map(RuleAttribute::DestinationPortRange),
+        ];
+        message.attributes = attributes.into_iter().flatten().collect();
+        message
+    }
+}
+
+/// Returns a comparison key that is the same for a rule as we send it and as the kernel lists it.
+fn key(rule: &RuleMessage) -> String {
+    let is_significant = |attribute: &&RuleAttribute| {
+        !matches!(
+            attribute,
+            RuleAttribute::Table(0)
+                | RuleAttribute::FwMask(_)
+                | RuleAttribute::SuppressPrefixLen(_)
+                | RuleAttribute::Other(_)
+        )
+    };
+    let all: BTreeSet<_> =
+        rule.attributes.iter().filter(is_significant).map(|one| format!("{one:?}")).collect();
+    let header = &rule.header;
+    format!("{:?}", (header.family, header.action, header.src_len, header.dst_len, all))
+}
+
+fn route(table: u32, is_v6: bool, hops: &[Hop]) -> Result<RouteMessage, DataplaneError> {
+    let heaviest = hops.iter().map(|hop| hop.weight).max().unwrap_or(0).max(256);
+    let next = |hop: &Hop| {
+        let mut next = RouteNextHop::default();
+        next.interface_index = Links::index(&hop.interface)?;
+        // The kernel counts weights from 0 to 255.
+        next.hops =
+            u8::try_from((hop.weight * 256 / heaviest).saturating_sub(1)).unwrap_or(u8::MAX);
+        next.attributes.push(RouteAttribute::Gateway(hop.address.into()));
+        Ok(next)
+    };
+    let hops = hops.iter().map(next).collect::<Result<_, DataplaneError>>()?;
+    let route = RouteMessageBuilder::<Ipv4Addr>::new().table_id(table).priority(METRIC);
+    let mut route = route.protocol(PROTOCOL).multipath(hops).build();
+    route.header.address_family = family(is_v6);
+    Ok(route)
+}
+
+impl UplinkRoutes {
+    /// Opens a netlink socket. Must run in a tokio runtime.
+    ///
+    /// # Errors
+    /// [`DataplaneError::Netlink`].
+    pub fn open() -> Result<Self, DataplaneError> {
+        let (handle, task) = connect_strictly()?;
+        Ok(Self { handle, task, written: Defaults::new() })
+    }
+
+    /// Replaces our policy rules; returns whether anything changed.
+    ///
+    /// # Errors
+    /// [`DataplaneError::Netlink`].
+    pub async fn set_rules(&self, rules: &[Rule]) -> Result<bool, DataplaneError> {
+        let failed = |e| failed("set the rules for uplinks".to_owned(), &e);
+        let mut installed = BTreeMap::new();
+        for version in [IpVersion::V4, IpVersion::V6] {
+            let mut all = self.handle.rule().get(version).execute();
+            while let Some(rule) = all.try_next().await.map_err(failed)? {
+                if rule.attributes.contains(&RuleAttribute::Protocol(PROTOCOL)) {
+                    installed.insert(key(&rule), rule);
+                }
+            }
+        }
+        let end = |is_v6: bool| {
+            let mut end = Rule { rank: END - FIRST_TABLE, is_v6, ..Rule::default() }.message();
+            end.header.action = RuleAction::Nop;
+            end.attributes.retain(|attribute| !matches!(attribute, RuleAttribute::Goto(_)));
+            end
+        };
+        let versions: BTreeSet<_> = rules.iter().map(|rule| rule.is_v6).collect();
+        let (mut is_changed, mut seen) = (false, BTreeSet::new());
+        // Add before deleting, so that every packet matches an old or a new rule.
+        for rule in versions.into_iter().map(end).chain(rules.iter().map(Rule::message)) {
+            let key = key(&rule);
+            if installed.remove(&key).is_none() & seen.insert(key) {
+                // Without `replace`, the kernel would treat a more specific existing rule as a duplicate.
+                let mut request = self.handle.rule().add().replace();
+                *request.message_mut() = rule;
+                request.execute().await.map_err(failed)?;
+                is_changed = true;
+            }
+        }
+        is_changed |= !installed.is_empty();
+        for mut rule in installed.into_values() {
+            // State flags from the dump are invalid in a request.
+            rule.header.flags = Default::default();
+            ignore_missing(self.handle.rule().del(rule).execute().await).map_err(failed)?;
+        }
+        Ok(is_changed)
+    }
+
+    /// Replaces our default routes, each atomically. Returns the kernel's errors by table.
+    ///
+    /// # Errors
+    /// [`DataplaneError::Netlink`].
+    pub async fn set_defaults(
+        &mut self,
+        wanted: &Defaults,
+    ) -> Result<BTreeMap<u32, String>, DataplaneError> {
+        let failed = |e| failed("set the routes of uplinks".to_owned(), &e);
+        let mut installed = BTreeMap::new();
+        for is_v6 in [false, true] {
+            let query = RouteMessageBuilder::<Ipv4Addr>::new().table_id(0).protocol(PROTOCOL);
+            let mut query = query.build();
+            query.header.address_family = family(is_v6);
+            let mut all = self.handle.route().get(query).execute();
+            while let Some(route) = all.try_next().await.map_err(failed)? {
+                let table = route.attributes.iter().find_map(|attribute| {
+                    if let RouteAttribute::Table(table) = attribute { Some(*table) } else { None }
+                });
+                if route.header.protocol == PROTOCOL && route.header.address_family == family(is_v6)
+                {
+                    installed.extend(table.map(|table| ((table, is_v6), route)));
+                }
+            }
+        }
+        let mut refused = BTreeMap::new();
+        for (id @ &(table, is_v6), hops) in wanted {
+            if installed.remove(id).is_some() && self.written.get(id) == Some(hops) {
+                continue;
+            }
+            let written = match route(table, is_v6, hops) {
+                Ok(route) => {
+                    self.handle.route().add(route).replace().execute().await.map_err(|e| chain(&e))
+                }
+                Err(error) => Err(error.to_string()),
+            };
+            refused.extend(written.err().map(|why| (table, why)));
+        }
+        self.written.clone_from(wanted);
+        self.written.retain(|(table, _), _| !refused.contains_key(table));
+        for mut route in installed.into_values() {
+            // A delete request without next hops removes all of them.
+            route.attributes.retain(|attribute| {
+                matches!(attribute, RouteAttribute::Table(_) | RouteAttribute::Priority(_))
+            });
+            route.header.flags = Default::default();
+            ignore_missing(self.handle.route().del(route).execute().await).map_err(failed)?;
+        }
+        Ok(refused)
+    }
+}
+
+/// Turns multipath hashing by source address on or off. Turning it off leaves any other hash policy alone.
+///
+/// # Errors
+/// [`DataplaneError::Sysctl`], for example before Linux 5.14.
+pub fn share_by_source(is_wanted: bool) -> Result<(), DataplaneError> {
+    for version in ["ipv4", "ipv6"] {
+        let [policy, fields] =
+            ["policy", "fields"].map(|key| format!("net/{version}/fib_multipath_hash_{key}"));
+        let Some(now) = read_sysctl(&policy) else { continue };
+        if is_wanted {
+            sysctl(&fields, "1")?;
+            sysctl(&policy, "3")?;
+        } else if now == "3" && read_sysctl(&fields).is_some_and(|fields| fields == "1") {
+            sysctl(&policy, "0")?;
+        }
+    }
+    Ok(())
+}
