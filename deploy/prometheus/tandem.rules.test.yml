@@ -56,7 +56,7 @@ tests:
           - exp_labels: { severity: critical, site: s }
             exp_annotations:
               summary: "site s has no Raft leader"
-              description: "Nothing can be committed: no new session, no takeover. Failure guide, `TandemNoLeader`."
+              description: "Nothing can be committed: no new session, no takeover. Runbook, `TandemNoLeader`."
       - eval_time: 1m
         alertname: TandemGroupNotServed
         exp_alerts:
@@ -168,7 +168,7 @@ tests:
           - exp_labels: { severity: critical, site: s }
             exp_annotations:
               summary: "site s gives accounting records up"
-              description: "More of them wait than the log keeps. Bring an accounting server back now. Failure guide, `TandemAccountingWaits`."
+              description: "More of them wait than the log keeps. Bring an accounting server back now. Runbook, `TandemAccountingWaits`."
 
   - name: a table of connections that fills
     interval: 5s
@@ -184,4 +184,4 @@ tests:
           - exp_labels: { severity: critical, site: s, instance: bng1 }
             exp_annotations:
               summary: "connection tracking of bng1 is almost full"
-              description: "When it is, no subscriber behind NAT gets a new connection. Failure guide, `TandemFlowsFull`."
+              description: "When it is, no subscriber behind NAT gets a new connection. Runbook, `TandemFlowsFull`."

@@ -1,5 +1,5 @@
-# Alerts for one or more sites. Each names the paragraph of the operator guide or of events.md to read. Every metric is described in
-# metrics.md; tandem.rules.test.yml shows when each alert fires (`promtool test rules tandem.rules.test.yml`).
+# Alerts for one or more sites. Each names the paragraph of docs/operate/runbook.md or docs/reference/events.md to read. Every metric is described in
+# docs/reference/metrics.md; tandem.rules.test.yml shows when each alert fires (`promtool test rules tandem.rules.test.yml`).
 groups:
   - name: tandem
     rules:
@@ -10,7 +10,7 @@ groups:
           severity: warning
         annotations:
           summary: "{{ $labels.instance }} does not answer"
-          description: "Its groups run elsewhere, if a quorum is left. Without it the next failure may stop the service. Failure guide, `TandemNodeDown`."
+          description: "Its groups run elsewhere, if a quorum is left. Without it the next failure may stop the service. Runbook, `TandemNodeDown`."
 
       - alert: TandemOutOfService
         expr: tandem_out_of_service == 1
@@ -19,7 +19,7 @@ groups:
           severity: warning
         annotations:
           summary: "{{ $labels.instance }} runs but must not use its store"
-          description: "Its store is damaged, its key missing, or it was taken out. The log says which; then `bngctl node rejoin` there. Failure guide, `TandemOutOfService`."
+          description: "Its store is damaged, its key missing, or it was taken out. The log says which; then `bngctl node rejoin` there. Runbook, `TandemOutOfService`."
 
       - alert: TandemNoLeader
         expr: max by (site) (tandem_raft_has_leader) == 0
@@ -28,7 +28,7 @@ groups:
           severity: critical
         annotations:
           summary: "site {{ $labels.site }} has no Raft leader"
-          description: "Nothing can be committed: no new session, no takeover. Failure guide, `TandemNoLeader`."
+          description: "Nothing can be committed: no new session, no takeover. Runbook, `TandemNoLeader`."
 
       - alert: TandemNodeSeesNoLeader
         expr: tandem_raft_has_leader == 0
@@ -91,7 +91,7 @@ groups:
           severity: critical
         annotations:
           summary: "connection tracking of {{ $labels.instance }} is almost full"
-          description: "When it is, no subscriber behind NAT gets a new connection. Failure guide, `TandemFlowsFull`."
+          description: "When it is, no subscriber behind NAT gets a new connection. Runbook, `TandemFlowsFull`."
 
       - alert: TandemReplicationBehind
         expr: tandem_revision < on (site) group_left max by (site) (tandem_revision) - 5000
@@ -146,7 +146,7 @@ groups:
           severity: critical
         annotations:
           summary: "site {{ $labels.site }} gives accounting records up"
-          description: "More of them wait than the log keeps. Bring an accounting server back now. Failure guide, `TandemAccountingWaits`."
+          description: "More of them wait than the log keeps. Bring an accounting server back now. Runbook, `TandemAccountingWaits`."
 
       - alert: TandemOwnerChangesOften
         expr: max by (site, group) (increase(tandem_group_epoch[1h])) > 3
