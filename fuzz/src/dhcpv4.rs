@@ -1,3 +1,5 @@
+//! Fuzz target for the DHCPv4 codec, server and client.
+
 use dhcp::client::{self, Client};
 use dhcp::wire::Message;
 use dhcp::{Action, ClientKey, Lease, Leases, Outcome, PoolConfig, Server};
@@ -29,12 +31,12 @@ impl Leases for Table {
         wanted.filter(is_free).or_else(|| self.0.range.nth(1))
     }
 
-    /// Whoever names a line has an address outside the range.
+    /// Any client with a circuit ID has a reservation outside the range.
     fn reserved(&self, client: &DhcpClient<'_>) -> Option<Ipv4Addr> {
         client.circuit_id().map(|_| RESERVED)
     }
 
-    fn is_for_another(&self, address: Ipv4Addr, client: &DhcpClient<'_>) -> bool {
+    fn is_reserved_for_other(&self, address: Ipv4Addr, client: &DhcpClient<'_>) -> bool {
         address == RESERVED && client.circuit_id().is_none()
     }
 }
@@ -49,8 +51,8 @@ fn pool() -> PoolConfig {
         first_lease_s: None,
         mtu: 1500,
         domain: "isp.example".to_owned(),
-        extras: Default::default(),
-        waker: None,
+        custom_options: Default::default(),
+        signer: None,
         relays: Default::default(),
     }
 }
@@ -69,12 +71,12 @@ fn to_server(data: &[u8]) {
     let key = ClientKey { attachment: from, client_id: vec![] };
     let address = Ipv4Addr::new(10, 70, 0, 100);
     let (session, expires_at) = (SessionId(1), UnixMs(u64::MAX));
-    let is_told = true;
-    let lease = Lease { session, key, address, router: None, expires_at, is_told };
+    let is_acked = true;
+    let lease = Lease { session, key, address, router: None, expires_at, is_acked };
     for (held, dst_ip) in [(None, Ipv4Addr::BROADCAST), (Some(lease), cfg.gateway)] {
         let table = Table(cfg.clone(), held);
         let mut server = Server::new();
-        // The second time the first one's offer or request is open.
+        // The second delivery meets the state left by the first.
         for ms in [0, 1500] {
             let now = Tick::from_ms(ms);
             for action in server.on_message(&table, data, from, dst_ip, now, &cfg) {
@@ -89,18 +91,18 @@ fn to_server(data: &[u8]) {
     }
 }
 
-/// Delivers the message as an answer to whatever the client has asked last.
+/// Delivers the message as a reply to the client's last request.
 fn to_client(data: &[u8]) {
     let mut client = Client::new(client::Config::new(CLIENT), 7);
     let mut actions = client.step(client::Event::Start, Tick::ZERO);
     for ms in [10, 20, 5000] {
         let now = Tick::from_ms(ms);
-        let asked = actions.iter().find_map(|action| match action {
+        let last_xid = actions.iter().find_map(|action| match action {
             client::Action::Send { payload, .. } => payload.get(4..8),
             client::Action::Bound { .. } | client::Action::Lost => None,
         });
         let mut answer = data.to_vec();
-        if let (Some(xid), Some(field)) = (asked, answer.get_mut(4..8)) {
+        if let (Some(xid), Some(field)) = (last_xid, answer.get_mut(4..8)) {
             field.copy_from_slice(xid);
         }
         if let Some(field) = answer.get_mut(28..34) {

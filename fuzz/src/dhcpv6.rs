@@ -1,8 +1,10 @@
+//! Fuzz targets for DHCPv6 and Neighbor Discovery.
+
 use dhcp::nd::{self, Advertiser, RouterConfig, wire::Packet};
 use dhcp::v6::client::{self, Client};
 use dhcp::v6::wire::{ALL_SERVERS, IaKind};
 use dhcp::v6::{
-    Action, Datagram, Held, Holding, Lease, Leases, LinkConfig, Outcome, Pool, Relayed, Server,
+    Action, Binding, Datagram, Holding, Lease, Leases, LinkConfig, Outcome, Pool, Relayed, Server,
 };
 use dhcp::{ClientKey, Token};
 use model::{Attachment, Ipv6Net, MacAddr, PortId, SessionId, Tick, Vlans};
@@ -40,7 +42,7 @@ fn link(server_id: &[u8]) -> LinkConfig {
         dns: vec![Ipv6Addr::LOCALHOST],
         domain: "isp.example".to_owned(),
         rapid_commit: true,
-        waker: None,
+        signer: None,
     }
 }
 
@@ -55,20 +57,20 @@ pub(crate) fn dhcp6_message(data: &[u8]) {
             assert_eq!(again.options.ias(), Ok(ias));
         }
     }
-    // The server that the client means, if it names one.
+    // Adopt the message's server identifier, if it has one.
     let named = relayed.as_ref().ok().and_then(|r| r.message.options.get(2)).unwrap_or(b"cluster");
     to_server(data, &link(named));
     to_client(data);
 }
 
 fn to_server(data: &[u8], cfg: &LinkConfig) {
-    let held = |text| Some(Held { iaid: 1, net: net(text) });
+    let held = |text| Some(Binding { iaid: 1, net: net(text) });
     let holding = Holding { address: held("2001:db8:70::100"), prefix: held("2001:db8:7000::/56") };
     for table in [Table(None), Table(Some(holding))] {
         let mut server = Server::new();
         let datagram =
             Datagram { from: FROM, src: Ipv6Addr::LOCALHOST, dst: ALL_SERVERS, payload: data };
-        // The second time the first one's offer or request is open.
+        // The second delivery meets the state left by the first.
         for (ms, outcome) in [(0, Outcome::Done), (1500, Outcome::Refused)] {
             let now = Tick::from_ms(ms);
             let mut actions = server.on_message(&table, &datagram, now, cfg);
@@ -85,18 +87,18 @@ fn to_server(data: &[u8], cfg: &LinkConfig) {
     }
 }
 
-/// Delivers the message as an answer to whatever the client has asked last.
+/// Delivers the message as a reply to the client's last request.
 fn to_client(data: &[u8]) {
     let mut client = Client::new(client::Config::new(vec![0, 3, 0, 1, 2, 0, 0, 0, 3, 0xc1]), 7);
     let mut actions = client.step(client::Event::Start, Tick::ZERO);
     for ms in [10, 20, 5000] {
         let now = Tick::from_ms(ms);
-        let asked = actions.iter().find_map(|action| match action {
+        let last_xid = actions.iter().find_map(|action| match action {
             client::Action::Send(payload) => payload.get(1..4),
             client::Action::Bound { .. } | client::Action::Lost => None,
         });
         let mut answer = data.to_vec();
-        if let (Some(xid), Some(field)) = (asked, answer.get_mut(1..4)) {
+        if let (Some(xid), Some(field)) = (last_xid, answer.get_mut(1..4)) {
             field.copy_from_slice(xid);
         }
         actions = client.step(client::Event::Message(&answer), now);
@@ -104,7 +106,7 @@ fn to_client(data: &[u8]) {
     }
 }
 
-/// The checksum is mended, or no change of a packet would be looked at.
+/// Fixes the ICMPv6 checksum first, so that mutations get past it.
 pub(crate) fn nd_packet(data: &[u8]) {
     let mut octets = data.to_vec();
     if let Some(field) = octets.get_mut(42..44) {

@@ -1,25 +1,24 @@
-//! Fuzz targets of every decoder, and of the engines right behind them.
+//! Fuzz targets for every decoder and the engines behind them.
 //!
-//! Each target takes octets as a stranger may send them. It must not panic, and what it could read
-//! must survive being written and read again. `cargo fuzz` and `src/bin/replay.rs` run the same
-//! functions. Where a format has words of its own, `cargo fuzz run TARGET -- -dict=dictionaries/TARGET.dict`
-//! finds them sooner.
+//! Each target takes untrusted input. It must not panic, and whatever it decodes must survive a round trip. `cargo
+//! fuzz` and `src/bin/replay.rs` run the same functions. For formats with a dictionary, `cargo fuzz run TARGET --
+//! -dict=dictionaries/TARGET.dict` reaches deep paths sooner.
 
-mod aaa;
-mod discovery;
+mod dhcpv4;
+mod dhcpv6;
 mod framing;
 mod lease;
-mod link;
-mod log;
-mod message;
-mod message6;
 mod mutate;
-mod router;
+mod ppp_link;
+mod pppoe_packet;
+mod radius_packet;
+mod raft_log;
 mod script;
+mod vrrp_advert;
 
 pub use mutate::Mutator;
 
-/// Name, as in `fuzz_targets/` and `corpus/`, and function.
+/// A target's name, as in `fuzz_targets/` and `corpus/`, and its function.
 pub type Target = (&'static str, fn(&[u8]));
 
 /// All targets.
@@ -29,19 +28,19 @@ pub const TARGETS: &[Target] = &[
     ("ether_ipv4", framing::ipv4),
     ("ether_udp", framing::udp),
     ("ether_udp6", framing::udp6),
-    ("pppoe_discovery", discovery::packet),
-    ("pppoe_session", discovery::session),
-    ("ppp_server", link::server),
-    ("ppp_client", link::client),
-    ("dhcp_message", message::dhcp_message),
-    ("dhcp6_message", message6::dhcp6_message),
-    ("nd_packet", message6::nd_packet),
-    ("vrrp_frame", router::vrrp_frame),
+    ("pppoe_discovery", pppoe_packet::packet),
+    ("pppoe_session", pppoe_packet::session),
+    ("ppp_server", ppp_link::server),
+    ("ppp_client", ppp_link::client),
+    ("dhcp_message", dhcpv4::dhcp_message),
+    ("dhcp6_message", dhcpv6::dhcp6_message),
+    ("nd_packet", dhcpv6::nd_packet),
+    ("vrrp_frame", vrrp_advert::vrrp_frame),
     ("quorum_lease", lease::message),
-    ("raft_entry", log::entry),
-    ("raft_command", log::command),
-    ("raft_reply", log::reply),
-    ("radius_packet", aaa::packet),
+    ("raft_entry", raft_log::entry),
+    ("raft_command", raft_log::command),
+    ("raft_reply", raft_log::reply),
+    ("radius_packet", radius_packet::packet),
 ];
 
 /// Runs a target by name.

@@ -1,16 +1,16 @@
-/// Makes new inputs out of a corpus. One seed decides everything.
+/// Generates inputs by mutating a corpus, deterministically for a seed.
 #[derive(Clone, Debug)]
 pub struct Mutator {
     state: u64,
 }
 
-/// Longest input that is made, in octets.
+/// Maximum input length in octets.
 const OCTETS_MAX: usize = 4096;
-/// Octets and lengths at which decoders change their mind.
+/// Boundary values for octets and lengths.
 const EDGES: [u8; 8] = [0x00, 0x01, 0x02, 0x04, 0x7f, 0x80, 0xfe, 0xff];
 
 impl Mutator {
-    /// A mutator; zero is not a state of the generator and counts as one.
+    /// Creates a mutator. Seed 0 is invalid for the generator and is treated as 1.
     #[must_use]
     pub fn new(seed: u64) -> Self {
         Self { state: seed.max(1) }
@@ -24,7 +24,7 @@ impl Mutator {
         self.state.wrapping_mul(0x2545_f491_4f6c_dd1d)
     }
 
-    /// A number below `bound`, or 0 when there is none.
+    /// Returns a number below `bound`, or 0 if `bound` is 0.
     fn below(&mut self, bound: usize) -> usize {
         let bound = u64::try_from(bound.max(1)).unwrap_or(u64::MAX);
         usize::try_from((self.next() >> 16) % bound).unwrap_or(0)
@@ -89,7 +89,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn one_seed_makes_one_sequence_and_never_leaves_the_bounds() {
+    fn mutations_are_deterministic_and_bounded() {
         let corpus = vec![vec![], vec![1], vec![7; 300], vec![9; OCTETS_MAX * 2]];
         let run = |seed| {
             let mut mutator = Mutator::new(seed);

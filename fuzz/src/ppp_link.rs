@@ -1,4 +1,6 @@
-use crate::script::{Deed, deeds};
+//! Fuzz targets for the PPP server and client.
+
+use crate::script::{Step, steps};
 use model::{DownReason, Tick};
 use ppp::client::{self, Client, ClientConfig};
 use ppp::wire::{code, protocol};
@@ -9,16 +11,16 @@ use ppp::{
 use std::net::Ipv4Addr;
 use std::time::Duration;
 
-/// What the engine sent, to answer it.
+/// The frames that the engine has sent, for building replies.
 #[derive(Default)]
-struct Heard {
+struct SentFrames {
     frames: Vec<Vec<u8>>,
-    /// Whether responses are as long as those of MS-CHAPv2.
+    /// Whether CHAP responses have the MS-CHAPv2 length.
     ms_chap: bool,
 }
 
-impl Heard {
-    fn note(&mut self, frame: Vec<u8>) {
+impl SentFrames {
+    fn push(&mut self, frame: Vec<u8>) {
         assert_eq!(usize::from(frame[4]) << 8 | usize::from(frame[5]), frame.len() - 2);
         self.frames.push(frame);
     }
@@ -28,21 +30,21 @@ impl Heard {
         self.frames.iter().rev().find(|f| f[..2] == head && f[2] == code)
     }
 
-    /// The frame that a deed of the peer sends.
-    fn frame(&self, deed: Deed<'_>) -> Option<Vec<u8>> {
-        match deed {
-            Deed::Frame(octets) => Some(octets.to_vec()),
-            Deed::Agree(of) => {
+    /// Returns the frame that the peer sends for a step, if any.
+    fn frame(&self, step: Step<'_>) -> Option<Vec<u8>> {
+        match step {
+            Step::Frame(octets) => Some(octets.to_vec()),
+            Step::Agree(of) => {
                 let request = self.last(of, code::CONFIGURE_REQUEST)?;
                 Some(packet(of, code::CONFIGURE_ACK, request[3], &request[6..]))
             }
-            Deed::Respond => {
+            Step::Respond => {
                 let challenge = self.last(protocol::CHAP, 1)?;
                 let length = if self.ms_chap { 49 } else { 16 };
                 let data = [&[length][..], &vec![1; length.into()], b"user1@isp"].concat();
                 Some(packet(protocol::CHAP, 2, challenge[3], &data))
             }
-            Deed::Wait(_) | Deed::Verdict(_) | Deed::Grant(_) | Deed::Close => None,
+            Step::Wait(_) | Step::Verdict(_) | Step::Grant(_) | Step::Close => None,
         }
     }
 }
@@ -62,7 +64,7 @@ fn networks(ipv6: bool) -> Networks {
     Networks { ipv4: Some(addresses), ipv6 }
 }
 
-/// The first octet chooses a new or a resumed engine, what it demands, and whether it speaks IPv6.
+/// The first octet selects a new or resumed engine, its authentication protocols, and IPv6.
 pub(crate) fn server(data: &[u8]) {
     let Some((mode, script)) = data.split_first() else { return };
     let mut auth = match mode >> 1 & 3 {
@@ -90,20 +92,21 @@ pub(crate) fn server(data: &[u8]) {
     } else {
         Server::new(Seed { magic: 0x1234_5678, challenge: [7; 16], chap_id: 1 })
     };
-    let mut heard = Heard { ms_chap, ..Heard::default() };
-    let (mut asked, mut accepted, mut requested, mut granted) = (false, resumed, resumed, resumed);
+    let mut sent = SentFrames { ms_chap, ..SentFrames::default() };
+    let (mut check_requested, mut accepted, mut requested, mut granted) =
+        (false, resumed, resumed, resumed);
     let mut downs = 0;
     let mut actions = server.step(Event::Start, now, &cfg);
-    for deed in deeds(script) {
+    for step in steps(script) {
         for action in actions.drain(..) {
             match action {
                 Action::Send(frame) => {
-                    assert!(granted || frame[0] != 0x80, "a network before the grant");
-                    heard.note(frame);
+                    assert!(granted || frame[0] != 0x80, "NCP frame before the grant");
+                    sent.push(frame);
                 }
-                Action::Authenticate(_) => asked = true,
+                Action::Authenticate(_) => check_requested = true,
                 Action::RequestSession(_) => {
-                    assert!(accepted && !requested, "a session for nobody, or a second one");
+                    assert!(accepted && !requested, "unauthenticated or repeated session request");
                     requested = true;
                 }
                 Action::Up(_) => assert!(accepted && granted),
@@ -113,10 +116,10 @@ pub(crate) fn server(data: &[u8]) {
         }
         assert!(downs <= 1, "a link went down twice");
         let message = String::new();
-        actions = match (deed, heard.frame(deed)) {
+        actions = match (step, sent.frame(step)) {
             (_, Some(frame)) => server.step(Event::Frame(&frame), now, &cfg),
-            (Deed::Verdict(good), None) => {
-                accepted |= good && asked;
+            (Step::Verdict(good), None) => {
+                accepted |= good && check_requested;
                 let outcome = if good {
                     AuthOutcome::Accepted { message }
                 } else {
@@ -124,7 +127,7 @@ pub(crate) fn server(data: &[u8]) {
                 };
                 server.step(Event::Auth(outcome), now, &cfg)
             }
-            (Deed::Grant(good), None) => {
+            (Step::Grant(good), None) => {
                 granted |= good && requested;
                 let outcome = if good {
                     SessionOutcome::GrantedNetworks(networks(ipv6))
@@ -133,17 +136,17 @@ pub(crate) fn server(data: &[u8]) {
                 };
                 server.step(Event::Session(outcome), now, &cfg)
             }
-            (Deed::Close, None) => server.step(Event::Close(DownReason::AdminReset), now, &cfg),
-            (Deed::Wait(ms), None) => {
+            (Step::Close, None) => server.step(Event::Close(DownReason::AdminReset), now, &cfg),
+            (Step::Wait(ms), None) => {
                 now = now + Duration::from_millis(ms);
                 server.step(Event::Deadline, now, &cfg)
             }
-            (Deed::Frame(_) | Deed::Agree(_) | Deed::Respond, None) => vec![],
+            (Step::Frame(_) | Step::Agree(_) | Step::Respond, None) => vec![],
         };
     }
 }
 
-/// Verdicts and grants mean nothing to a client.
+/// Fuzzes the client, which ignores verdict and grant steps.
 pub(crate) fn client(data: &[u8]) {
     let cfg = ClientConfig {
         username: "user1@isp".to_owned(),
@@ -154,22 +157,22 @@ pub(crate) fn client(data: &[u8]) {
     };
     let mut now = Tick::ZERO;
     let mut client = Client::new(77);
-    let mut heard = Heard::default();
+    let mut sent = SentFrames::default();
     let mut downs = 0;
     let mut actions = client.step(client::Event::Start, now, &cfg);
-    for deed in deeds(data) {
+    for step in steps(data) {
         for action in actions.drain(..) {
             match action {
-                client::Action::Send(frame) => heard.note(frame),
+                client::Action::Send(frame) => sent.push(frame),
                 client::Action::Up { .. } | client::Action::Networks(_) => assert_eq!(downs, 0),
                 client::Action::Down(_) => downs += 1,
             }
         }
         assert!(downs <= 1, "a link went down twice");
-        actions = match (deed, heard.frame(deed)) {
+        actions = match (step, sent.frame(step)) {
             (_, Some(frame)) => client.step(client::Event::Frame(&frame), now, &cfg),
-            (Deed::Close, None) => client.step(client::Event::Close, now, &cfg),
-            (Deed::Wait(ms), None) => {
+            (Step::Close, None) => client.step(client::Event::Close, now, &cfg),
+            (Step::Wait(ms), None) => {
                 now = now + Duration::from_millis(ms);
                 client.step(client::Event::Deadline, now, &cfg)
             }

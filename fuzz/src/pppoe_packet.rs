@@ -1,3 +1,5 @@
+//! Fuzz targets for PPPoE discovery and session framing.
+
 use model::{Attachment, MacAddr, PortId, Tick, UnixMs, Vlans};
 use pppoe::client::{self, Client};
 use pppoe::{Action, Packet, PadsError, Server, ServerConfig};
@@ -19,7 +21,7 @@ pub(crate) fn packet(data: &[u8]) {
         let actions = server.on_frame(from, to, &packet, Tick::from_ms(10), WALL, &cfg);
         assert_eq!(actions.len(), 1);
         for action in actions {
-            carry_out(&action, &mut server, &cfg);
+            check_action(&action, &mut server, &cfg);
         }
     }
     let mut client = Client::new(client::Config::new("", [1, 2, 3]));
@@ -28,11 +30,11 @@ pub(crate) fn packet(data: &[u8]) {
     let _ = client.step(frame, Tick::from_ms(5));
 }
 
-/// Follows an offer to the session, with the cookie that only the server can make.
-fn carry_out(action: &Action, server: &mut Server, cfg: &ServerConfig) {
+/// Checks an action. A PADO is answered with a PADR that carries its valid cookie.
+fn check_action(action: &Action, server: &mut Server, cfg: &ServerConfig) {
     match action {
         Action::Reply { to, payload } => {
-            let mut answer = Packet::parse(payload).expect("an answer is sound");
+            let mut answer = Packet::parse(payload).expect("an answer is valid");
             if answer.code == pppoe::Code::Pado {
                 answer.code = pppoe::Code::Padr;
                 let own = MacAddr::virtual_router(51);
@@ -57,7 +59,7 @@ pub(crate) fn session(data: &[u8]) {
     if let Ok((_, information)) = ppp::wire::split(ppp)
         && let Ok(packet) = ppp::wire::Packet::parse(information)
     {
-        // Ends at the first bad option; each good one takes two octets at least.
+        // Iteration stops at the first bad option, and each valid one takes at least two octets.
         let options = ppp::wire::ConfigOptions::new(packet.data).count();
         assert!(options <= packet.data.len() / 2 + 1);
     }

@@ -1,3 +1,5 @@
+//! Fuzz target for the RADIUS codec, client and CoA server.
+
 use model::{Secret, Tick, UnixMs};
 use radius::server::Received;
 use radius::{
@@ -17,7 +19,7 @@ fn secret() -> Secret {
     Secret::new("testing123")
 }
 
-/// A client of one server with one open request, and that request as it was sent.
+/// Returns a client with one open request, and the request's datagram.
 fn client(request: Request) -> Option<(Client, Vec<u8>)> {
     let server = Server { address: peer(), secret: secret() };
     let cfg = Config { sockets: 1, ..Config::authentication(vec![server]) };
@@ -33,7 +35,7 @@ fn client(request: Request) -> Option<(Client, Vec<u8>)> {
 pub(crate) fn packet(data: &[u8]) {
     let (client, sent) = client(Request::dynamic(Code::AccessRequest, Attributes::default()))
         .expect("an empty request is sent");
-    // As it came: a forgery, whatever it says.
+    // The raw input is unsigned, so it must be dropped.
     let event = Event::Datagram { socket: 0, from: peer(), octets: data };
     let actions = client.clone().step(event, Tick::ZERO);
     assert!(matches!(actions[..], [Action::Drop(_)]));
@@ -48,7 +50,7 @@ pub(crate) fn packet(data: &[u8]) {
     }
 }
 
-/// The same attributes from a server that knows the secret.
+/// Delivers the same attributes in correctly signed responses.
 fn signed_answer(packet: &Packet, client: Client, sent: &[u8]) {
     let request = Received::open(sent, &secret()).expect("the client signs its requests");
     for code in CODES {
@@ -58,7 +60,7 @@ fn signed_answer(packet: &Packet, client: Client, sent: &[u8]) {
     }
 }
 
-/// The same attributes in a request to the gateway, twice.
+/// Delivers the same attributes to the CoA server in a signed request, twice.
 fn signed_request(code: Code, attributes: &Attributes) {
     let Some((_, octets)) = client(Request::dynamic(code, attributes.clone())) else { return };
     let sender = coa::Sender { address: peer().ip(), secret: secret() };

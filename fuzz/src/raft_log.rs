@@ -1,3 +1,5 @@
+//! Fuzz targets for the Raft log codecs.
+
 use raft_store::{Command, Entry, Reply};
 
 pub(crate) fn entry(data: &[u8]) {

@@ -1,6 +1,6 @@
-/// One thing that a peer, the clock or the cluster does to a PPP engine.
+/// One step of a script: an input to a PPP engine from the peer, the clock or the cluster.
 #[derive(Clone, Copy, Debug)]
-pub(crate) enum Deed<'a> {
+pub(crate) enum Step<'a> {
     /// A frame with these octets.
     Frame(&'a [u8]),
     /// The peer acknowledges the newest Configure-Request of this protocol.
@@ -9,44 +9,44 @@ pub(crate) enum Deed<'a> {
     Respond,
     /// This many milliseconds pass.
     Wait(u64),
-    /// The credentials are good, or not.
+    /// The credentials are accepted or rejected.
     Verdict(bool),
     /// The session is granted, or not.
     Grant(bool),
-    /// An operator ends it.
+    /// An operator ends the session.
     Close,
 }
 
-/// Deeds in one input.
-const DEEDS_MAX: usize = 200;
+/// Maximum steps per input.
+const STEPS_MAX: usize = 200;
 
-/// Reads deeds: one octet names it, a frame follows as its length in two octets and itself, and the
-/// length of a wait in one.
-pub(crate) fn deeds(mut data: &[u8]) -> impl Iterator<Item = Deed<'_>> {
+/// Parses a script. Each step starts with an opcode octet. A frame adds a two-octet length and its data; a wait adds
+/// one octet.
+pub(crate) fn steps(mut data: &[u8]) -> impl Iterator<Item = Step<'_>> {
     std::iter::from_fn(move || {
         let (op, rest) = data.split_first()?;
         data = rest;
         if *op == 10 {
-            return Some(Deed::Agree(ppp::wire::protocol::IPV6CP));
+            return Some(Step::Agree(ppp::wire::protocol::IPV6CP));
         }
         Some(match op % 10 {
-            0 => Deed::Frame(take_frame(&mut data)),
-            1 => Deed::Agree(ppp::wire::protocol::LCP),
-            2 => Deed::Agree(ppp::wire::protocol::IPCP),
-            3 => Deed::Respond,
+            0 => Step::Frame(take_frame(&mut data)),
+            1 => Step::Agree(ppp::wire::protocol::LCP),
+            2 => Step::Agree(ppp::wire::protocol::IPCP),
+            3 => Step::Respond,
             4 => {
                 let (units, rest) = data.split_first().unwrap_or((&0, &[]));
                 data = rest;
-                Deed::Wait(u64::from(*units) * 100)
+                Step::Wait(u64::from(*units) * 100)
             }
-            5 => Deed::Verdict(true),
-            6 => Deed::Verdict(false),
-            7 => Deed::Grant(true),
-            8 => Deed::Grant(false),
-            _ => Deed::Close,
+            5 => Step::Verdict(true),
+            6 => Step::Verdict(false),
+            7 => Step::Grant(true),
+            8 => Step::Grant(false),
+            _ => Step::Close,
         })
     })
-    .take(DEEDS_MAX)
+    .take(STEPS_MAX)
 }
 
 fn take_frame<'a>(data: &mut &'a [u8]) -> &'a [u8] {

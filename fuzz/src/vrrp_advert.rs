@@ -1,4 +1,6 @@
-use crate::framing::mended;
+//! Fuzz target for the VRRP codec, listener and router.
+
+use crate::framing::fix_ipv4_checksum;
 use ether::checksum;
 use model::Tick;
 use std::net::{IpAddr, Ipv4Addr};
@@ -8,14 +10,14 @@ const ETHERNET_OCTETS: usize = 14;
 const IP_OCTETS: usize = 20;
 
 pub(crate) fn vrrp_frame(data: &[u8]) {
-    for octets in [data.to_vec(), sound(data)] {
+    for octets in [data.to_vec(), fix_checksums(data)] {
         if let Ok(Some(received)) = parse_frame(&octets) {
-            heard(&received);
+            exercise(&received);
         }
     }
 }
 
-fn heard(received: &Received) {
+fn exercise(received: &Received) {
     let Received { src_ip, advert, .. } = received;
     let mut listener = Listener::new(advert.vrid);
     for ms in [0, 10, 20_000] {
@@ -23,7 +25,7 @@ fn heard(received: &Received) {
     }
     let IpAddr::V4(src_ip) = *src_ip else { return };
     let again = parse_frame(&vrrp::frame(advert, src_ip));
-    let again = again.expect("an emitted advert is sound").expect("it is an advert");
+    let again = again.expect("an emitted advert is valid").expect("it is an advert");
     assert_eq!((again.src_ip, &again.advert), (IpAddr::V4(src_ip), advert));
 
     let own = Ipv4Addr::new(10, 0, 0, 9);
@@ -50,8 +52,8 @@ fn advert_addresses(received: &Received) -> Vec<Ipv4Addr> {
         .collect()
 }
 
-/// An untagged IPv4 frame with both checksums made good, without which mutations would end there.
-fn sound(data: &[u8]) -> Vec<u8> {
+/// Fixes both checksums of an untagged IPv4 frame, so that mutations get past them.
+fn fix_checksums(data: &[u8]) -> Vec<u8> {
     let Some((ethernet, packet)) = data.split_at_checked(ETHERNET_OCTETS) else {
         return data.to_vec();
     };
@@ -65,5 +67,5 @@ fn sound(data: &[u8]) -> Vec<u8> {
             message[6..8].copy_from_slice(&sum.to_be_bytes());
         }
     }
-    [ethernet, &mended(&packet)].concat()
+    [ethernet, &fix_ipv4_checksum(&packet)].concat()
 }

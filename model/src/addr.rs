@@ -3,18 +3,18 @@ use std::fmt;
 use std::net::{Ipv4Addr, Ipv6Addr};
 use std::str::FromStr;
 
-/// The link-local IPv6 address with an interface identifier. RFC 4291 §2.5.6.
+/// Returns the link-local IPv6 address for an interface identifier. RFC 4291 §2.5.6.
 #[must_use]
 pub fn link_local(interface_id: u64) -> Ipv6Addr {
     Ipv6Addr::from(0xfe80_u128 << 112 | u128::from(interface_id))
 }
 
-/// An Ethernet address.
+/// An Ethernet MAC address.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct MacAddr(pub [u8; 6]);
 
 impl MacAddr {
-    /// All ones.
+    /// The broadcast address, `ff:ff:ff:ff:ff:ff`.
     pub const BROADCAST: Self = Self([0xff; 6]);
 
     /// The virtual MAC of an IPv4 virtual router, `00:00:5e:00:01:VRID`. RFC 9568 §7.3.
@@ -23,14 +23,14 @@ impl MacAddr {
         Self([0x00, 0x00, 0x5e, 0x00, 0x01, vrid])
     }
 
-    /// The interface identifier that IPv6 makes of it: modified EUI-64, RFC 4291 appendix A.
+    /// Returns the modified EUI-64 interface identifier. RFC 4291 appendix A.
     #[must_use]
     pub const fn interface_id(self) -> u64 {
         let [a, b, c, d, e, f] = self.0;
         u64::from_be_bytes([a ^ 0x02, b, c, 0xff, 0xfe, d, e, f])
     }
 
-    /// The link-local IPv6 address with that identifier.
+    /// Returns the link-local IPv6 address derived from this MAC address.
     #[must_use]
     pub fn link_local(self) -> Ipv6Addr {
         link_local(self.interface_id())
@@ -50,7 +50,7 @@ impl fmt::Display for MacAddr {
     }
 }
 
-/// The text is not six hexadecimal octets.
+/// The text is not a valid MAC address.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{0:?} is not a MAC address such as 02:00:00:00:00:01")]
 pub struct ParseMacError(pub String);
@@ -58,8 +58,8 @@ pub struct ParseMacError(pub String);
 impl FromStr for MacAddr {
     type Err = ParseMacError;
 
-    /// Reads what labels, switches and computers print: `02:00:00:00:00:01`, `02-00-00-00-00-01`, `0200.0000.0001`, `0200-0000-0001`,
-    /// `020000000001`, in any case, and octets without their first zero where each stands alone.
+    /// Parses the common notations, case-insensitively: `02:00:00:00:00:01`, `02-00-00-00-00-01`, `0200.0000.0001`,
+    /// `0200-0000-0001` and `020000000001`. The six-group forms may omit leading zeros.
     fn from_str(s: &str) -> Result<Self, Self::Err> {
         let bad = || ParseMacError(s.to_owned());
         let text = s.trim();
@@ -103,9 +103,9 @@ impl<'de> Deserialize<'de> for MacAddr {
     Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize,
 )]
 pub struct Vlans {
-    /// Service tag of a double-tagged frame, or the only tag.
+    /// S-tag of a QinQ frame, or the only tag.
     pub outer: u16,
-    /// Customer tag of a double-tagged frame.
+    /// C-tag of a QinQ frame.
     pub inner: u16,
 }
 
@@ -113,8 +113,8 @@ impl Vlans {
     /// An untagged frame.
     pub const NONE: Self = Self { outer: 0, inner: 0 };
 
-    /// Whether the outer tag is a service tag, TPID 0x88a8: that of every double-tagged frame which
-    /// answers none of the peer. IEEE 802.1Q §9.5; a single tag is a customer tag, 0x8100.
+    /// Whether the outer tag defaults to an S-tag (TPID 0x88a8). True for QinQ; a single tag is a C-tag (0x8100).
+    /// Replies use the peer's TPID instead. IEEE 802.1Q §9.5.
     #[must_use]
     pub const fn has_service_tag(self) -> bool {
         self.inner != 0
@@ -148,7 +148,7 @@ pub struct Ipv4Range {
 }
 
 impl Ipv4Range {
-    /// How many addresses the range holds.
+    /// Returns the number of addresses in the range.
     #[must_use]
     pub fn count(self) -> u64 {
         u64::from(u32::from(self.last)) - u64::from(u32::from(self.first)) + 1
@@ -182,7 +182,7 @@ pub struct ParseRangeError(pub String);
 impl FromStr for Ipv4Range {
     type Err = ParseRangeError;
 
-    /// Takes `..`, `to` and long dashes for the hyphen, and the last octet alone for the end: `192.0.2.10-20`.
+    /// Also accepts `..`, `to` and en or em dashes as the separator, and a last octet as the end: `192.0.2.10-20`.
     fn from_str(s: &str) -> Result<Self, Self::Err> {
         let bad = || ParseRangeError(s.to_owned());
         let plain = s.replace("..", "-").replace(" to ", "-").replace(['–', '—'], "-");
@@ -215,7 +215,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_mac_address_survives_text() {
+    fn mac_address_parses_in_all_notations() {
         let mac = MacAddr([0, 0, 0x5e, 0, 1, 51]);
         assert_eq!(mac.to_string(), "00:00:5e:00:01:33");
         let all = "00:00:5e:00:01:33 00-00-5E-00-01-33 0000.5e00.0133 0000-5e00-0133 00005E000133 0:0:5e:0:1:33";
@@ -230,7 +230,7 @@ mod tests {
     }
 
     #[test]
-    fn a_range_knows_its_ends() {
+    fn range_parses_and_includes_both_ends() {
         let r: Ipv4Range = "10.0.0.250-10.0.1.3".parse().unwrap();
         assert_eq!(r.count(), 10);
         assert_eq!(r.nth(9), Some(Ipv4Addr::new(10, 0, 1, 3)));

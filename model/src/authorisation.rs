@@ -2,58 +2,60 @@ use crate::{Ipv4Net, Session, SessionId, SessionKind, UnixMs};
 use serde::{Deserialize, Serialize};
 use std::net::{Ipv4Addr, Ipv6Addr};
 
-/// What a login gave a session, and the names by which accounting knows it.
+/// The authorisation attributes of a session and its identity in accounting.
 ///
-/// Servers put the records of a session together by these names, so they are made once, at the login, and
-/// each owner goes on with them. What else accounting tells (port, hardware address, Acct-Session-Id) follows from
-/// values of the session that never change.
+/// Servers correlate accounting records by this identity, so it is fixed at login and survives failover. The other
+/// accounting attributes (port, MAC address, Acct-Session-Id) derive from immutable fields of the session.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Authorisation {
-    /// User-Name in accounting: what the subscriber gave, or what the server has put in its place.
+    /// User-Name for accounting: the login name, or the server's replacement for it.
     pub username: String,
     /// NAS-IP-Address.
     pub nas_address: Option<Ipv4Addr>,
     /// NAS-Identifier.
     pub nas_identifier: String,
-    /// Whether accounting servers are told when the session begins and ends.
+    /// Whether accounting Start and Stop records are sent.
     pub is_accounted: bool,
-    /// What a server may change while the session goes on.
+    /// Attributes that a CoA request may change.
     pub terms: Terms,
-    /// DNS servers, instead of the pool's.
+    /// DNS servers; override the pool's.
     pub dns: Vec<Ipv4Addr>,
-    /// Networks behind the subscriber.
+    /// Framed routes: networks behind the subscriber.
     pub routes: Vec<Ipv4Net>,
-    /// DNS servers for router advertisements and DHCPv6, instead of the pool's.
+    /// DNS servers for router advertisements and DHCPv6; override the pool's.
     pub dns_v6: Vec<Ipv6Addr>,
-    /// NAS-Port: a number that no other session has. `None` for one that says where the session is.
+    /// A unique NAS-Port. With `None`, NAS-Port is derived from the session's attachment.
     pub nas_port: Option<u32>,
 }
 
 impl Authorisation {
-    /// What accounting calls a user: as a RADIUS server has it, or the login.
+    /// Returns the accounting user name: the one in the authorisation if set, otherwise `login`.
     #[must_use]
-    pub fn account<'a>(given: Option<&'a Self>, login: &'a str) -> &'a str {
-        given.map(|given| &*given.username).filter(|name| !name.is_empty()).unwrap_or(login)
+    pub fn account<'a>(authorisation: Option<&'a Self>, login: &'a str) -> &'a str {
+        authorisation
+            .map(|authorisation| &*authorisation.username)
+            .filter(|name| !name.is_empty())
+            .unwrap_or(login)
     }
 }
 
-/// What a session may do, and for how long. In a change, `None` and empty leave a value as it is.
+/// Timeouts, filters and Class of a session. In an update, `None` or an empty list keeps the current value.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Terms {
-    /// Seconds from the session's beginning to its end by the gateway; of a DHCP client, its lease time.
+    /// Session-Timeout in seconds from the session's start. For a DHCP client, the lease time.
     pub session_timeout_s: Option<u32>,
-    /// Seconds without a packet of the subscriber, after which the session ends.
+    /// Idle-Timeout: seconds without upstream traffic before the session ends.
     pub idle_timeout_s: Option<u32>,
     /// Seconds between interim updates.
     pub interim_s: Option<u32>,
-    /// Names of filters.
+    /// Filter-Id values.
     pub filters: Vec<String>,
-    /// Class: opaque, returned in all accounting.
+    /// Class attributes: opaque, echoed in every accounting record.
     pub class: Vec<Vec<u8>>,
 }
 
 impl Terms {
-    /// Takes over what `change` says.
+    /// Applies the values that are set in `change`.
     pub fn change(&mut self, change: &Self) {
         let Self { session_timeout_s, idle_timeout_s, interim_s, filters, class } = change;
         self.session_timeout_s = session_timeout_s.or(self.session_timeout_s);
@@ -68,42 +70,42 @@ impl Terms {
     }
 }
 
-/// What a session has carried, on all of its owners together.
+/// Traffic counters of a session, summed across failovers.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Usage {
-    /// Octets from the subscriber.
+    /// Bytes from the subscriber.
     pub octets_up: u64,
     /// Packets from the subscriber.
     pub packets_up: u64,
-    /// Octets to the subscriber.
+    /// Bytes to the subscriber.
     pub octets_down: u64,
     /// Packets to the subscriber.
     pub packets_down: u64,
 }
 
-/// Between the parts of an accounting id.
+/// Prefix of every Acct-Session-Id.
 const ACCOUNTING_ID_PREFIX: &str = "tandem-";
 
 impl Session {
-    /// Acct-Session-Id: no other session ever has the same.
+    /// Returns the Acct-Session-Id, which is never reused.
     #[must_use]
     pub fn accounting_id(&self) -> String {
         format!("{ACCOUNTING_ID_PREFIX}{}-{}", self.started_at.as_secs(), self.id)
     }
 
-    /// What accounting calls its user: as a RADIUS server has it, or the login.
+    /// Returns the accounting user name: the one in the authorisation if set, otherwise the login name.
     #[must_use]
     pub fn account(&self) -> &str {
         Authorisation::account(self.authorisation.as_deref(), &self.username)
     }
 
-    /// Whether accounting servers are told of it.
+    /// Whether accounting is enabled for this session.
     #[must_use]
     pub fn is_accounted(&self) -> bool {
-        self.authorisation.as_ref().is_some_and(|given| given.is_accounted)
+        self.authorisation.as_ref().is_some_and(|authorisation| authorisation.is_accounted)
     }
 
-    /// When it ends by itself: with its lease, or, without one, with the time that its login was good for.
+    /// Returns the expiry time: the end of the DHCP lease, or of the Session-Timeout for other sessions.
     #[must_use]
     pub fn ends_at(&self) -> Option<UnixMs> {
         if let SessionKind::Dhcp(lease) = &self.kind {
@@ -115,7 +117,7 @@ impl Session {
 }
 
 impl SessionId {
-    /// The session that an accounting id may be of; whether it is, [`Session::accounting_id`] tells.
+    /// Extracts the session ID from an Acct-Session-Id. Compare with [`Session::accounting_id`] to confirm the match.
     #[must_use]
     pub fn of_accounting_id(text: &str) -> Option<Self> {
         let (_, id) = text.strip_prefix(ACCOUNTING_ID_PREFIX)?.split_once('-')?;
@@ -128,7 +130,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_change_of_terms_leaves_what_it_does_not_name() {
+    fn update_keeps_values_that_it_does_not_set() {
         let mut terms = Terms {
             session_timeout_s: Some(3600),
             idle_timeout_s: None,
@@ -149,7 +151,7 @@ mod tests {
     }
 
     #[test]
-    fn an_accounting_id_names_its_session() {
+    fn session_id_is_parsed_from_accounting_id() {
         assert_eq!(SessionId::of_accounting_id("tandem-1700000000-42"), Some(SessionId(42)));
         for bad in ["", "42", "tandem-42", "tandem-1-", "tandem-1-x", "other-1-42"] {
             assert_eq!(SessionId::of_accounting_id(bad), None, "{bad:?}");

@@ -1,67 +1,66 @@
-//! Documents: the records of the management plane, which the cluster keeps without understanding
-//! them.
+//! Document collections: management-plane records that the cluster replicates as opaque values.
 
 use std::fmt;
 
 /// A named set of documents.
 ///
-/// The numbers are in the log: they are never reused. So are the limits, because `apply` refuses or
-/// drops by them: changing one takes a new replicated level.
+/// The numbers are stored in the Raft log and are never reused. The limits are frozen too, because `apply` rejects or
+/// evicts by them: changing one needs a new replicated level.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Collection {
-    /// Configuration: running, candidate, a commit that waits for its confirmation.
+    /// Configuration: running, candidate and any commit awaiting confirmation.
     Config,
     /// Earlier running configurations.
     ConfigArchive,
-    /// API keys, by their digest.
+    /// API keys, keyed by digest.
     ApiKey,
     /// Roles with their permissions.
     Role,
-    /// Families of refresh tokens.
+    /// Refresh token families.
     RefreshToken,
     /// Webhooks.
     Webhook,
-    /// How far each webhook was served.
+    /// Delivery position of each webhook.
     WebhookCursor,
-    /// Deliveries that a webhook did not take.
+    /// Failed webhook deliveries.
     WebhookDeadLetter,
-    /// Who did what.
+    /// Audit log.
     Audit,
-    /// Settings of the system, one document each.
+    /// System settings, one document each.
     Setting,
     /// RADIUS users.
     RadiusUser,
     /// RADIUS accounting records, one for each session.
     RadiusAccounting,
-    /// Outcomes of authentications.
+    /// Authentication results.
     RadiusPostAuth,
     /// Batches of generated users.
     RadiusBatch,
-    /// Jobs that run at a time.
+    /// Scheduled jobs.
     Schedule,
     /// Short-lived one-time tickets.
     Ticket,
 }
 
-/// What happens to a document that does not fit any more.
+/// Overflow policy of a collection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum WhenFull {
-    /// The new one is refused: what is there matters as much.
+    /// Reject the new document.
     Refuse,
-    /// It gets in, and those that were not written for longest go.
+    /// Store the new document and evict the least recently written ones.
     DropOldest,
 }
 
-/// The bounds of a collection.
+/// The size limits of a collection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct CollectionLimits {
-    /// Most documents.
+    /// Maximum number of documents.
     pub documents_max: usize,
-    /// Longest value, in octets.
+    /// Maximum size of one value, in bytes.
     pub value_octets_max: usize,
-    /// Most octets of all values together.
+    /// Maximum total size of all values, in bytes.
     pub total_octets_max: u64,
-    /// What gives way.
+    /// Overflow policy.
     pub when_full: WhenFull,
 }
 
@@ -69,7 +68,7 @@ const KIB: usize = 1 << 10;
 const MIB: usize = 1 << 20;
 
 impl Collection {
-    /// All of them, by number.
+    /// All collections, ordered by number.
     pub const ALL: [Self; 16] = [
         Self::Config,
         Self::ConfigArchive,
@@ -89,7 +88,7 @@ impl Collection {
         Self::Ticket,
     ];
 
-    /// The number in log and snapshot.
+    /// Returns the number used in the Raft log and in snapshots.
     #[must_use]
     pub const fn number(self) -> u32 {
         match self {
@@ -112,13 +111,13 @@ impl Collection {
         }
     }
 
-    /// The collection of that number.
+    /// Returns the collection with the given number.
     #[must_use]
     pub fn from_number(number: u32) -> Option<Self> {
         Self::ALL.into_iter().find(|collection| collection.number() == number)
     }
 
-    /// The stable name, as in events, counters and messages.
+    /// Returns the stable name used in events, counters and messages.
     #[must_use]
     pub const fn label(self) -> &'static str {
         match self {
@@ -141,8 +140,8 @@ impl Collection {
         }
     }
 
-    /// Its bounds. What an administrator writes is refused when full; what the system writes by
-    /// itself, or anybody can cause by logging in, makes room.
+    /// Returns the size limits. Collections that administrators write reject documents when full; those that the system
+    /// writes, or that any login can fill, evict the oldest.
     #[must_use]
     pub const fn limits(self) -> CollectionLimits {
         use WhenFull::{DropOldest, Refuse};
@@ -194,7 +193,7 @@ mod tests {
     }
 
     #[test]
-    fn the_longest_value_of_every_collection_fits_into_it() {
+    fn every_collection_can_hold_its_largest_value() {
         for collection in Collection::ALL {
             let limits = collection.limits();
             assert!(limits.documents_max > 0, "{collection}");

@@ -9,30 +9,30 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 
-/// What a node does besides voting.
+/// The role of a node. Both roles vote.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum NodeRole {
     /// Has access and core interfaces; may own groups.
     Data,
-    /// Votes only: no data plane, never an owner.
+    /// Votes only: has no data plane and is never active for a group.
     Witness,
 }
 
-/// A member of the cluster, as the log knows it.
+/// A cluster member, as recorded in the Raft log.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Node {
     /// Raft id, never reused.
     pub id: NodeId,
-    /// The name the operator gave.
+    /// Operator-assigned name.
     pub name: String,
-    /// What the node does besides voting.
+    /// Data node or witness.
     pub role: NodeRole,
-    /// Where its Raft transport listens.
+    /// Address of the Raft transport.
     pub raft_addr: SocketAddr,
-    /// Where its quorum lease datagrams arrive.
+    /// Address for quorum lease datagrams.
     pub lease_addr: SocketAddr,
-    /// Where its REST API answers.
+    /// Address of the REST API.
     pub api_addr: SocketAddr,
 }
 
@@ -66,89 +66,89 @@ impl GroupService {
     }
 }
 
-/// A redundancy group: what fails over as one.
+/// A redundancy group: the unit of failover.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Group {
-    /// Its number.
+    /// Group ID.
     pub id: GroupId,
     /// The name used in configuration, API and CLI.
     pub name: String,
-    /// Virtual router id: gives the virtual MAC `00:00:5e:00:01:VRID` on access and core.
+    /// VRID, which determines the virtual MAC `00:00:5e:00:01:VRID` on access and core ports.
     pub vrid: u8,
-    /// The address on the core network that moves with the group, next hop of the pools.
+    /// Virtual IP address on the core network; the next hop for the group's pools.
     pub core_address: Ipv4Addr,
     /// Network prefix length of `core_address`.
     pub core_prefix_len: u8,
-    /// Nodes that should own the group, best first; empty leaves the choice to the leader.
+    /// Preferred nodes, best first. If empty, the Raft leader chooses.
     pub preferred: Vec<NodeId>,
-    /// Whether it goes to them by itself.
+    /// Preemption settings.
     pub placement: Placement,
     /// AC-Name in PADO and PADS.
     pub ac_name: String,
-    /// What the group serves.
+    /// Enabled access protocols.
     pub services: Vec<GroupService>,
-    /// The node allowed to act, if one was ever chosen.
+    /// The active node, if one has been chosen.
     pub owner: Option<NodeId>,
-    /// Counts ownerships; only grows.
+    /// Ownership epoch; increases monotonically.
     pub epoch: Epoch,
     /// Revision of the last change of any session or setting of this group.
     pub revision: Revision,
 }
 
 impl Group {
-    /// The group's virtual MAC, on access and core alike.
+    /// Returns the group's virtual MAC, used on both access and core ports.
     #[must_use]
     pub fn virtual_mac(&self) -> MacAddr {
         MacAddr::virtual_router(self.vrid)
     }
 }
 
-/// Port-block NAT for a pool of private addresses.
+/// CGNAT settings of a pool: port-block allocation.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NatPool {
     /// Public addresses.
     pub public: Ipv4Range,
-    /// Ports of one block; a block starts at a multiple of it, at 1024 at least.
+    /// Ports per block. A block starts at a multiple of this value, at 1024 or above.
     pub ports_per_block: u16,
 }
 
-/// Addresses for the subscribers of one group.
+/// An address pool for the subscribers of one group.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Pool {
-    /// Its name.
+    /// Pool name.
     pub name: String,
-    /// The group that hands it out.
+    /// The group that allocates from the pool.
     pub group: GroupId,
-    /// Which protocol draws from it.
+    /// The access protocol that uses the pool.
     pub service: GroupService,
-    /// Addresses for subscribers; the gateway is never one of them.
+    /// Subscriber addresses. The gateway address is never allocated.
     pub range: Ipv4Range,
     /// Prefix length of the network, for the DHCP subnet mask.
     pub prefix_len: u8,
-    /// The gateway: PPP peer address, DHCP router and server identifier. The cluster's own, except behind
-    /// [`relays`](Self::relays).
+    /// Gateway address: the PPP peer address, DHCP router and server identifier. It belongs to the cluster, unless the
+    /// pool has [`relays`](Self::relays).
     pub gateway: Ipv4Addr,
-    /// DNS servers, at most two are told to PPP clients.
+    /// DNS servers. PPP clients receive at most two.
     pub dns: Vec<Ipv4Addr>,
     /// DHCP lease time in seconds.
     pub lease_s: u32,
-    /// Present when the addresses are private and must be translated.
+    /// CGNAT settings, for a pool of private addresses.
     pub nat: Option<NatPool>,
-    /// Rate of sessions whose user has none.
+    /// Default rate, for users without their own.
     pub rate: Rate,
-    /// Addresses of its network that only one DHCP client gets, inside the range or outside. Copies share them: there may be thousands.
+    /// DHCP reservations in the pool's network, inside or outside the range. There may be thousands, so clones share
+    /// them.
     pub reservations: OrdMap<Ipv4Addr, Reservation>,
-    /// IPv6 for the same subscribers.
+    /// IPv6 settings for dual stack.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ipv6: Option<Box<PoolIpv6>>,
-    /// Relay agents of a network that lies behind routers, by their address (`giaddr`); empty for one that the access
-    /// ports are in.
+    /// DHCP relay agents of a routed network, keyed by `giaddr`. Empty for a directly attached network.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub relays: BTreeMap<Ipv4Addr, Relay>,
 }
 
 impl Pool {
-    /// Whether another pool is the same but for its reservations.
+    /// Whether two pools are equal, ignoring reservations.
     #[must_use]
     pub fn has_settings_of(&self, other: &Self) -> bool {
         let Self {
@@ -172,13 +172,13 @@ impl Pool {
             && (ipv6, relays) == (&other.ipv6, &other.relays)
     }
 
-    /// The network that its range lies in; `None` for a prefix length of more than 32 bits.
+    /// Returns the network that contains the range; `None` if the prefix length exceeds 32.
     #[must_use]
     pub fn network(&self) -> Option<crate::Ipv4Net> {
         crate::Ipv4Net::around(self.range.first, self.prefix_len)
     }
 
-    /// Whether every data node sends packets for this address to the pool's subscribers.
+    /// Whether the address is in one of the pool's networks, which every data node routes to subscribers.
     #[must_use]
     pub fn leads_to(&self, address: IpAddr) -> bool {
         match address {
@@ -190,76 +190,75 @@ impl Pool {
     }
 }
 
-/// Seconds after which the client of a lease starts to renew, and to ask any server (T1 and T2), unless it is told others: half
-/// and seven eighths of the lease. RFC 2131 §4.4.5.
+/// Returns the default renewal and rebinding times (T1, T2) in seconds: 1/2 and 7/8 of the lease. RFC 2131 §4.4.5.
 #[must_use]
 pub fn lease_timers(lease_s: u32) -> (u32, u32) {
     (lease_s / 2, lease_s - lease_s.div_ceil(8))
 }
 
-/// A user that may dial in, checked without RADIUS.
+/// A local subscriber account, authenticated without RADIUS.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Subscriber {
-    /// PPP user name; of an IPoE host, its hardware address.
+    /// PPP user name, or the MAC address of an IPoE host.
     pub username: String,
-    /// Kept readable because CHAP needs it (RFC 1994 §2.2).
+    /// Stored in clear text because CHAP needs it (RFC 1994 §2.2).
     pub password: Secret,
     /// Overrides the pool's rate.
     pub rate: Option<Rate>,
     /// A fixed address.
     pub address: Option<Ipv4Addr>,
-    /// A pool other than the group's first.
+    /// Overrides the group's first pool.
     pub pool: Option<String>,
-    /// Whether it is kept out until an operator lets it in again.
+    /// Whether an operator has suspended the account.
     pub is_suspended: bool,
-    /// What it has bought: a plan of the configuration, or any other word.
+    /// Service plan: the name of a configured plan, or free text.
     pub plan: String,
-    /// Words of the operator.
+    /// Operator's note.
     pub note: String,
 }
 
-/// The name of a role of the API: what its users may do.
+/// The name of an API role, which grants a set of permissions.
 ///
-/// Four names are built in; others are documents of the collection `role`.
+/// Four roles are built in; custom roles are documents in the `role` collection.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct ApiRole(String);
 
 impl ApiRole {
-    /// Everything.
+    /// Full access.
     pub const ADMIN: &str = "admin";
-    /// Reads everything and changes nothing.
+    /// Read-only access to everything.
     pub const OPERATOR: &str = "operator";
-    /// Reads what is not about users, settings and the configuration.
+    /// Read-only access, except to users, settings and the configuration.
     pub const VIEWER: &str = "viewer";
-    /// Reads and changes what serves subscribers.
+    /// Read and write access to subscriber services.
     pub const ENGINEER: &str = "engineer";
 
-    /// The role of that name.
+    /// Returns the role with the given name.
     #[must_use]
     pub fn new(name: impl Into<String>) -> Self {
         Self(name.into())
     }
 
-    /// The role that may do everything; somebody always has it.
+    /// Returns the admin role. At least one user always has it.
     #[must_use]
     pub fn admin() -> Self {
         Self::new(Self::ADMIN)
     }
 
-    /// The role that reads only.
+    /// Returns the read-only operator role.
     #[must_use]
     pub fn operator() -> Self {
         Self::new(Self::OPERATOR)
     }
 
-    /// Whether this is the role that may do everything.
+    /// Whether this is the admin role.
     #[must_use]
     pub fn is_admin(&self) -> bool {
         self.0 == Self::ADMIN
     }
 
-    /// The name.
+    /// Returns the role name.
     #[must_use]
     pub fn as_str(&self) -> &str {
         &self.0
@@ -272,16 +271,16 @@ impl fmt::Display for ApiRole {
     }
 }
 
-/// The second factor of an API user: time-based one-time passwords (RFC 6238).
+/// 2FA state of an API user: time-based one-time passwords (RFC 6238).
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Totp {
     /// The shared key, in base32.
     pub secret: Secret,
-    /// Asked for at login; false until the user has shown a first code.
+    /// Whether login requires a code. False until the user has confirmed a first code.
     pub active: bool,
-    /// The newest time step of which a code was accepted: none is accepted twice (RFC 6238 §5.2).
+    /// Time step of the last accepted code, to prevent replay (RFC 6238 §5.2).
     pub last_step: u64,
-    /// Digests of the recovery codes that are left, in hexadecimal.
+    /// Hex digests of the unused recovery codes.
     pub recovery: Vec<Secret>,
 }
 
@@ -292,23 +291,22 @@ pub struct ApiUser {
     pub username: String,
     /// argon2id (`$argon2id$`) or bcrypt (`$2b$`) hash.
     pub password_hash: Secret,
-    /// What it may do.
+    /// The user's role.
     pub role: ApiRole,
-    /// A disabled user cannot log in, and its tokens and keys are worth nothing.
+    /// A disabled user cannot log in, and their tokens and API keys are rejected.
     pub enabled: bool,
-    /// Grows when the password or the second factor changes: tokens of an earlier generation are
-    /// worth nothing.
+    /// Incremented when the password or 2FA changes, which invalidates earlier tokens.
     pub generation: u64,
-    /// The second factor.
+    /// 2FA state.
     pub totp: Option<Totp>,
-    /// When it was added; 0 when that is not known.
+    /// Creation time; 0 if unknown.
     pub created_at: UnixMs,
     /// Revision of its last conditional change; 0 before the first.
     pub modified: Revision,
 }
 
 impl ApiUser {
-    /// A user that may log in at once, with a password only.
+    /// Creates an enabled user without 2FA.
     #[must_use]
     pub fn new(username: impl Into<String>, password_hash: Secret, role: ApiRole) -> Self {
         Self {
@@ -323,21 +321,22 @@ impl ApiUser {
         }
     }
 
-    /// Whether a login asks for a code.
+    /// Whether login requires a TOTP code.
     #[must_use]
     pub fn has_totp(&self) -> bool {
         self.totp.as_ref().is_some_and(|totp| totp.active)
     }
 }
 
-/// Where a subscriber is attached: identifies it on the access network.
+/// The attachment point of a subscriber, which identifies it on the access network.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Attachment {
     /// Access port.
     pub port: PortId,
-    /// VLAN tags of its frames.
+    /// VLAN tags.
     pub vlans: Vlans,
-    /// Its hardware address: the source of its frames, unless it is behind a router ([`Session::station`]).
+    /// The subscriber's MAC address. Also the source of its frames, unless it is behind a router
+    /// ([`Session::station`]).
     pub mac: MacAddr,
 }
 
@@ -347,8 +346,8 @@ impl fmt::Display for Attachment {
     }
 }
 
-/// What the access network says of a subscriber's line, as [`octets_text`](crate::octets_text) writes it. Empty where it says
-/// nothing. TR-101 §3.9.
+/// Access line identifiers inserted by the access node, formatted by [`octets_text`](crate::octets_text). Empty if
+/// absent. TR-101 §3.9.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AgentIds {
     /// Agent Circuit ID: access node, slot and port.
@@ -358,12 +357,12 @@ pub struct AgentIds {
 }
 
 impl AgentIds {
-    /// Most octets of a name that is not readable; TR-101 §3.9 allows 63.
+    /// Maximum length of a non-printable ID in bytes; TR-101 §3.9 allows 63.
     const OCTETS_MAX: usize = 125;
-    /// Most octets of a name as text: so many as a RADIUS server can be told.
+    /// Maximum length of an ID as text: the size limit of a RADIUS attribute.
     const TEXT_MAX: usize = 253;
 
-    /// The names of a line as they came in frames, cut to what the log takes.
+    /// Converts IDs from their wire form, truncating them to the Raft log's limit.
     #[must_use]
     pub fn new(circuit_id: &[u8], remote_id: &[u8]) -> Self {
         let text = |id: &[u8]| {
@@ -374,21 +373,21 @@ impl AgentIds {
         Self { circuit_id: text(circuit_id), remote_id: text(remote_id) }
     }
 
-    /// Whether both name a line, and not the same one.
+    /// Whether both have a circuit ID and the two differ.
     #[must_use]
     pub fn is_other_line(&self, other: &Self) -> bool {
         let are_named = !self.circuit_id.is_empty() && !other.circuit_id.is_empty();
         are_named && self.circuit_id != other.circuit_id
     }
 
-    /// The names as they came in frames.
+    /// Returns the circuit ID and remote ID in wire form.
     #[must_use]
     pub fn octets(&self) -> [Vec<u8>; 2] {
         [&self.circuit_id, &self.remote_id].map(|text| crate::octets_of(text))
     }
 }
 
-/// What a PPPoE session must remember to go on at another node.
+/// The replicated state of a PPPoE session, needed to resume it on another node.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PppoeSession {
     /// PPPoE SESSION_ID, unique in the group.
@@ -397,48 +396,48 @@ pub struct PppoeSession {
     pub local_magic: u32,
     /// The peer's magic number, 0 when it negotiated none.
     pub peer_magic: u32,
-    /// What the peer can receive, in octets: the smaller of its MRU and what we may send.
+    /// MTU towards the peer in bytes: the smaller of its MRU and our own limit.
     pub mtu: u16,
-    /// The MRU that we negotiated, in octets.
+    /// Our negotiated MRU in bytes.
     pub mru: u16,
-    /// The line that it came by.
+    /// Circuit ID and remote ID.
     #[serde(default)]
     pub agent: AgentIds,
 }
 
-/// What a DHCP lease must remember.
+/// The replicated state of a DHCP lease.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DhcpSession {
-    /// Client identifier (option 61), empty when the hardware address identifies the client.
+    /// Client identifier (option 61); empty if the client is identified by its MAC address.
     pub client_id: Vec<u8>,
     /// Host name (option 12).
     pub hostname: String,
     /// Relay agent information (option 82), as received.
     pub relay_info: Vec<u8>,
-    /// When the lease ends.
+    /// Lease expiry time.
     pub expires_at: UnixMs,
-    /// The router that the client is behind, by the source of its frames.
+    /// MAC address of the router in front of the client, if any.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub router: Option<MacAddr>,
-    /// An operator keeps its packets out, both ways.
+    /// Whether an operator has blocked the client's traffic in both directions.
     #[serde(default)]
     pub disallowed: bool,
 }
 
-/// The protocol part of a session.
+/// The protocol-specific state of a session.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "type", rename_all = "lowercase")]
 pub enum SessionKind {
-    /// Dialled in by PPPoE.
+    /// PPPoE.
     Pppoe(PppoeSession),
     /// IPoE with a DHCP lease.
     Dhcp(DhcpSession),
-    /// IPoE with an address that an operator fixed.
+    /// IPoE with a static address.
     Static(StaticSession),
 }
 
 impl SessionKind {
-    /// The service whose pools the address comes from: a static subscriber lives in an IPoE network.
+    /// Returns the service whose pools supply the address. Static subscribers use DHCP pools.
     #[must_use]
     pub fn service(&self) -> GroupService {
         match self {
@@ -447,7 +446,7 @@ impl SessionKind {
         }
     }
 
-    /// Whether its packets pass; else they are dropped both ways.
+    /// Whether traffic is forwarded. If not, it is dropped in both directions.
     #[must_use]
     pub fn is_allowed(&self) -> bool {
         match self {
@@ -458,7 +457,7 @@ impl SessionKind {
     }
 }
 
-/// The public address and ports that stand for one private address.
+/// A CGNAT port block: the public address and port range of one private address.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct NatBlock {
     /// Public address.
@@ -469,66 +468,66 @@ pub struct NatBlock {
     pub last_port: u16,
 }
 
-/// A subscriber's attachment with its address: what the cluster never forgets.
+/// A subscriber session. It is replicated and survives failover.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Session {
     /// Unique in the cluster.
     pub id: SessionId,
     /// The group that serves it.
     pub group: GroupId,
-    /// Where it is attached; of a static subscriber, where it was last heard, if it was.
+    /// Attachment point. For a static subscriber, where it was last seen, if anywhere.
     pub attachment: Attachment,
-    /// Protocol part.
+    /// Protocol-specific state.
     pub kind: SessionKind,
     /// PPP user, the MAC address for DHCP, the IP address of a static subscriber.
     pub username: String,
     /// The subscriber's address.
     pub address: Ipv4Addr,
-    /// The pool it came from.
+    /// The pool that supplied the address.
     pub pool: String,
-    /// Shaping, both directions.
+    /// Shaping rate in both directions.
     pub rate: Rate,
-    /// Port block, for pools with NAT.
+    /// CGNAT port block, if the pool uses NAT.
     pub nat: Option<NatBlock>,
-    /// What its login gave it, when there is more than an address and a rate to remember.
+    /// Authorisation attributes, if there are any besides address and rate.
     pub authorisation: Option<Box<Authorisation>>,
-    /// What it has of IPv6, where its pool has any.
+    /// IPv6 state, if the pool has IPv6.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ipv6: Option<Box<SessionIpv6>>,
-    /// When it came up.
+    /// Start time.
     pub started_at: UnixMs,
-    /// Revision that made it.
+    /// Revision that created the session.
     pub created: Revision,
     /// Revision that last changed it.
     pub modified: Revision,
 }
 
-/// Why a session ended.
+/// The reason a session ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum DownReason {
-    /// The subscriber hung up (LCP Terminate-Request, PADT, DHCPRELEASE).
+    /// The subscriber disconnected (LCP Terminate-Request, PADT, DHCPRELEASE).
     UserRequest,
     /// LCP echoes unanswered.
     LostCarrier,
-    /// The lease ran out.
+    /// The DHCP lease expired.
     Expired,
     /// An operator ended it.
     AdminReset,
     /// The client declined the address (DHCPDECLINE).
     Declined,
-    /// The same client came again and the old session gave way.
+    /// The same client reconnected, replacing the old session.
     Replaced,
     /// PPP negotiation failed after authentication.
     NegotiationFailed,
-    /// The time was up that its login was good for.
+    /// Session-Timeout expired.
     SessionTimeout,
-    /// The subscriber sent nothing for longer than its login allows.
+    /// Idle-Timeout expired.
     IdleTimeout,
 }
 
 impl DownReason {
-    /// The stable name, as in events and counters.
+    /// Returns the stable name used in events and counters.
     #[must_use]
     pub fn label(self) -> &'static str {
         match self {
@@ -545,12 +544,12 @@ impl DownReason {
     }
 }
 
-/// A group's gate on one node, as status displays show it.
+/// The state of a group's fence on one node, for status output.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Fence {
-    /// This node forwards and answers for the group.
+    /// This node forwards traffic and serves subscribers for the group.
     Open,
-    /// This node is silent for the group.
+    /// This node sends nothing for the group.
     Shut,
 }

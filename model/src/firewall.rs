@@ -1,4 +1,4 @@
-//! Packet filter rules and address translation, checked and in order: what the data plane compiles.
+//! Validated, ordered firewall and NAT rules: the input that the data plane compiles.
 
 mod schedule;
 
@@ -9,33 +9,33 @@ pub use ipnet::IpNet;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
-/// All that operators want of the packet filter.
+/// The complete firewall configuration.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Firewall {
-    /// Log what any rule blocks.
+    /// Log every blocked packet.
     pub log_blocked: bool,
-    /// The most flows that connection tracking takes; `None` is as many as the memory allows.
+    /// Size of the conntrack table; `None` sizes it from the available memory.
     pub flows_max: Option<u32>,
-    /// Sets that rules name.
+    /// Address and port sets referenced by rules.
     pub sets: BTreeMap<String, NamedSet>,
-    /// The first that matches decides; what none matches passes.
+    /// Filter rules. The first match wins; unmatched packets are accepted.
     pub rules: Vec<FilterRule>,
-    /// The first that matches a new flow translates it.
+    /// NAT rules. The first match translates a new flow.
     pub nat: Vec<NatRule>,
 }
 
 impl Firewall {
-    /// Whether it leaves every packet alone.
+    /// Whether there are no filter or NAT rules.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.rules.is_empty() && self.nat.is_empty()
     }
 
-    /// The countries that rules name. Their sets are for each node to fill.
+    /// Returns the countries that rules reference. Each node fills their GeoIP sets itself.
     #[must_use]
     pub fn countries(&self) -> BTreeSet<Country> {
         let all = self.rules.iter().map(|r| &r.traffic).chain(self.nat.iter().map(|r| &r.traffic));
-        let country = |place: &Place| match &place.addresses {
+        let country = |endpoint: &Endpoint| match &endpoint.addresses {
             Addresses::Set(name) => Country::read(name.strip_prefix(Country::SET)?),
             Addresses::Any | Addresses::Network(_) | Addresses::Node => None,
         };
@@ -45,15 +45,15 @@ impl Firewall {
     }
 }
 
-/// A country by its two letters of ISO 3166-1.
+/// An ISO 3166-1 alpha-2 country code.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Country([char; 2]);
 
 impl Country {
-    /// What the name of its set begins with; no alias has a dot.
+    /// Prefix of GeoIP set names. It cannot collide with an alias, since aliases contain no dot.
     const SET: &str = "country.";
 
-    /// Reads two letters, large or small.
+    /// Parses a two-letter code, case-insensitively.
     #[must_use]
     pub fn read(text: &str) -> Option<Self> {
         let letters: [u8; 2] = text.trim().as_bytes().try_into().ok()?;
@@ -61,7 +61,7 @@ impl Country {
         letters.iter().all(u8::is_ascii_alphabetic).then_some(Self(capitals))
     }
 
-    /// The name of the set with its networks.
+    /// Returns the name of the country's GeoIP set.
     #[must_use]
     pub fn set(self) -> String {
         format!("{}{self}", Self::SET)
@@ -74,7 +74,7 @@ impl std::fmt::Display for Country {
     }
 }
 
-/// Addresses or ports under one name.
+/// A named set of networks or ports.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum NamedSet {
     /// Networks of either IP version; they may overlap.
@@ -83,80 +83,80 @@ pub enum NamedSet {
     Ports(Vec<PortRange>),
 }
 
-/// Ports from first to last, both included.
+/// An inclusive port range.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct PortRange {
-    /// The lowest.
+    /// First port.
     pub first: u16,
-    /// The highest.
+    /// Last port.
     pub last: u16,
 }
 
-/// One rule of the packet filter.
+/// A filter rule.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct FilterRule {
-    /// Its name, of letters, digits, `-` and `_`.
+    /// Rule ID: letters, digits, `-` and `_`.
     pub id: String,
-    /// What becomes of a packet.
+    /// Action for matching packets.
     pub verdict: Verdict,
-    /// On which side of the interface it is seen.
+    /// Direction relative to the interface.
     pub direction: Direction,
-    /// Which interface; `None` is any.
+    /// Interface to match; `None` matches any.
     pub interface: Option<Interface>,
-    /// Which packets.
+    /// Match criteria.
     pub traffic: Traffic,
-    /// Log what it matches.
+    /// Log matching packets.
     pub log: bool,
-    /// When it is in force; `None` is always.
+    /// Times at which the rule is active; `None` means always.
     pub schedule: Option<Schedule>,
 }
 
-/// What a rule does.
+/// The action of a filter rule.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Verdict {
-    /// Let the flow pass, answers included.
+    /// Accept the flow, including replies.
     Pass,
-    /// Drop the packet without a word.
+    /// Drop the packet silently.
     Drop,
-    /// Drop it and tell the sender.
+    /// Drop the packet and send an error to its source.
     Reject,
 }
 
-/// The way of a packet through an interface.
+/// The direction of a packet on an interface.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Direction {
-    /// It came in there.
+    /// Ingress.
     In,
-    /// It leaves there.
+    /// Egress.
     Out,
-    /// One of both.
+    /// Either direction.
     Any,
 }
 
-/// An interface, by what it is on every node or by what one node calls it.
+/// An interface, selected by its cluster-wide role or by its Linux name.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Interface {
     /// All access ports.
     Access,
     /// One access port.
     Port(PortId),
-    /// The port towards the core.
+    /// The core port.
     Core,
-    /// The Linux interface of that name.
+    /// A Linux interface, by name.
     Named(String),
 }
 
-/// Which packets a rule is about.
+/// The match criteria of a rule.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Traffic {
-    /// One IP version; `None` is both.
+    /// IP version; `None` matches both.
     pub family: Option<Family>,
-    /// What is inside.
+    /// IP protocol.
     pub protocol: Protocol,
-    /// Where it comes from.
-    pub source: Place,
-    /// Where it goes.
-    pub destination: Place,
+    /// Source addresses and ports.
+    pub source: Endpoint,
+    /// Destination addresses and ports.
+    pub destination: Endpoint,
 }
 
 /// An IP version.
@@ -169,116 +169,116 @@ pub enum Family {
 }
 
 impl Family {
-    /// The version of an address.
+    /// Returns the IP version of an address.
     #[must_use]
     pub fn of(address: IpAddr) -> Self {
         if address.is_ipv4() { Self::V4 } else { Self::V6 }
     }
 }
 
-/// What an IP packet carries.
+/// An IP protocol to match.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Protocol {
-    /// Anything.
+    /// Any protocol.
     #[default]
     Any,
     /// TCP.
     Tcp,
     /// UDP.
     Udp,
-    /// One of both.
+    /// TCP or UDP.
     TcpUdp,
-    /// ICMP of IPv4.
+    /// ICMPv4.
     Icmp,
-    /// ICMP of IPv6.
+    /// ICMPv6.
     Icmp6,
-    /// IPsec, encrypted.
+    /// IPsec ESP.
     Esp,
-    /// IPsec, authenticated.
+    /// IPsec AH.
     Ah,
     /// GRE.
     Gre,
 }
 
 impl Protocol {
-    /// Whether it has ports.
+    /// Whether the protocol has ports.
     #[must_use]
     pub fn has_ports(self) -> bool {
         matches!(self, Self::Tcp | Self::Udp | Self::TcpUdp)
     }
 }
 
-/// One end of a flow.
+/// The source or destination that a rule matches.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Place {
-    /// Its address.
+pub struct Endpoint {
+    /// Addresses to match.
     pub addresses: Addresses,
-    /// Its port.
+    /// Ports to match.
     pub ports: Ports,
 }
 
 /// Addresses that a rule matches.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub enum Addresses {
-    /// All of them.
+    /// Any address.
     #[default]
     Any,
-    /// Those of a network.
+    /// One network.
     Network(IpNet),
-    /// Those of a named set.
+    /// A named set of networks.
     Set(String),
-    /// Those of the node itself; only as a destination.
+    /// The node's own addresses; valid only as a destination.
     Node,
 }
 
 /// Ports that a rule matches.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub enum Ports {
-    /// All of them.
+    /// Any port.
     #[default]
     Any,
-    /// Those of a range.
+    /// A port range.
     Range(PortRange),
-    /// Those of a named set.
+    /// A named set of ports.
     Set(String),
 }
 
-/// One rule of address translation.
+/// A NAT rule.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct NatRule {
-    /// Its name, of letters, digits, `-` and `_`.
+    /// Rule ID: letters, digits, `-` and `_`.
     pub id: String,
-    /// Where flows enter that get another destination, or leave that get another source.
+    /// Ingress interface for DNAT, egress interface for SNAT.
     pub interface: Interface,
-    /// Which flows, as they are before.
+    /// Match criteria, applied before translation.
     pub traffic: Traffic,
-    /// What becomes of them.
+    /// The translation to apply.
     pub translation: Translation,
 }
 
-/// What a flow gets instead.
+/// The action of a NAT rule.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Translation {
-    /// Another source address, and ports of that range if there is one.
+    /// SNAT to an address and an optional port range.
     Source(IpAddr, Option<PortRange>),
-    /// The address of the interface that it leaves by.
+    /// SNAT to the address of the egress interface.
     Masquerade,
-    /// Another destination address, and that port if there is one.
+    /// DNAT to an address and an optional port.
     Destination(IpAddr, Option<u16>),
-    /// One address for another, whoever begins. The rule's source is the inner address.
+    /// Bidirectional 1:1 NAT. The rule's source is the inside address.
     OneToOne {
-        /// As the subscriber knows it.
+        /// Address on the subscriber side.
         inside: IpAddr,
-        /// As the core knows it.
+        /// Address on the core side.
         outside: IpAddr,
     },
 }
 
-/// What no rule may keep from the cluster itself.
+/// Anti-lockout: cluster and management traffic that no rule may block.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ClusterAccess {
-    /// Addresses under which members know each other.
+    /// Addresses that members use to reach each other.
     pub addresses: BTreeSet<IpAddr>,
-    /// TCP ports by which people reach a member: API and SSH.
+    /// Management TCP ports: API and SSH.
     pub ports: BTreeSet<u16>,
 }

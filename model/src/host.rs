@@ -1,49 +1,49 @@
-//! What operators set in the kernels of nodes, beside subscribers: routes and interfaces.
+//! Host network configuration of a node: static routes and interface settings.
 
 use crate::Ipv4Net;
 use ipnet::IpNet;
 use std::net::Ipv4Addr;
 
-/// A route that an operator has set.
+/// A static route.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct StaticRoute {
-    /// Where to.
+    /// Destination network.
     pub destination: Ipv4Net,
     /// Next hop.
     pub gateway: Ipv4Addr,
-    /// Metric in the kernel: among routes to one destination the lowest counts.
+    /// Kernel route metric; the lowest wins.
     pub metric: u32,
-    /// Linux name of the interface; `None` is the one that leads to the gateway.
+    /// Linux interface name; `None` selects the interface that reaches the gateway.
     pub interface: Option<String>,
-    /// Routing table of the kernel.
+    /// Kernel routing table.
     pub table: u32,
 }
 
 impl StaticRoute {
-    /// The table that is asked for every packet: `main` in `/etc/iproute2/rt_tables`.
+    /// The default routing table: `main` in `/etc/iproute2/rt_tables`.
     pub const MAIN: u32 = 254;
 }
 
-/// What an operator has set on an interface of one node. What is absent stays as the machine has it.
+/// The configured settings of one interface on one node. Unset values are left unchanged.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct LinkSettings {
-    /// Linux name.
+    /// Linux interface name.
     pub name: String,
-    /// What it is made as when it is a VLAN device of ours; any other interface is the machine's.
+    /// Parent and tag, if Tandem creates this interface as a VLAN device.
     pub vlan: Option<VlanLink>,
     /// Addresses with the prefix length of their network.
     pub addresses: Vec<IpNet>,
-    /// Largest packet, in octets.
+    /// MTU in bytes.
     pub mtu: Option<u32>,
-    /// Switched on.
+    /// Administrative state.
     pub up: Option<bool>,
 }
 
 /// A VLAN device.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct VlanLink {
-    /// The interface below it.
+    /// Parent interface.
     pub parent: String,
-    /// Its tag, IEEE 802.1Q.
+    /// IEEE 802.1Q VLAN ID.
     pub id: u16,
 }

@@ -25,7 +25,7 @@ macro_rules! number {
 }
 
 number! {
-    /// A Raft member. Never reused, also not after the node's store was lost.
+    /// A Raft member ID. Never reused, even if the node's store is lost.
     NodeId(u64)
 }
 number! {
@@ -33,15 +33,15 @@ number! {
     GroupId(u32)
 }
 number! {
-    /// A subscriber session, unique in the cluster for ever.
+    /// A subscriber session ID, unique in the cluster and never reused.
     SessionId(u64)
 }
 number! {
-    /// Counts the ownerships of one group; only grows.
+    /// The ownership epoch of a group; increases monotonically.
     Epoch(u64)
 }
 number! {
-    /// Index of the Raft entry that made a change: the version of everything.
+    /// The index of the Raft entry that made a change, used as its version.
     Revision(u64)
 }
 
@@ -53,7 +53,7 @@ impl Epoch {
     }
 }
 
-/// Names one cluster; made at bootstrap, checked at every connection between nodes.
+/// A cluster ID, generated at bootstrap and checked on every connection between nodes.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct ClusterId(pub String);

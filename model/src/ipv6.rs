@@ -1,39 +1,39 @@
-//! IPv6 of pools and of their sessions.
+//! IPv6 pool settings and session state: SLAAC prefixes, DHCPv6 addresses and prefix delegation.
 
 use crate::{Ipv6Net, Session, SessionKind, UnixMs};
 use serde::{Deserialize, Serialize};
 use std::net::Ipv6Addr;
 
-/// Prefix length of a subscriber's link: hosts make their addresses in it themselves. RFC 4862 §5.5.3.
+/// Prefix length of a subscriber's link, as SLAAC requires. RFC 4862 §5.5.3.
 const LINK_LEN: u8 = 64;
-/// Lengths that a delegated prefix may have.
+/// Allowed lengths of a delegated prefix.
 const DELEGATED_LEN: std::ops::RangeInclusive<u8> = 32..=64;
-/// Most DNS servers of a pool; a router advertisement has room for three.
+/// Maximum DNS servers per pool; a router advertisement has room for three.
 const DNS_MAX: usize = 3;
 
-/// A network that is cut into prefixes of one length, in their order.
+/// A network divided into consecutive prefixes of equal length.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Ipv6Parts {
-    /// All of them.
+pub struct Ipv6Subnets {
+    /// The enclosing network.
     pub net: Ipv6Net,
-    /// Prefix length of each: 128 for addresses.
+    /// Length of each prefix; 128 for single addresses.
     pub len: u8,
 }
 
-impl Ipv6Parts {
-    /// Whether it is one of them.
+impl Ipv6Subnets {
+    /// Whether `net` is one of the prefixes.
     #[must_use]
     pub fn contains(&self, net: Ipv6Net) -> bool {
         net.prefix_len() == self.len && self.net.covers(net)
     }
 
-    /// How many there are; at most 2^63, beyond which nobody counts.
+    /// Returns the number of prefixes, capped at 2^63.
     #[must_use]
     pub fn count(&self) -> u64 {
         1 << self.len.saturating_sub(self.net.prefix_len()).min(63)
     }
 
-    /// The `n`th, counted from 0 and again from there behind the last.
+    /// Returns the `n`th prefix, counting from 0 and wrapping around.
     #[must_use]
     pub fn nth(&self, n: u64) -> Ipv6Net {
         let offset = u128::from(n % self.count()).checked_shl(self.host_bits()).unwrap_or(0);
@@ -41,7 +41,7 @@ impl Ipv6Parts {
         Ipv6Net::around(address, self.len).unwrap_or(Ipv6Net::host(address))
     }
 
-    /// Where one of them stands.
+    /// Returns the index of a prefix.
     #[must_use]
     pub fn position(&self, net: Ipv6Net) -> u64 {
         let offset = u128::from(net.address()) ^ u128::from(self.net.address());
@@ -53,22 +53,22 @@ impl Ipv6Parts {
     }
 }
 
-/// What a session has a prefix for.
+/// The purpose of a session's prefix.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Ipv6Use {
-    /// Its link: hosts make addresses of the prefix themselves.
+    /// The on-link prefix, for SLAAC.
     Link,
-    /// One address, given by DHCPv6.
+    /// A single address assigned by DHCPv6 (IA_NA).
     Address,
-    /// The networks behind the subscriber's router, delegated by DHCPv6.
+    /// A prefix delegated by DHCPv6 (IA_PD), for the networks behind the subscriber's router.
     Delegated,
 }
 
 impl Ipv6Use {
-    /// All of them.
+    /// All purposes.
     pub const ALL: [Self; 3] = [Self::Link, Self::Address, Self::Delegated];
 
-    /// The stable name, as in metrics.
+    /// Returns the stable name used in metrics.
     #[must_use]
     pub const fn label(self) -> &'static str {
         match self {
@@ -79,12 +79,12 @@ impl Ipv6Use {
     }
 }
 
-/// The networks out of which the sessions of a pool get IPv6, each of them optional.
+/// The IPv6 networks of a pool, each optional.
 ///
-/// The first prefix of each is nobody's: the routers' own address lies there.
+/// The first prefix of each network is never allocated: it holds the router's own address.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PoolIpv6 {
-    /// Each session's link gets a /64 of it.
+    /// Network from which each session gets an on-link /64.
     pub links: Option<Ipv6Net>,
     /// Addresses for DHCPv6.
     pub addresses: Option<Ipv6Net>,
@@ -92,144 +92,144 @@ pub struct PoolIpv6 {
     pub delegated: Option<Ipv6Net>,
     /// Length of a delegated prefix.
     pub delegated_len: u8,
-    /// DNS servers, told by router advertisements and DHCPv6.
+    /// DNS servers, sent in router advertisements and DHCPv6 replies.
     pub dns: Vec<Ipv6Addr>,
 }
 
-/// The IPv6 settings of a pool make no sense.
+/// The IPv6 settings of a pool are invalid.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{field} {problem}")]
 pub struct PoolIpv6Error {
-    /// The setting.
+    /// Name of the invalid setting.
     pub field: &'static str,
-    /// What is wrong with it.
+    /// Description of the problem.
     pub problem: String,
 }
 
 impl PoolIpv6 {
-    /// The prefixes for a use, if the pool has any.
+    /// Returns the prefixes for a purpose, if the pool has any.
     #[must_use]
-    pub fn parts(&self, purpose: Ipv6Use) -> Option<Ipv6Parts> {
+    pub fn parts(&self, purpose: Ipv6Use) -> Option<Ipv6Subnets> {
         let (net, len) = match purpose {
             Ipv6Use::Link => (self.links, LINK_LEN),
             Ipv6Use::Address => (self.addresses, 128),
             Ipv6Use::Delegated => (self.delegated, self.delegated_len),
         };
-        net.map(|net| Ipv6Parts { net, len })
+        net.map(|net| Ipv6Subnets { net, len })
     }
 
-    /// The networks.
+    /// Returns the configured networks.
     pub fn networks(&self) -> impl Iterator<Item = Ipv6Net> {
         [self.links, self.addresses, self.delegated].into_iter().flatten()
     }
 
-    /// The address that every data node has: the source of what it tells subscribers itself, such as
-    /// "packet too big".
+    /// Returns the router address shared by all data nodes: the source of their own packets to subscribers, such as
+    /// ICMPv6 Packet Too Big.
     #[must_use]
     pub fn router(&self) -> Option<Ipv6Addr> {
         self.networks().next().map(|net| Ipv6Addr::from(u128::from(net.address()) | 1))
     }
 
-    /// Whether the settings make sense by themselves.
+    /// Validates the settings, without regard to other pools.
     ///
     /// # Errors
-    /// [`PoolIpv6Error`] names the first that does not.
+    /// [`PoolIpv6Error`] names the first invalid setting.
     pub fn check(&self) -> Result<(), PoolIpv6Error> {
-        let wrong = |field, problem: String| Err(PoolIpv6Error { field, problem });
+        let invalid = |field, problem: String| Err(PoolIpv6Error { field, problem });
         let fields = [
             ("links", self.links, 16..LINK_LEN),
             ("addresses", self.addresses, LINK_LEN..125),
             ("delegated", self.delegated, 16..self.delegated_len),
         ];
         if fields.iter().all(|(_, net, _)| net.is_none()) {
-            return wrong("links", "or another network must be there".to_owned());
+            return invalid("links", "or another network must be set".to_owned());
         }
         if !DELEGATED_LEN.contains(&self.delegated_len) {
             let (low, high) = DELEGATED_LEN.into_inner();
-            return wrong("delegated_len", format!("must be {low} to {high}"));
+            return invalid("delegated_len", format!("must be {low} to {high}"));
         }
         for (at, (field, net, lengths)) in fields.iter().enumerate() {
             let Some(net) = net else { continue };
             if !lengths.contains(&net.prefix_len()) {
                 let (low, high) = (lengths.start, lengths.end.saturating_sub(1));
-                return wrong(field, format!("{net} must have a length of {low} to {high}"));
+                return invalid(field, format!("{net} must have a length of {low} to {high}"));
             }
             // Global unicast, and unique local addresses for networks without the Internet.
             let first = net.address().octets()[0];
             if !matches!(first, 0x20..=0x3f | 0xfc | 0xfd) {
-                return wrong(field, format!("{net} is not a network of global addresses"));
+                return invalid(field, format!("{net} is not a network of global addresses"));
             }
             let overlaps =
                 |other: &Option<Ipv6Net>| other.is_some_and(|other| other.overlaps(*net));
             if let Some((name, ..)) = fields[..at].iter().find(|(_, other, _)| overlaps(other)) {
-                return wrong(field, format!("{net} overlaps {name}"));
+                return invalid(field, format!("{net} overlaps {name}"));
             }
         }
         let is_server = |a: &Ipv6Addr| !a.is_unspecified() && !a.is_loopback() && !a.is_multicast();
         if self.dns.len() > DNS_MAX || !self.dns.iter().all(is_server) {
-            return wrong("dns", format!("must be at most {DNS_MAX} addresses of servers"));
+            return invalid("dns", format!("must be at most {DNS_MAX} unicast addresses"));
         }
         Ok(())
     }
 }
 
-/// What a session has of IPv6. Nobody else gets any of it while the session lasts.
+/// The IPv6 state of a session. Its prefixes and addresses are reserved until it ends.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SessionIpv6 {
-    /// The pool whose networks and settings it has.
+    /// The pool that supplies the networks and settings.
     pub pool: String,
-    /// The subscriber's interface identifier: on a PPP link while IPv6CP is open, of an IPoE host until it has
+    /// The subscriber's interface identifier. Set on a PPP link while IPv6CP is open, and for an IPoE host until it has
     /// a DHCPv4 lease.
     pub interface_id: Option<u64>,
-    /// The prefix of its link.
+    /// On-link prefix.
     pub link: Option<Ipv6Net>,
-    /// Its address from DHCPv6.
+    /// DHCPv6 address.
     pub address: Option<Ipv6Addr>,
-    /// Its delegated prefix.
+    /// Delegated prefix.
     pub delegated: Option<Ipv6Net>,
-    /// An address that its client found in use by a stranger.
+    /// An address that the client declined because another host uses it.
     pub declined: Option<Ipv6Addr>,
-    /// The DHCPv6 client that has address and delegated prefix now.
+    /// The current DHCPv6 lease on the address and the delegated prefix.
     pub lease: Option<Ipv6Lease>,
 }
 
-/// Under which names a DHCPv6 client has its leases, and until when.
+/// A DHCPv6 lease: client identifiers and expiry time.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Ipv6Lease {
-    /// Its DUID.
+    /// Client DUID.
     pub duid: Vec<u8>,
-    /// Identity association of the address.
+    /// IAID of the address.
     pub address_iaid: Option<u32>,
-    /// Identity association of the delegated prefix.
+    /// IAID of the delegated prefix.
     pub prefix_iaid: Option<u32>,
-    /// When they end.
+    /// Expiry time.
     pub expires_at: UnixMs,
 }
 
-/// A prefix or address with the name that a DHCPv6 client has for it.
+/// A prefix or address bound to an IAID.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Ipv6Binding {
-    /// Identity association.
+    /// Identity association ID.
     pub iaid: u32,
-    /// The prefix; an address has 128 bits.
+    /// The prefix; a /128 for an address.
     pub net: Ipv6Net,
 }
 
-/// What a session shall have of IPv6, as a RADIUS server says it; the rest comes from the pool.
+/// IPv6 assignments requested for a session by a RADIUS server. Anything unset comes from the pool.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Ipv6Wish {
-    /// This pool's networks and settings, instead of those of the pool that the IPv4 address comes from.
+pub struct Ipv6Request {
+    /// IPv6 pool; overrides the pool of the IPv4 address.
     pub pool: Option<String>,
-    /// Exactly this prefix for the link.
+    /// Fixed on-link prefix.
     pub link: Option<Ipv6Net>,
-    /// Exactly this address by DHCPv6.
+    /// Fixed DHCPv6 address.
     pub address: Option<Ipv6Addr>,
-    /// Exactly this delegated prefix.
+    /// Fixed delegated prefix.
     pub delegated: Option<Ipv6Net>,
 }
 
-impl Ipv6Wish {
-    /// What is wished for a use.
+impl Ipv6Request {
+    /// Returns the requested prefix for a purpose.
     #[must_use]
     pub fn get(&self, purpose: Ipv6Use) -> Option<Ipv6Net> {
         match purpose {
@@ -241,7 +241,7 @@ impl Ipv6Wish {
 }
 
 impl SessionIpv6 {
-    /// A session that has nothing of a pool yet.
+    /// Creates a state with nothing allocated yet.
     #[must_use]
     pub fn new(pool: impl Into<String>) -> Self {
         Self {
@@ -255,13 +255,13 @@ impl SessionIpv6 {
         }
     }
 
-    /// The subscriber's link-local address, where its interface identifier is known.
+    /// Returns the subscriber's link-local address, if its interface identifier is known.
     #[must_use]
     pub fn link_local(&self) -> Option<Ipv6Addr> {
         self.interface_id.map(crate::link_local)
     }
 
-    /// What it has for a use.
+    /// Returns the prefix for a purpose.
     #[must_use]
     pub fn get(&self, purpose: Ipv6Use) -> Option<Ipv6Net> {
         match purpose {
@@ -271,7 +271,7 @@ impl SessionIpv6 {
         }
     }
 
-    /// Sets what it has for a use.
+    /// Sets the prefix for a purpose.
     pub fn set(&mut self, purpose: Ipv6Use, net: Ipv6Net) {
         match purpose {
             Ipv6Use::Link => self.link = Some(net),
@@ -280,23 +280,24 @@ impl SessionIpv6 {
         }
     }
 
-    /// The sources that its packets may have.
+    /// Returns the session's prefixes, which are its permitted source addresses.
     pub fn networks(&self) -> impl Iterator<Item = Ipv6Net> + '_ {
         Ipv6Use::ALL.into_iter().filter_map(|purpose| self.get(purpose))
     }
 
-    /// All that nobody else gets.
+    /// Returns everything reserved for the session, including a declined address.
     pub fn held(&self) -> impl Iterator<Item = Ipv6Net> + '_ {
         self.networks().chain(self.declined.map(Ipv6Net::host))
     }
 }
 
 impl Session {
-    /// Whether it is of an IPoE host that came by IPv6 and has had no DHCPv4 lease so far: its IPv4 address waits.
+    /// Whether this is an IPoE session that started over IPv6 and has no DHCPv4 lease yet. Its IPv4 address is
+    /// reserved.
     #[must_use]
     pub fn waits_for_dhcp(&self) -> bool {
-        let is_heard = self.ipv6.as_ref().is_some_and(|ipv6| ipv6.interface_id.is_some());
-        matches!(self.kind, SessionKind::Dhcp(_)) && is_heard
+        let has_interface_id = self.ipv6.as_ref().is_some_and(|ipv6| ipv6.interface_id.is_some());
+        matches!(self.kind, SessionKind::Dhcp(_)) && has_interface_id
     }
 }
 
@@ -319,8 +320,8 @@ mod tests {
     }
 
     #[test]
-    fn prefixes_are_counted_in_their_order() {
-        let parts = |text: &str, len| Ipv6Parts { net: net(text), len };
+    fn prefixes_are_indexed_in_order() {
+        let parts = |text: &str, len| Ipv6Subnets { net: net(text), len };
         let rows = [
             (parts("2001:db8:7000::/40", 56), 65_536, 257, "2001:db8:7001:100::/56"),
             (parts("2001:db8:70::100/120", 128), 256, 5, "2001:db8:70::105/128"),
@@ -340,11 +341,11 @@ mod tests {
     }
 
     #[test]
-    fn the_settings_of_a_pool_are_checked_by_name() {
+    fn validation_names_the_invalid_field() {
         assert_eq!(pool().check(), Ok(()));
         assert_eq!(pool().router(), "2001:db8:100::1".parse().ok());
-        type Spoil = fn(&mut PoolIpv6);
-        let wrong: [(&str, Spoil); 9] = [
+        type Mutation = fn(&mut PoolIpv6);
+        let invalid: [(&str, Mutation); 9] = [
             ("links", |p| (p.links, p.addresses, p.delegated) = (None, None, None)),
             ("links", |p| p.links = Some(net("2001:db8::/64"))),
             ("links", |p| p.links = Some(net("ff00::/16"))),
@@ -355,9 +356,9 @@ mod tests {
             ("delegated_len", |p| p.delegated_len = 65),
             ("dns", |p| p.dns.push(Ipv6Addr::LOCALHOST)),
         ];
-        for (at, (field, spoil)) in wrong.into_iter().enumerate() {
+        for (at, (field, mutate)) in invalid.into_iter().enumerate() {
             let mut pool = pool();
-            spoil(&mut pool);
+            mutate(&mut pool);
             assert_eq!(pool.check().map_err(|e| e.field), Err(field), "row {at}");
         }
     }

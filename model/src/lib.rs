@@ -33,7 +33,7 @@ pub use domain::{
 pub use host::{LinkSettings, StaticRoute, VlanLink};
 pub use id::{ClusterId, Epoch, GroupId, NodeId, Revision, SessionId};
 pub use ipv6::{
-    Ipv6Binding, Ipv6Lease, Ipv6Parts, Ipv6Use, Ipv6Wish, PoolIpv6, PoolIpv6Error, SessionIpv6,
+    Ipv6Binding, Ipv6Lease, Ipv6Request, Ipv6Subnets, Ipv6Use, PoolIpv6, PoolIpv6Error, SessionIpv6,
 };
 pub use net6::Ipv6Net;
 pub use octets::{octets_of, octets_text, text_octets};
@@ -41,7 +41,7 @@ pub use placement::{Arrival, Placement};
 pub use policy::{Ban, BanScope, Ipv4Net, Line, ParseLineError, ParseNetError, StaticSession};
 pub use rate::{ParseRateError, RATE_BPS_MAX, parse_rate};
 pub use relay::Relay;
-pub use reservation::{ClientMark, DhcpClient, Reservation, relay_sub_option};
+pub use reservation::{DhcpClient, Reservation, ReservationKey, relay_sub_option};
 pub use secret::{Secret, SecretOctets};
 pub use takeover::{FenceGap, MoveReason};
 pub use time::{Tick, UnixMs};

@@ -12,14 +12,14 @@ pub struct Ipv6Net {
 }
 
 impl Ipv6Net {
-    /// The network of that length around an address; `None` for more than 128 bits.
+    /// Returns the network of the given length that contains `address`; `None` if the length exceeds 128.
     #[must_use]
     pub fn around(address: Ipv6Addr, prefix_len: u8) -> Option<Self> {
         let mask = mask_of(prefix_len)?;
         Some(Self { address: Ipv6Addr::from(u128::from(address) & mask), prefix_len })
     }
 
-    /// The network of one address.
+    /// Returns the host prefix of an address.
     #[must_use]
     pub const fn host(address: Ipv6Addr) -> Self {
         Self { address, prefix_len: 128 }
@@ -31,25 +31,25 @@ impl Ipv6Net {
         self.address
     }
 
-    /// How many bits its addresses share.
+    /// Returns the prefix length.
     #[must_use]
     pub const fn prefix_len(self) -> u8 {
         self.prefix_len
     }
 
-    /// Whether the address lies in it.
+    /// Whether the network contains the address.
     #[must_use]
     pub fn contains(self, address: Ipv6Addr) -> bool {
         Self::around(address, self.prefix_len) == Some(self)
     }
 
-    /// Whether all of `other` lies in it.
+    /// Whether the network contains all of `other`.
     #[must_use]
     pub fn covers(self, other: Self) -> bool {
         self.prefix_len <= other.prefix_len && self.contains(other.address)
     }
 
-    /// Whether they share an address: then one covers the other.
+    /// Whether the networks overlap, in which case one covers the other.
     #[must_use]
     pub fn overlaps(self, other: Self) -> bool {
         self.covers(other) || other.covers(self)
@@ -77,7 +77,7 @@ impl fmt::Display for Ipv6Net {
 impl FromStr for Ipv6Net {
     type Err = ParseNetError;
 
-    /// A bare address is a network of one; host bits must be zero.
+    /// Parses a bare address as a /128. Host bits must be zero.
     fn from_str(s: &str) -> Result<Self, Self::Err> {
         let bad = || ParseNetError(s.to_owned());
         let Some((address, prefix_len)) = s.split_once('/') else {
@@ -106,7 +106,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn networks_are_read_as_they_are_written() {
+    fn networks_round_trip_through_text() {
         for good in ["2001:db8::/32", "::/0", "2001:db8::1/128"] {
             assert_eq!(good.parse::<Ipv6Net>().unwrap().to_string(), good);
         }
@@ -116,7 +116,7 @@ mod tests {
     }
 
     #[test]
-    fn a_network_covers_itself_and_what_lies_in_it() {
+    fn network_covers_itself_and_its_subnets() {
         let net: Ipv6Net = "2001:db8:7000::/40".parse().unwrap();
         for (other, want) in [
             ("2001:db8:7000::/40", true),

@@ -1,26 +1,26 @@
-//! Octets that others have chosen, such as the name of a line, in a form that people can read and type.
+//! Reversible text form of arbitrary bytes, such as circuit IDs.
 
-/// Marks octets that are written in hexadecimal.
+/// Prefix of the hexadecimal form.
 const HEX: &str = "0x";
 
-/// Whether people see a character, and it changes nothing of what stands beside it.
-fn is_readable(c: char) -> bool {
+/// Whether a character is visible and does not affect the rendering of adjacent text.
+fn is_printable(c: char) -> bool {
     let is_hidden = matches!(c, '\u{ad}' | '\u{61c}' | '\u{180e}' | '\u{200b}'..='\u{200f}' | '\u{2028}'..='\u{202e}'
         | '\u{2060}'..='\u{206f}' | '\u{feff}' | '\u{fff9}'..='\u{fffd}');
     !is_hidden && !c.is_control() && (c == ' ' || !c.is_whitespace())
 }
 
-/// Octets as text: themselves when they are readable, else in hexadecimal. Different octets never give the same text.
+/// Formats bytes as text if they are printable, otherwise in hexadecimal. Distinct inputs give distinct results.
 #[must_use]
 pub fn octets_text(octets: &[u8]) -> String {
     let is_hex = |text: &str| text.starts_with(HEX) && text_octets(text).is_some();
     match std::str::from_utf8(octets) {
-        Ok(text) if text.chars().all(is_readable) && !is_hex(text) => text.to_owned(),
+        Ok(text) if text.chars().all(is_printable) && !is_hex(text) => text.to_owned(),
         Ok(_) | Err(_) => format!("{HEX}{}", hex::encode(octets)),
     }
 }
 
-/// The octets that a text stands for; `None` for hexadecimal that is none.
+/// Parses the text form; `None` if a `0x` prefix is followed by invalid hexadecimal.
 #[must_use]
 pub fn text_octets(text: &str) -> Option<Vec<u8>> {
     match text.strip_prefix(HEX) {
@@ -29,7 +29,7 @@ pub fn text_octets(text: &str) -> Option<Vec<u8>> {
     }
 }
 
-/// The octets that [`octets_text`] has made a text of.
+/// Reverses [`octets_text`].
 #[must_use]
 pub fn octets_of(text: &str) -> Vec<u8> {
     text_octets(text).unwrap_or_else(|| text.as_bytes().to_vec())
@@ -40,7 +40,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_readable_stays_and_all_else_comes_back_as_it_was() {
+    fn printable_text_is_kept_and_all_bytes_round_trip() {
         let rows: [(&[u8], &str); 11] = [
             (b"", ""),
             (b"olt1 0/3/7", "olt1 0/3/7"),
@@ -52,7 +52,7 @@ mod tests {
             (&[0, 4, 0, 200, 7], "0x000400c807"),
             (&[0, 4, 0, 201, 7], "0x000400c907"),
             (b"a\nb", "0x610a62"),
-            // Not to be seen, but there.
+            // A zero-width character.
             ("a\u{200b}".as_bytes(), "0x61e2808b"),
         ];
         for (octets, text) in rows {

@@ -1,37 +1,37 @@
-//! Which node has a group, and whether it goes to a better one by itself.
+//! Group placement: preemption and hold-down.
 
 use serde::{Deserialize, Serialize};
 
-/// How a group got its owner.
+/// The way a group came to its active node.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Arrival {
-    /// From another one: by a takeover, or by plan.
+    /// From another node, by failover or planned switchover.
     #[default]
     Moved,
-    /// Nobody had it, and the node that should own it may not have been there yet.
+    /// Initial placement; the preferred node may not have joined yet.
     First,
-    /// An operator put it there, and there it stays.
+    /// Moved by an operator; the group stays there.
     ByHand,
 }
 
-/// How a group finds the nodes that should own it.
+/// The settings and state that control automatic moves to a preferred node.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Placement {
-    /// Whether it goes back to a better node by itself after a failure.
+    /// Whether the group fails back to a more preferred node automatically.
     pub preempt: bool,
-    /// For how long a node has to be fit without a break before the group goes to it by itself, in seconds.
+    /// Seconds for which a node must be continuously eligible before the group moves to it automatically.
     pub hold_down_s: u32,
-    /// How it came to its owner.
+    /// The way the group came to its active node.
     pub arrival: Arrival,
-    /// Names of all preferred nodes, best first, while some of them have yet to join.
+    /// Names of all preferred nodes, best first, while some of them have not joined yet.
     pub awaited: Vec<String>,
 }
 
 impl Placement {
-    /// Seconds, unless somebody says otherwise.
+    /// Default hold-down time in seconds.
     pub const HOLD_DOWN_S: u32 = 60;
 
-    /// Whether a better node gets the group without an operator's word.
+    /// Whether the group may move to a more preferred node automatically.
     #[must_use]
     pub const fn may_move(&self) -> bool {
         match self.arrival {
@@ -41,7 +41,7 @@ impl Placement {
         }
     }
 
-    /// Whether the first level of the log has room for what is set.
+    /// Whether the settings are the defaults, which the first level of the Raft log format can represent.
     #[must_use]
     pub fn is_plain(&self) -> bool {
         !self.preempt && self.hold_down_s == Self::HOLD_DOWN_S && self.awaited.is_empty()

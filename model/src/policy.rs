@@ -12,21 +12,21 @@ pub struct Ipv4Net {
 }
 
 impl Ipv4Net {
-    /// The network of that address and length; `None` for more than 32 bits or host bits set.
+    /// Creates a network; `None` if the length exceeds 32 or host bits are set.
     #[must_use]
     pub fn new(address: Ipv4Addr, prefix_len: u8) -> Option<Self> {
         let mask = mask_of(prefix_len)?;
         (u32::from(address) & !mask == 0).then_some(Self { address, prefix_len })
     }
 
-    /// The network of that length that an address lies in; `None` for more than 32 bits.
+    /// Returns the network of the given length that contains `address`; `None` if the length exceeds 32.
     #[must_use]
     pub fn around(address: Ipv4Addr, prefix_len: u8) -> Option<Self> {
         let address = Ipv4Addr::from(u32::from(address) & mask_of(prefix_len)?);
         Some(Self { address, prefix_len })
     }
 
-    /// The network of one address.
+    /// Returns the host prefix of an address.
     #[must_use]
     pub fn host(address: Ipv4Addr) -> Self {
         Self { address, prefix_len: 32 }
@@ -38,20 +38,20 @@ impl Ipv4Net {
         self.address
     }
 
-    /// How many bits its addresses share.
+    /// Returns the prefix length.
     #[must_use]
     pub fn prefix_len(self) -> u8 {
         self.prefix_len
     }
 
-    /// Whether the address lies in it.
+    /// Whether the network contains the address.
     #[must_use]
     pub fn contains(self, address: Ipv4Addr) -> bool {
         let mask = mask_of(self.prefix_len).unwrap_or(u32::MAX);
         u32::from(address) & mask == u32::from(self.address)
     }
 
-    /// Whether all of `other` lies in it.
+    /// Whether the network contains all of `other`.
     #[must_use]
     pub fn covers(self, other: Self) -> bool {
         self.prefix_len <= other.prefix_len && self.contains(other.address)
@@ -77,7 +77,7 @@ pub struct ParseNetError(pub String);
 impl FromStr for Ipv4Net {
     type Err = ParseNetError;
 
-    /// A bare address is a network of one.
+    /// Parses a bare address as a /32.
     fn from_str(s: &str) -> Result<Self, Self::Err> {
         let bad = || ParseNetError(s.to_owned());
         let Some((address, prefix_len)) = s.split_once('/') else {
@@ -86,7 +86,7 @@ impl FromStr for Ipv4Net {
         let address = address.trim().parse().map_err(|_| bad())?;
         let prefix_len = prefix_len.trim();
         let prefix_len = match prefix_len.parse::<Ipv4Addr>() {
-            // A mask, whose ones must all come first.
+            // A netmask, which must be contiguous.
             Ok(mask) => {
                 let mask = u32::from(mask);
                 let ones = u8::try_from(mask.leading_ones()).ok();
@@ -110,11 +110,11 @@ impl<'de> Deserialize<'de> for Ipv4Net {
     }
 }
 
-/// Which packets of a banned network are dropped.
+/// The packets that a ban drops.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum BanScope {
-    /// All of them.
+    /// All packets.
     All,
     /// Only ICMP.
     Icmp,
@@ -125,9 +125,9 @@ pub enum BanScope {
 pub struct Ban {
     /// The network.
     pub network: Ipv4Net,
-    /// Which of its packets.
+    /// The packets to drop.
     pub scope: BanScope,
-    /// Since when.
+    /// Start of the ban.
     pub since: UnixMs,
 }
 
@@ -141,7 +141,7 @@ pub struct Line {
 }
 
 impl fmt::Display for Line {
-    /// As in `interface` of a session: `port1`, `port1.200`, `port1.200.20`.
+    /// Formats like a session's `interface`: `port1`, `port1.200`, `port1.200.20`.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { port: PortId(port), vlans } = self;
         if *vlans == Vlans::NONE {
@@ -152,7 +152,7 @@ impl fmt::Display for Line {
     }
 }
 
-/// The text names no access line.
+/// The text is not a valid access line.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{0:?} is not a port with VLAN tags, such as port1, port1.200 or port1.200.20")]
 pub struct ParseLineError(pub String);
@@ -176,10 +176,10 @@ impl FromStr for Line {
 }
 
 impl Attachment {
-    /// The place of a static subscriber that was not heard from yet.
+    /// Placeholder for a static subscriber that has not been seen yet.
     pub const UNKNOWN: Self = Self { port: PortId(0), vlans: Vlans::NONE, mac: MacAddr([0; 6]) };
 
-    /// Whether it is a place at all. No frame comes from the MAC address of all zeros.
+    /// Whether this is a real attachment. No frame has an all-zero source MAC address.
     #[must_use]
     pub fn is_known(&self) -> bool {
         self.mac != Self::UNKNOWN.mac
@@ -192,26 +192,27 @@ impl Attachment {
     }
 }
 
-/// What is fixed of an IPoE subscriber that has its address without DHCP.
+/// The settings of a static IPoE subscriber, which does not use DHCP.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct StaticSession {
-    /// The only MAC address that may use the address; without one, whoever was heard last.
+    /// The only MAC address allowed to use the IP address. If unset, the last one seen is used.
     pub mac: Option<MacAddr>,
-    /// The only line that may use the address; without one, wherever it was heard last.
+    /// The only access line allowed to use the IP address. If unset, the last one seen is used.
     pub line: Option<Line>,
-    /// Whether its packets pass. Those of a subscriber that is not allowed are dropped both ways.
+    /// Whether traffic is forwarded. If not, it is dropped in both directions.
     pub allowed: bool,
 }
 
 impl StaticSession {
-    /// Whether the subscriber may be at that place.
+    /// Whether an attachment matches the MAC address and line bindings.
     #[must_use]
-    pub fn admits(&self, place: &Attachment) -> bool {
-        self.mac.is_none_or(|mac| mac == place.mac)
-            && self.line.is_none_or(|line| line == place.line())
+    pub fn admits(&self, attachment: &Attachment) -> bool {
+        self.mac.is_none_or(|mac| mac == attachment.mac)
+            && self.line.is_none_or(|line| line == attachment.line())
     }
 
-    /// Where the subscriber is when nothing was heard of it: known only when all of it is fixed.
+    /// Returns the attachment to assume before any traffic is seen. It is known only if both MAC address and line are
+    /// bound.
     #[must_use]
     pub fn home(&self) -> Attachment {
         match (self.mac, self.line) {
@@ -226,7 +227,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_network_is_its_first_address() {
+    fn around_clears_the_host_bits() {
         let a = Ipv4Addr::new(100, 64, 3, 7);
         for (len, want) in
             [(32, "100.64.3.7"), (24, "100.64.3.0"), (10, "100.64.0.0"), (0, "0.0.0.0")]
@@ -261,7 +262,7 @@ mod tests {
     }
 
     #[test]
-    fn a_network_holds_its_addresses_and_covers_its_parts() {
+    fn network_contains_its_addresses_and_subnets() {
         let net: Ipv4Net = "192.0.2.0/24".parse().unwrap();
         assert!(net.contains(Ipv4Addr::new(192, 0, 2, 255)));
         assert!(!net.contains(Ipv4Addr::new(192, 0, 3, 0)));
@@ -271,7 +272,7 @@ mod tests {
     }
 
     #[test]
-    fn a_line_is_written_as_an_interface() {
+    fn line_parses_as_an_interface_name() {
         for good in ["port1", "port1.200", "port12.200.20"] {
             assert_eq!(good.parse::<Line>().unwrap().to_string(), good);
         }
@@ -282,12 +283,12 @@ mod tests {
     }
 
     #[test]
-    fn a_subscriber_is_admitted_where_nothing_speaks_against_it() {
+    fn static_subscriber_is_admitted_if_its_bindings_match() {
         let mac = MacAddr([2, 0, 0, 0, 0, 1]);
         let line = Line { port: PortId(1), vlans: Vlans { outer: 7, inner: 0 } };
-        let place = Attachment { port: line.port, vlans: line.vlans, mac };
-        let other_mac = Attachment { mac: MacAddr([2, 0, 0, 0, 0, 2]), ..place };
-        let other_line = Attachment { vlans: Vlans::NONE, ..place };
+        let attachment = Attachment { port: line.port, vlans: line.vlans, mac };
+        let other_mac = Attachment { mac: MacAddr([2, 0, 0, 0, 0, 2]), ..attachment };
+        let other_line = Attachment { vlans: Vlans::NONE, ..attachment };
         // bound MAC, bound line, admits (place, other MAC, other line), home is known
         let rows = [
             (None, None, [true, true, true], false),
@@ -297,7 +298,7 @@ mod tests {
         ];
         for (mac, line, admits, home) in rows {
             let fixed = StaticSession { mac, line, allowed: true };
-            let got = [place, other_mac, other_line].map(|p| fixed.admits(&p));
+            let got = [attachment, other_mac, other_line].map(|p| fixed.admits(&p));
             assert_eq!(got, admits, "{fixed:?}");
             assert_eq!(fixed.home().is_known(), home, "{fixed:?}");
         }

@@ -1,41 +1,41 @@
-//! Rates, as people write them.
+//! Parser for human-readable bit rates.
 
-/// The highest rate that is taken, in bits per second: more is a slip of the pen.
+/// The highest accepted rate in bits per second. Anything higher is assumed to be a typo.
 pub const RATE_BPS_MAX: u64 = 1_000_000_000_000;
-/// Below this, a number without a unit is more probably one of megabits than one of bits.
-const PLAIN_MIN: u64 = 1000;
+/// A unitless number below this is rejected: it probably means megabits, not bits.
+const UNITLESS_MIN: u64 = 1000;
 
-/// Why a text is no rate.
+/// The text is not a valid rate.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ParseRateError {
-    /// It does not begin with a number, or has another unit behind it.
+    /// The number is missing or the unit is unknown.
     #[error("{0:?} is not a rate such as 100M, 1.5G, 64k, 100mbit or unlimited")]
     Form(String),
-    /// A small number alone.
-    #[error("{0} alone is {0} bits per second; write {0}M, {0}k, or {0}bit if it is meant so")]
+    /// A small number without a unit.
+    #[error("{0} without a unit is {0} bits per second; write {0}M, {0}k, or {0}bit")]
     Plain(u64),
-    /// Octets per second.
-    #[error("{text:?} counts octets; write {digits}{unit} for bits per second")]
+    /// The unit is bytes per second.
+    #[error("{text:?} is in bytes; write {digits}{unit} for bits per second")]
     Octets {
-        /// The text.
+        /// The input.
         text: String,
-        /// Its number.
+        /// The numeric part.
         digits: String,
-        /// What stands for the same power of ten.
+        /// The suggested bit unit of the same magnitude.
         unit: &'static str,
     },
-    /// `1.000M` is one, or a thousand.
-    #[error("{0:?} can be read in two ways; write the number without a separator")]
+    /// The separator is ambiguous: `1.000M` may mean 1M or 1000M.
+    #[error("{0:?} is ambiguous; write the number without a separator")]
     Ambiguous(String),
-    /// More than anybody has.
+    /// The rate exceeds [`RATE_BPS_MAX`].
     #[error("{0:?} is more than 1000G")]
     TooHigh(String),
 }
 
-/// Bits per second of a text such as `100M`, `1.5 Gbit/s`, `512kbps` or `unlimited`; 0 is unlimited.
+/// Parses a rate such as `100M`, `1.5 Gbit/s`, `512kbps` or `unlimited` into bits per second; 0 means unlimited.
 ///
 /// # Errors
-/// What is wrong with it, and what to write instead.
+/// [`ParseRateError`] describes the problem and suggests a correction.
 pub fn parse_rate(text: &str) -> Result<u64, ParseRateError> {
     let whole = text.trim();
     let bad = || ParseRateError::Form(whole.to_owned());
@@ -67,49 +67,51 @@ pub fn parse_rate(text: &str) -> Result<u64, ParseRateError> {
     if !["", "b", "bit", "bits", "bps", "b/s", "bit/s", "bits/s"].contains(&&*name) {
         return Err(bad());
     }
-    let bps = scaled(digits, factor).map_err(|wrong| match wrong {
-        Wrong::Form => bad(),
-        Wrong::Ambiguous => ParseRateError::Ambiguous(whole.to_owned()),
-        Wrong::TooHigh => ParseRateError::TooHigh(whole.to_owned()),
+    let bps = scaled(digits, factor).map_err(|error| match error {
+        NumberError::Form => bad(),
+        NumberError::Ambiguous => ParseRateError::Ambiguous(whole.to_owned()),
+        NumberError::TooHigh => ParseRateError::TooHigh(whole.to_owned()),
     })?;
     match bps {
-        1..PLAIN_MIN if unit.is_empty() => Err(ParseRateError::Plain(bps)),
+        1..UNITLESS_MIN if unit.is_empty() => Err(ParseRateError::Plain(bps)),
         _ if bps > RATE_BPS_MAX => Err(ParseRateError::TooHigh(whole.to_owned())),
         _ => Ok(bps),
     }
 }
 
-enum Wrong {
+enum NumberError {
     Form,
     Ambiguous,
     TooHigh,
 }
 
-/// A decimal number times a power of ten, which must leave no fraction.
-fn scaled(digits: &str, factor: u64) -> Result<u64, Wrong> {
-    let is_plain = |part: &str| part.bytes().all(|octet| octet.is_ascii_digit());
+/// Multiplies a decimal number by a power of ten. The result must be an integer.
+fn scaled(digits: &str, factor: u64) -> Result<u64, NumberError> {
+    let is_digits = |part: &str| part.bytes().all(|octet| octet.is_ascii_digit());
     let (whole, fraction) = match digits.split_once(['.', ',']) {
         None => (digits, ""),
-        Some((_, "")) => return Err(Wrong::Form),
-        // Three digits may be thousands, whichever separator somebody's language has.
-        Some((whole, fraction)) if fraction.len() == 3 && is_plain(whole) && is_plain(fraction) => {
-            return Err(Wrong::Ambiguous);
+        Some((_, "")) => return Err(NumberError::Form),
+        // Depending on the locale, either separator may be a thousands separator.
+        Some((whole, fraction))
+            if fraction.len() == 3 && is_digits(whole) && is_digits(fraction) =>
+        {
+            return Err(NumberError::Ambiguous);
         }
         Some(parts) => parts,
     };
-    if whole.is_empty() || !is_plain(whole) || !is_plain(fraction) {
-        return Err(Wrong::Form);
+    if whole.is_empty() || !is_digits(whole) || !is_digits(fraction) {
+        return Err(NumberError::Form);
     }
     let mut unit = factor;
     let mut bps = whole.parse::<u64>().ok().and_then(|n| n.checked_mul(factor));
     for digit in fraction.bytes() {
         if !unit.is_multiple_of(10) {
-            return Err(Wrong::Form);
+            return Err(NumberError::Form);
         }
         unit /= 10;
         bps = bps.and_then(|bps| bps.checked_add(u64::from(digit - b'0') * unit));
     }
-    bps.ok_or(Wrong::TooHigh)
+    bps.ok_or(NumberError::TooHigh)
 }
 
 #[cfg(test)]
@@ -117,7 +119,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_rate_is_read_as_people_write_it() {
+    fn common_rate_notations_parse() {
         let rows = [
             ("0", 0),
             ("unlimited", 0),
@@ -144,7 +146,7 @@ mod tests {
     }
 
     #[test]
-    fn what_nobody_sells_is_refused_with_what_to_write() {
+    fn invalid_rates_are_rejected_with_a_hint() {
         let rows = [
             ("", "is not a rate"),
             ("M", "is not a rate"),
@@ -158,14 +160,14 @@ mod tests {
             ("\u{661}M", "is not a rate"),
             ("100", "write 100M, 100k, or 100bit"),
             ("10 MB/s", "write 10M for bits per second"),
-            ("1.000M", "can be read in two ways"),
-            ("1,000 kbit", "can be read in two ways"),
+            ("1.000M", "is ambiguous"),
+            ("1,000 kbit", "is ambiguous"),
             ("1001G", "more than 1000G"),
             ("99999999999999999999G", "more than 1000G"),
         ];
         for (text, want) in rows {
-            let refused = parse_rate(text).expect_err(text).to_string();
-            assert!(refused.contains(want), "{text:?}: {refused}");
+            let message = parse_rate(text).expect_err(text).to_string();
+            assert!(message.contains(want), "{text:?}: {message}");
         }
     }
 }

@@ -20,7 +20,7 @@ pub fn relay_sub_option(relay_info: &[u8], wanted: u8) -> Option<&[u8]> {
 }
 
 impl Session {
-    /// What the access network has told of its line.
+    /// Returns the circuit ID and remote ID.
     #[must_use]
     pub fn agent_ids(&self) -> AgentIds {
         match &self.kind {
@@ -30,18 +30,20 @@ impl Session {
         }
     }
 
-    /// Whether it is surely on this line: the access network names the same one, or the line has an inner VLAN for itself.
+    /// Whether the session is certainly on this access line: the circuit ID matches, or the line has its own inner
+    /// VLAN.
     #[must_use]
     pub fn is_on_line(&self, at: &Attachment, agent: &AgentIds) -> bool {
-        let known = self.agent_ids();
-        let is_named = !agent.circuit_id.is_empty() && agent.circuit_id == known.circuit_id;
-        let has_own_vlan = at.vlans.inner != 0 && !known.is_other_line(agent);
-        self.attachment.line() == at.line() && (is_named || has_own_vlan)
+        let own_ids = self.agent_ids();
+        let same_circuit_id =
+            !agent.circuit_id.is_empty() && agent.circuit_id == own_ids.circuit_id;
+        let has_own_vlan = at.vlans.inner != 0 && !own_ids.is_other_line(agent);
+        self.attachment.line() == at.line() && (same_circuit_id || has_own_vlan)
     }
 }
 
 impl AgentIds {
-    /// The names that stand in option 82.
+    /// Extracts the IDs from option 82.
     #[must_use]
     pub fn of_relay_info(relay_info: &[u8]) -> Self {
         let name = |code| relay_sub_option(relay_info, code).unwrap_or_default();
@@ -49,14 +51,14 @@ impl AgentIds {
     }
 }
 
-/// What a DHCP client says of itself, and what the access network says of it.
+/// The identifiers of a DHCP client, from its own message and from the access node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct DhcpClient<'a> {
-    /// Port, VLANs and hardware address.
+    /// Port, VLANs and MAC address.
     pub attachment: Attachment,
-    /// Option 61, empty when there was none.
+    /// Option 61; empty if absent.
     pub client_id: &'a [u8],
-    /// Option 82 as received, empty when there was none.
+    /// Option 82 as received; empty if absent.
     pub relay_info: &'a [u8],
 }
 
@@ -67,7 +69,7 @@ impl<'a> DhcpClient<'a> {
         Self::at(session.attachment, &session.kind)
     }
 
-    /// As [`of`](Self::of), of a session that is still to come up.
+    /// Like [`of`](Self::of), for a session that does not exist yet.
     #[must_use]
     pub fn at(attachment: Attachment, kind: &'a SessionKind) -> Option<Self> {
         match kind {
@@ -78,43 +80,43 @@ impl<'a> DhcpClient<'a> {
         }
     }
 
-    /// The line that the access network names in option 82, if it does.
+    /// Returns the Agent Circuit ID from option 82, if present.
     #[must_use]
     pub fn circuit_id(&self) -> Option<&'a [u8]> {
         relay_sub_option(self.relay_info, CIRCUIT_ID)
     }
 
-    /// All that a reservation may know it by; an earlier one counts before a later one.
-    pub fn marks(&self) -> impl Iterator<Item = ClientMark> + 'a {
+    /// Returns the keys that a reservation may match, in order of precedence.
+    pub fn reservation_keys(&self) -> impl Iterator<Item = ReservationKey> + 'a {
         let client_id = Some(self.client_id).filter(|id| !id.is_empty());
         let circuit_id = self.circuit_id().filter(|id| !id.is_empty());
         client_id
-            .map(|id| ClientMark::ClientId(id.to_vec()))
+            .map(|id| ReservationKey::ClientId(id.to_vec()))
             .into_iter()
-            .chain([ClientMark::Mac(self.attachment.mac)])
-            .chain(circuit_id.map(|id| ClientMark::CircuitId(id.to_vec())))
+            .chain([ReservationKey::Mac(self.attachment.mac)])
+            .chain(circuit_id.map(|id| ReservationKey::CircuitId(id.to_vec())))
     }
 }
 
-/// What a reservation knows its client by.
+/// The key by which a reservation matches a client.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub enum ClientMark {
-    /// Its hardware address.
+pub enum ReservationKey {
+    /// MAC address.
     Mac(MacAddr),
-    /// Its client identifier (option 61), as received.
+    /// Client identifier (option 61), as received.
     ClientId(Vec<u8>),
-    /// Its line: the Agent Circuit ID that the access network puts into option 82.
+    /// Agent Circuit ID from option 82.
     CircuitId(Vec<u8>),
 }
 
-/// An address that one DHCP client gets, and nobody else.
+/// A DHCP reservation: a fixed address for one client.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Reservation {
     /// The client.
-    pub client: ClientMark,
-    /// Its name, for displays; may be empty.
+    pub client: ReservationKey,
+    /// Host name for display; may be empty.
     pub hostname: String,
-    /// Words of the operator; may be empty.
+    /// Operator's description; may be empty.
     pub description: String,
 }
 
@@ -127,7 +129,7 @@ mod tests {
     }
 
     #[test]
-    fn the_circuit_is_found_among_other_sub_options_and_never_behind_a_broken_one() {
+    fn circuit_id_is_found_unless_an_earlier_sub_option_is_malformed() {
         let rows: [(&[u8], Option<&[u8]>); 7] = [
             (&[], None),
             (&[1, 3, b'd', b'0', b'1'], Some(b"d01")),
@@ -146,10 +148,10 @@ mod tests {
     }
 
     #[test]
-    fn the_identifier_counts_before_the_hardware_address_and_that_before_the_line() {
-        let mac = ClientMark::Mac(MacAddr::default());
-        assert!(client(&[], &[1, 0]).marks().eq([mac.clone()]));
-        let all = [ClientMark::ClientId(vec![5]), mac, ClientMark::CircuitId(vec![9])];
-        assert_eq!(client(&[5], &[1, 1, 9]).marks().collect::<Vec<_>>(), all);
+    fn keys_are_ordered_client_id_then_mac_then_circuit_id() {
+        let mac = ReservationKey::Mac(MacAddr::default());
+        assert!(client(&[], &[1, 0]).reservation_keys().eq([mac.clone()]));
+        let all = [ReservationKey::ClientId(vec![5]), mac, ReservationKey::CircuitId(vec![9])];
+        assert_eq!(client(&[5], &[1, 1, 9]).reservation_keys().collect::<Vec<_>>(), all);
     }
 }

@@ -1,19 +1,19 @@
 use serde::{Deserialize, Serialize};
 use std::fmt;
 
-/// Text that must not reach a log or an API answer: `Debug` and `Display` print `***`.
+/// A string that must not appear in logs or API responses: `Debug` and `Display` print `***`.
 #[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct Secret(String);
 
 impl Secret {
-    /// Wraps a secret text.
+    /// Wraps a secret string.
     #[must_use]
     pub fn new(text: impl Into<String>) -> Self {
         Self(text.into())
     }
 
-    /// The text itself. Every caller is a place to look at in a security review.
+    /// Returns the secret. Security reviews should check every caller.
     #[must_use]
     pub fn expose(&self) -> &str {
         &self.0
@@ -32,18 +32,18 @@ impl fmt::Display for Secret {
     }
 }
 
-/// The same for octets that need be no text, such as what a subscriber shows as its password.
+/// Like [`Secret`], for bytes that need not be UTF-8, such as a subscriber's password.
 #[derive(Clone, Default, PartialEq, Eq)]
 pub struct SecretOctets(Vec<u8>);
 
 impl SecretOctets {
-    /// Wraps secret octets.
+    /// Wraps secret bytes.
     #[must_use]
     pub fn new(octets: impl Into<Vec<u8>>) -> Self {
         Self(octets.into())
     }
 
-    /// The octets themselves.
+    /// Returns the secret bytes.
     #[must_use]
     pub fn expose(&self) -> &[u8] {
         &self.0

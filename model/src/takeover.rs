@@ -1,32 +1,32 @@
-//! Why a group goes to another node, and for how long nobody serves it meanwhile.
+//! Failover reasons and outage measurement.
 
 use serde::{Deserialize, Serialize};
 
-/// Why a group got its owner.
+/// The reason a group moved to its active node.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum MoveReason {
-    /// An operator asked for it.
+    /// An operator requested the move.
     #[default]
     Operator,
-    /// It had none: it is new, or its owner was taken out of the cluster.
+    /// The group had no active node: it is new, or that node was removed from the cluster.
     NoOwner,
-    /// The one before did not renew its lease any more.
+    /// The previous node stopped renewing its quorum lease.
     OwnerLost,
-    /// The one before gave it up by itself, such as one whose interface has no carrier.
+    /// The previous node released the group, for example after an interface lost carrier.
     GivenUp,
-    /// The one before is in maintenance.
+    /// The previous node was drained for maintenance.
     Drained,
-    /// The daemon of the one before was stopped in order.
+    /// The previous node's daemon shut down cleanly.
     Stopping,
-    /// The one before had it for want of a better one.
+    /// The previous node was only a fallback, and a better one became available.
     BetterFound,
-    /// It is preferred for this group.
+    /// The new node is preferred for this group.
     Preferred,
 }
 
 impl MoveReason {
-    /// The stable name, as in the API.
+    /// Returns the stable name used in the API.
     #[must_use]
     pub fn label(self) -> &'static str {
         match self {
@@ -41,7 +41,7 @@ impl MoveReason {
         }
     }
 
-    /// Whether the owner before served the group until the new one was chosen.
+    /// Whether the previous node served the group until the new one was chosen.
     #[must_use]
     pub fn is_planned(self) -> bool {
         match self {
@@ -55,12 +55,12 @@ impl MoveReason {
     }
 }
 
-/// For how long a group had no open fence when it got another owner, as the new one can tell: its own voter has heard the
-/// former one, so that no two clocks are compared.
+/// The time for which a group had no open fence during a takeover. The new active node measures it with its own voter,
+/// so no clocks are compared across nodes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct FenceGap {
-    /// Milliseconds from the end of the former fence, as the last renewal or the release of its owner had set it.
+    /// Milliseconds since the previous fence closed, as set by the previous node's last renewal or release.
     pub shut_ms: u64,
-    /// Milliseconds from that last renewal or release itself.
+    /// Milliseconds since that last renewal or release.
     pub unheard_ms: u64,
 }

@@ -2,24 +2,24 @@ use serde::{Deserialize, Serialize};
 use std::ops::{Add, Sub};
 use std::time::Duration;
 
-/// A point on this process's monotonic clock, made from a number and never read by an engine.
+/// An instant on this process's monotonic clock. Engines receive it as an argument and never read the clock.
 ///
-/// Resolution is a nanosecond, so that a fence deadline loses nothing on its way into the kernel.
-/// It has no relation to [`UnixMs`]; the two do not convert.
+/// The resolution is one nanosecond, so a fence deadline reaches the kernel without rounding. It is unrelated to
+/// [`UnixMs`]; the two do not convert.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Tick(u64);
 
 impl Tick {
-    /// The earliest point.
+    /// The earliest instant.
     pub const ZERO: Self = Self(0);
 
-    /// The point `ms` milliseconds after zero.
+    /// Returns the instant `ms` milliseconds after zero.
     #[must_use]
     pub const fn from_ms(ms: u64) -> Self {
         Self(ms.saturating_mul(1_000_000))
     }
 
-    /// The point `ns` nanoseconds after zero.
+    /// Returns the instant `ns` nanoseconds after zero.
     #[must_use]
     pub const fn from_ns(ns: u64) -> Self {
         Self(ns)
@@ -37,7 +37,7 @@ impl Tick {
         self.0
     }
 
-    /// Time from `earlier` to here, zero when `earlier` is later.
+    /// Returns the time elapsed since `earlier`, saturating at zero.
     #[must_use]
     pub fn since(self, earlier: Self) -> Duration {
         Duration::from_nanos(self.0.saturating_sub(earlier.0))
@@ -60,7 +60,7 @@ impl Sub<Duration> for Tick {
     }
 }
 
-/// Replicated wall time in milliseconds since 1970, stamped by the leader, never stepping back.
+/// Replicated wall-clock time in milliseconds since 1970. The Raft leader stamps it, and it never decreases.
 #[derive(
     Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize,
 )]

@@ -1,41 +1,41 @@
-//! Sets of VLANs, as people write them.
+//! VLAN sets and their list syntax, such as `100-199,300`.
 
 use std::collections::BTreeSet;
 use std::fmt;
 use std::ops::RangeInclusive;
 use std::str::FromStr;
 
-/// The identifiers that a VLAN may have. IEEE 802.1Q §9.6.
+/// Valid VLAN IDs. IEEE 802.1Q §9.6.
 const VIDS: RangeInclusive<u16> = 1..=4094;
 
-/// Outer VLANs; 0 stands for frames without a tag.
+/// A set of outer VLAN IDs; 0 stands for untagged frames.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct VlanSet(BTreeSet<u16>);
 
-/// Why a text names no VLANs.
+/// The text is not a valid VLAN list.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ParseVlansError {
-    /// There is no number in it.
+    /// The list is empty.
     #[error("names no VLAN, such as \"100-199,300\"")]
     Empty,
-    /// A part of it is something else.
-    #[error("{0:?} is no VLAN and no range such as 100-199")]
+    /// An item is neither a number nor a range.
+    #[error("{0:?} is not a VLAN ID or a range such as 100-199")]
     Word(String),
-    /// The identifier is none.
-    #[error("{0} is no VLAN: they go from 1 to 4094")]
+    /// An ID is out of range.
+    #[error("{0} is not a VLAN ID (1 to 4094)")]
     Range(String),
     /// A range ends before it begins.
     #[error("{last} comes before {first}; write {last}-{first}")]
     Backwards {
-        /// What stands first.
+        /// Start of the range, as written.
         first: u16,
-        /// What stands last.
+        /// End of the range, as written.
         last: u16,
     },
 }
 
 impl VlanSet {
-    /// All frames that none of these sets has, those without a tag among them.
+    /// Returns the complement of the union of `others`, including untagged frames.
     #[must_use]
     pub fn rest<'a>(others: impl IntoIterator<Item = &'a Self>) -> Self {
         let mut rest: BTreeSet<u16> = (0..=*VIDS.end()).collect();
@@ -45,24 +45,24 @@ impl VlanSet {
         Self(rest)
     }
 
-    /// Whether it has this one.
+    /// Whether the set contains `vlan`.
     #[must_use]
     pub fn contains(&self, vlan: u16) -> bool {
         self.0.contains(&vlan)
     }
 
-    /// Whether it has none.
+    /// Whether the set is empty.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
 
-    /// Each of them, in order.
+    /// Iterates over the IDs in ascending order.
     pub fn iter(&self) -> impl Iterator<Item = u16> + '_ {
         self.0.iter().copied()
     }
 
-    /// Those that another set has, too.
+    /// Returns the intersection with `other`.
     #[must_use]
     pub fn common(&self, other: &Self) -> Self {
         Self(&self.0 & &other.0)
@@ -72,7 +72,8 @@ impl VlanSet {
 impl FromStr for VlanSet {
     type Err = ParseVlansError;
 
-    /// Reads lists and ranges with any of the separators that switches know: `100-199,300`, `100 to 199 300`, `100..199; 300`.
+    /// Parses lists and ranges with the separators common on switches: `100-199,300`, `100 to 199 300`, `100..199;
+    /// 300`.
     fn from_str(text: &str) -> Result<Self, Self::Err> {
         const TO: char = '-';
         let text = text.replace("..", "-").replace(['–', '—', ':'], "-");
@@ -104,7 +105,7 @@ fn vid(word: &str) -> Result<u16, ParseVlansError> {
 }
 
 impl fmt::Display for VlanSet {
-    /// The shortest list of numbers and ranges.
+    /// Formats the set as the shortest list of numbers and ranges.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let mut ranges: Vec<(u16, u16)> = Vec::new();
         for vlan in self.iter() {
@@ -126,7 +127,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_set_is_read_as_people_write_it_and_shown_in_one_way() {
+    fn common_notations_parse_to_a_canonical_form() {
         let rows = [
             ("100-199,300", "100-199,300"),
             (" 300 , 100 - 199 ", "100-199,300"),
@@ -143,26 +144,26 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_set_is_refused_by_its_part() {
+    fn errors_name_the_invalid_item() {
         let rows = [
             ("", "names no VLAN"),
             (" , ", "names no VLAN"),
-            ("100,abc", "\"abc\" is no VLAN"),
-            ("100-", "\"100-\" is no VLAN"),
-            ("-100", "\"-\" is no VLAN"),
-            ("0", "0 is no VLAN: they go from 1 to 4094"),
-            ("100-4095", "4095 is no VLAN"),
-            ("100000", "100000 is no VLAN"),
+            ("100,abc", "\"abc\" is not a VLAN ID"),
+            ("100-", "\"100-\" is not a VLAN ID"),
+            ("-100", "\"-\" is not a VLAN ID"),
+            ("0", "0 is not a VLAN ID (1 to 4094)"),
+            ("100-4095", "4095 is not a VLAN ID"),
+            ("100000", "100000 is not a VLAN ID"),
             ("199-100", "write 100-199"),
         ];
         for (text, want) in rows {
-            let refused = text.parse::<VlanSet>().unwrap_err().to_string();
-            assert!(refused.contains(want), "{text:?}: {refused}");
+            let message = text.parse::<VlanSet>().unwrap_err().to_string();
+            assert!(message.contains(want), "{text:?}: {message}");
         }
     }
 
     #[test]
-    fn the_rest_has_untagged_frames_and_all_that_no_other_set_has() {
+    fn rest_is_the_complement_including_untagged() {
         let sets = ["100-199", "300"].map(|text| text.parse::<VlanSet>().unwrap());
         let rest = VlanSet::rest(&sets);
         assert_eq!(rest.to_string(), "0-99,200-299,301-4094");

@@ -1,7 +1,7 @@
-//! Replays the corpus of each target, then mutations of it, on a stable compiler without a fuzzer.
+//! Replays each target's corpus and mutations of it, on stable Rust without a fuzzer.
 //!
-//! An input that fails is written to `artifacts/<target>/`, where `cargo fuzz` puts its own, and goes
-//! into the corpus once the bug is fixed.
+//! A failing input is written to `artifacts/<target>/`, as `cargo fuzz` does. Add it to the corpus once the bug is
+//! fixed.
 
 use fuzz::{Mutator, TARGETS, Target};
 use std::fs;
@@ -59,21 +59,21 @@ fn parse(mut words: impl Iterator<Item = String>) -> Result<Args, String> {
 }
 
 fn run(args: &Args) -> Result<usize, String> {
-    let home = Path::new(env!("CARGO_MANIFEST_DIR"));
+    let root = Path::new(env!("CARGO_MANIFEST_DIR"));
     let mut failed = 0;
     for target in TARGETS {
         let (name, _) = target;
         if args.targets.is_empty() || args.targets.iter().any(|t| t == name) {
-            failed += replay(target, home, args)?;
+            failed += replay(target, root, args)?;
         }
     }
     Ok(failed)
 }
 
-/// Returns how many inputs failed; mutating ends at the first one.
-fn replay(target: &Target, home: &Path, args: &Args) -> Result<usize, String> {
+/// Returns the number of failed inputs. Mutation stops at the first failure.
+fn replay(target: &Target, root: &Path, args: &Args) -> Result<usize, String> {
     let (name, _) = target;
-    let corpus = corpus(&home.join("corpus").join(name))?;
+    let corpus = corpus(&root.join("corpus").join(name))?;
     if corpus.is_empty() {
         return Err(format!("the corpus of {name} is empty"));
     }
@@ -89,11 +89,11 @@ fn replay(target: &Target, home: &Path, args: &Args) -> Result<usize, String> {
     for n in 0..args.mutations {
         let input = mutator.input(&inputs);
         if !survives(target, &input) {
-            let kept = keep(&home.join("artifacts").join(name), args.seed, n, &input)?;
+            let saved = save(&root.join("artifacts").join(name), args.seed, n, &input)?;
             eprintln!(
-                "{name}: mutation {n} of seed {} fails, kept as {}",
+                "{name}: mutation {n} of seed {} fails, saved as {}",
                 args.seed,
-                kept.display()
+                saved.display()
             );
             return Ok(failed + 1);
         }
@@ -106,11 +106,11 @@ fn survives((_, target): &Target, input: &[u8]) -> bool {
     catch_unwind(AssertUnwindSafe(|| target(input))).is_ok()
 }
 
-/// The files of a folder, in the order of their names.
-fn corpus(folder: &Path) -> Result<Vec<(PathBuf, Vec<u8>)>, String> {
-    let at = |e: std::io::Error| format!("{}: {e}", folder.display());
+/// Reads the files of a directory, sorted by name.
+fn corpus(dir: &Path) -> Result<Vec<(PathBuf, Vec<u8>)>, String> {
+    let at = |e: std::io::Error| format!("{}: {e}", dir.display());
     let mut files = Vec::new();
-    for entry in fs::read_dir(folder).map_err(at)? {
+    for entry in fs::read_dir(dir).map_err(at)? {
         let path = entry.map_err(at)?.path();
         let input = fs::read(&path).map_err(at)?;
         files.push((path, input));
@@ -119,8 +119,8 @@ fn corpus(folder: &Path) -> Result<Vec<(PathBuf, Vec<u8>)>, String> {
     Ok(files)
 }
 
-fn keep(folder: &Path, seed: u64, n: u32, input: &[u8]) -> Result<PathBuf, String> {
-    let path = folder.join(format!("seed-{seed}-mutation-{n}"));
-    fs::create_dir_all(folder).and_then(|()| fs::write(&path, input)).map_err(|e| e.to_string())?;
+fn save(dir: &Path, seed: u64, n: u32, input: &[u8]) -> Result<PathBuf, String> {
+    let path = dir.join(format!("seed-{seed}-mutation-{n}"));
+    fs::create_dir_all(dir).and_then(|()| fs::write(&path, input)).map_err(|e| e.to_string())?;
     Ok(path)
 }

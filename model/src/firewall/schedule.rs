@@ -1,6 +1,6 @@
 use crate::UnixMs;
 
-/// Names of the days, the first day of the week first.
+/// Day names, starting with Monday.
 pub const DAYS: [&str; 7] = ["mon", "tue", "wed", "thu", "fri", "sat", "sun"];
 
 const MINUTE_MS: u64 = 60_000;
@@ -8,39 +8,39 @@ const DAY_MINUTES: u64 = 24 * 60;
 /// 1 January 1970 was a Thursday.
 const FIRST_DAY: u64 = 3;
 
-/// Times of the week, in UTC.
+/// A weekly schedule in UTC.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Schedule {
-    /// Days on which a range may begin, as in [`DAYS`].
+    /// Days on which a range may start, indexed like [`DAYS`].
     pub days: [bool; 7],
-    /// Begin and end in minutes since midnight, the end excluded. One that ends before it begins lasts until
-    /// the next day and belongs to the day on which it begins.
+    /// Start and exclusive end, in minutes since midnight. A range that wraps past midnight belongs to the day on which
+    /// it starts.
     pub ranges: Vec<(u16, u16)>,
 }
 
 impl Schedule {
-    /// Whether that time lies in it.
+    /// Whether the schedule is active at `at`.
     #[must_use]
     pub fn contains(&self, at: UnixMs) -> bool {
         let minutes = at.0 / MINUTE_MS;
         let (day, minute) = (minutes / DAY_MINUTES, minutes % DAY_MINUTES);
         let begins_on = |day: u64| {
-            let place = usize::try_from((day + FIRST_DAY) % 7).unwrap_or_default();
-            self.days.get(place).copied().unwrap_or_default()
+            let index = usize::try_from((day + FIRST_DAY) % 7).unwrap_or_default();
+            self.days.get(index).copied().unwrap_or_default()
         };
         self.ranges.iter().any(|&(begin, end)| {
             let (begin, end) = (u64::from(begin), u64::from(end));
             if begin < end {
                 (begin..end).contains(&minute) && begins_on(day)
             } else {
-                // The day before 1970 is no day on which anybody asks.
+                // Day 0 (1 January 1970) has no previous day.
                 (minute >= begin && begins_on(day))
                     || (minute < end && day > 0 && begins_on(day - 1))
             }
         })
     }
 
-    /// The next time after `at` when the answer may become another one.
+    /// Returns the next time after `at` when [`Self::contains`] may change.
     #[must_use]
     pub fn next_change(&self, at: UnixMs) -> Option<UnixMs> {
         let minutes = at.0 / MINUTE_MS;
@@ -73,7 +73,7 @@ mod tests {
     }
 
     #[test]
-    fn the_end_is_excluded_and_the_night_belongs_to_the_day_on_which_it_begins() {
+    fn end_is_exclusive_and_overnight_range_belongs_to_its_start_day() {
         let office = schedule(&[0, 1], &[(8 * 60, 17 * 60)]);
         let night = schedule(&[4], &[(22 * 60, 6 * 60)]);
         let whole = schedule(&[6], &[(0, 24 * 60)]);
@@ -99,7 +99,7 @@ mod tests {
     }
 
     #[test]
-    fn the_answer_never_changes_before_the_time_that_is_told() {
+    fn state_is_constant_until_next_change() {
         let schedules = [
             schedule(&[0, 1, 4], &[(8 * 60, 12 * 60), (13 * 60, 17 * 60)]),
             schedule(&[6], &[(22 * 60, 6 * 60), (0, 24 * 60)]),

@@ -1,32 +1,32 @@
 use model::Tick;
 use std::time::Duration;
 
-/// The wait doubles this many times: 4, 8, 16, 32, 64 s. RFC 2131 §4.1.
+/// Maximum number of doublings: 4, 8, 16, 32, 64 s. RFC 2131 §4.1.
 const DOUBLINGS_MAX: u8 = 4;
 
-/// When to repeat a message.
+/// A retransmission timer with exponential backoff.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Backoff {
-    /// When to send next.
+    /// Time of the next transmission.
     pub(crate) at: Tick,
-    /// How often it was sent.
+    /// Number of transmissions so far.
     pub(crate) sent: u8,
 }
 
 impl Backoff {
-    /// The wait after the first sending.
+    /// Starts the timer after the first transmission.
     pub(crate) fn first(initial: Duration, random: &mut u64, now: Tick) -> Self {
         Self { at: now + wait(initial, random, 0), sent: 1 }
     }
 
-    /// Counts one more sending.
+    /// Records a retransmission and restarts the timer.
     pub(crate) fn repeat(&mut self, initial: Duration, random: &mut u64, now: Tick) {
         self.at = now + wait(initial, random, self.sent);
         self.sent = self.sent.saturating_add(1);
     }
 }
 
-/// The wait after `sent` earlier sendings, give or take up to a quarter of the first one.
+/// Returns the delay after `sent` earlier transmissions, with jitter of up to ±`initial / 4`.
 fn wait(initial: Duration, random: &mut u64, sent: u8) -> Duration {
     let jitter_ms = u64::try_from(initial.as_millis() / 2).unwrap_or(u64::MAX).saturating_add(1);
     let jitter = Duration::from_millis(next(random) % jitter_ms);

@@ -1,5 +1,5 @@
-//! The client: RFC 2131 §4.4, for simulated subscribers. It trusts its address and does not probe it
-//! by ARP; a driver that does reports [`Event::Conflict`].
+//! DHCPv4 client (RFC 2131 §4.4) for simulated subscribers. It does not probe its address with ARP; a driver that does
+//! reports [`Event::Conflict`].
 
 mod lease;
 
@@ -14,11 +14,11 @@ use std::time::Duration;
 const REQUESTS_MAX: u8 = 4;
 /// REQUESTs sent for a remembered address before the client starts over. RFC 2131 §3.2, 3.
 const REBOOT_REQUESTS_MAX: u8 = 3;
-/// How long a client waits after it declined an address. RFC 2131 §3.1, 5.
+/// Delay after declining an address. RFC 2131 §3.1, 5.
 const DECLINE_PAUSE: Duration = Duration::from_secs(10);
-/// Largest message that the client takes (option 57), in octets.
+/// Maximum DHCP Message Size (option 57), in octets.
 const MESSAGE_OCTETS_MAX: u16 = 1500;
-/// What the client asks for (option 55).
+/// Parameter Request List (option 55).
 const PARAMETERS: [u8; 8] = [
     code::SUBNET_MASK,
     code::ROUTER,
@@ -30,28 +30,28 @@ const PARAMETERS: [u8; 8] = [
     code::T2,
 ];
 
-/// What a client is told before it starts.
+/// Client settings.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Config {
-    /// Hardware address.
+    /// MAC address.
     pub mac: MacAddr,
     /// Option 61, empty for none.
     pub client_id: Vec<u8>,
     /// Option 12, empty for none.
     pub hostname: String,
-    /// Wait before the first repetition; it doubles from there to sixteen times as much, each time
-    /// give or take a quarter of this value. RFC 2131 §4.1 says 4 s, then 64 s, give or take 1 s.
+    /// Delay before the first retransmission. It doubles up to sixteen times this value, with jitter of a quarter of
+    /// this value. RFC 2131 §4.1 specifies 4 s to 64 s, ±1 s.
     pub initial_retry: Duration,
-    /// Shortest wait between repetitions of a renewal. RFC 2131 §4.4.5 says 60 s.
+    /// Minimum delay between retransmissions of a renewal. RFC 2131 §4.4.5 specifies 60 s.
     pub renew_retry_min: Duration,
-    /// Whether replies must be broadcast, because the stack takes no unicast without an address.
+    /// Whether to request broadcast replies, for a stack that cannot receive unicast without an address.
     pub broadcast_flag: bool,
-    /// An address from an earlier life: the client starts with INIT-REBOOT.
+    /// A previously leased address. If set, the client starts in INIT-REBOOT.
     pub previous: Option<Ipv4Addr>,
 }
 
 impl Config {
-    /// The settings of RFC 2131 for a client without identifier, host name and memory.
+    /// Returns the RFC 2131 defaults, without client identifier, host name or previous address.
     #[must_use]
     pub fn new(mac: MacAddr) -> Self {
         Self {
@@ -66,41 +66,40 @@ impl Config {
     }
 }
 
-/// What happens to a client.
+/// An input to the client.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Event<'a> {
-    /// Begin, or begin again.
+    /// Start or restart.
     Start,
     /// A UDP payload arrived at the client port.
     Message(&'a [u8]),
-    /// [`Client::deadline`] has come.
+    /// [`Client::deadline`] was reached.
     Deadline,
-    /// Give the address back and stop.
+    /// Release the address and stop.
     Release,
-    /// Another station answers for the address: decline it and start over.
+    /// Another host uses the address: decline it and restart.
     Conflict,
 }
 
-/// What the driver of a client is to do.
+/// An output for the client's driver.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Action {
     /// Send from port 68 to port 67.
     Send {
         /// UDP payload.
         payload: Vec<u8>,
-        /// Whether the frame is broadcast; else it goes to whoever answers ARP for `dst_ip`, or to
-        /// the router.
+        /// Whether to broadcast the frame. Otherwise it goes to the next hop for `dst_ip`.
         broadcast: bool,
         /// Source of the IP packet.
         src_ip: Ipv4Addr,
         /// Destination of the IP packet.
         dst_ip: Ipv4Addr,
     },
-    /// The address is the client's, for the first time or once more.
+    /// A lease was obtained or renewed.
     Bound {
         /// The address.
         address: Ipv4Addr,
-        /// First router, if one was told.
+        /// The first router, if the server sent any.
         router: Option<Ipv4Addr>,
         /// Prefix length of the network.
         prefix_len: u8,
@@ -111,15 +110,15 @@ pub enum Action {
         /// Server identifier.
         server: Ipv4Addr,
     },
-    /// The address must not be used any more: refused, expired, or found in use. Not sent after
-    /// [`Event::Release`], which the driver asked for itself.
+    /// The address must no longer be used: it was NAKed, expired or is in conflict. Not emitted after
+    /// [`Event::Release`].
     Lost,
 }
 
 /// RFC 2131 §4.4, figure 5. INIT is `Idle` with a deadline.
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum State {
-    /// Nothing to do, or a pause before the next start.
+    /// Stopped, or waiting to restart.
     Idle {
         start_at: Option<Tick>,
     },
@@ -153,13 +152,13 @@ enum State {
 pub struct Client {
     cfg: Config,
     state: State,
-    /// State of the generator that makes transaction ids and jitter.
+    /// PRNG state for transaction IDs and jitter.
     random: u64,
     xid: u32,
     /// Start of the exchange, for `secs`.
     began_at: Tick,
-    /// When the first REQUEST of the exchange left: a lease counts from there, since an ACK does not
-    /// say which of several it answers. RFC 2131 §4.4.1.
+    /// Send time of the exchange's first REQUEST. The lease counts from then, since an ACK does not identify which
+    /// retransmission it answers. RFC 2131 §4.4.1.
     requested_at: Tick,
 }
 
@@ -171,7 +170,7 @@ impl Client {
         Self { cfg, state, random: seed, xid: 0, began_at: Tick::ZERO, requested_at: Tick::ZERO }
     }
 
-    /// When [`Event::Deadline`] is next due.
+    /// Returns when [`Event::Deadline`] is next due.
     #[must_use]
     pub fn deadline(&self) -> Option<Tick> {
         match &self.state {
@@ -220,7 +219,7 @@ impl Client {
         }
     }
 
-    /// `Lost`, if there is something to lose.
+    /// Returns `Lost` if the client has a lease.
     fn lost(&self) -> Vec<Action> {
         self.lease().map(|_| Action::Lost).into_iter().collect()
     }
@@ -267,8 +266,8 @@ impl Client {
         }
     }
 
-    /// Sends the REQUEST that the age of the lease asks for: unicast from T1, broadcast from T2;
-    /// at the end the address is lost. RFC 2131 §4.4.5.
+    /// Sends a REQUEST to extend the lease: unicast from T1, broadcast from T2. On expiry the address is lost. RFC 2131
+    /// §4.4.5.
     fn extend(&mut self, lease: Bound, is_first: bool, now: Tick) -> Vec<Action> {
         if now >= lease.expires_at {
             let mut actions = self.lost();
@@ -297,7 +296,7 @@ impl Client {
         vec![Action::Send { payload: message.encode(), broadcast, src_ip, dst_ip }]
     }
 
-    /// Drops what is broken, or meant for another client or exchange.
+    /// Handles a message. Malformed ones, and those for another client or exchange, are dropped.
     fn on_message(&mut self, octets: &[u8], now: Tick) -> Vec<Action> {
         let Ok(message) = Message::decode(octets) else { return vec![] };
         if message.op != Op::Reply || message.xid != self.xid || message.chaddr != self.cfg.mac {
@@ -316,7 +315,7 @@ impl Client {
         }
     }
 
-    /// Takes the first offer.
+    /// Accepts the first offer.
     fn on_offer(&mut self, message: &Message, now: Tick) -> Vec<Action> {
         let State::Selecting { .. } = self.state else { return vec![] };
         let Ok(Some(server)) = message.options.ipv4(code::SERVER_ID) else { return vec![] };
@@ -349,7 +348,7 @@ impl Client {
         match self.state {
             State::Idle { .. } | State::Selecting { .. } | State::Bound { .. } => vec![],
             State::Requesting { .. } => {
-                // The offer was not kept. A pause keeps the two from going round at line speed.
+                // The server withdrew its offer. Pause to avoid a tight DISCOVER/NAK loop.
                 self.state = State::Idle { start_at: Some(self.first_retry(now).at) };
                 vec![]
             }
@@ -440,7 +439,7 @@ impl Client {
     }
 }
 
-/// From a client without an address to every server.
+/// Broadcasts a message from the unspecified address.
 fn broadcast(message: &Message) -> Action {
     Action::Send {
         payload: message.encode(),

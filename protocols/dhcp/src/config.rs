@@ -1,52 +1,52 @@
-use crate::Waker;
+use crate::ReconfigureSigner;
 use crate::wire::code;
 use model::{Ipv4Range, Relay, lease_timers};
 use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
 use std::sync::Arc;
 
-/// Options by their number, with their octets.
+/// Raw option values by option code.
 pub type OptionData = BTreeMap<u8, Vec<u8>>;
 
-/// What an operator has clients told besides.
+/// Additional DHCP options configured by the operator.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Extras {
-    /// All clients of the pool. What stands here goes before the server's own values.
+pub struct CustomOptions {
+    /// Options for all clients of the pool. They override the server's own values.
     pub all: OptionData,
-    /// Whoever gets one of these addresses. What stands here goes before `all`.
-    pub of: BTreeMap<Ipv4Addr, OptionData>,
+    /// Options for the client that holds a given address. They override `all`.
+    pub by_address: BTreeMap<Ipv4Addr, OptionData>,
 }
 
-/// What the server tells the clients of one pool.
+/// Server settings for one pool.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PoolConfig {
     /// Addresses for clients.
     pub range: Ipv4Range,
-    /// Prefix length of the network that `range` lies in: gives the subnet mask.
+    /// Prefix length of the network that contains `range`; determines the subnet mask.
     pub prefix_len: u8,
-    /// Router and server identifier. It moves with the group, so a lease renews at any owner. Behind `relays` it is a
-    /// router's address, and the server identifier is the one that the relay agent speaks to.
+    /// Router and server identifier. It moves with the group, so a lease can be renewed after a failover. With `relays`
+    /// it is the downstream router's address, and the server identifier is the address that the relay agent sends to.
     pub gateway: Ipv4Addr,
-    /// The relay agents of a network behind routers, by their address; no others may speak for its clients.
+    /// Trusted relay agents of a routed network, keyed by `giaddr`. Messages from other agents are dropped.
     pub relays: BTreeMap<Ipv4Addr, Relay>,
-    /// DNS servers; [`DNS_MAX`](Self::DNS_MAX) of them are told.
+    /// DNS servers; at most [`DNS_MAX`](Self::DNS_MAX) are sent.
     pub dns: Vec<Ipv4Addr>,
     /// Lease time in seconds.
     pub lease_s: u32,
-    /// Lease time of clients that come for the first time and cannot be asked to renew, if it is shorter.
+    /// A shorter lease time for the first lease of clients that do not support FORCERENEW.
     pub first_lease_s: Option<u32>,
     /// Interface MTU in octets (option 26).
     pub mtu: u16,
     /// Domain name (option 15), empty for none.
     pub domain: String,
-    /// Other options.
-    pub extras: Arc<Extras>,
-    /// Gives keys to clients that renew when they are asked to; `None` to ask nobody.
-    pub waker: Option<Waker>,
+    /// Additional options.
+    pub custom_options: Arc<CustomOptions>,
+    /// Issues FORCERENEW keys to clients that support them; `None` disables FORCERENEW.
+    pub signer: Option<ReconfigureSigner>,
 }
 
 impl PoolConfig {
-    /// How many DNS servers a reply names at most.
+    /// Maximum number of DNS servers in a reply.
     pub const DNS_MAX: usize = 8;
 
     /// The subnet mask.
@@ -75,20 +75,26 @@ impl PoolConfig {
         self.range.contains(address) && address != self.gateway
     }
 
-    /// The value of an option that an operator has set for whoever has `address`.
-    pub(crate) fn extra(&self, code: u8, address: Ipv4Addr) -> Option<&[u8]> {
-        let own = self.extras.of.get(&address).and_then(|extras| extras.get(&code));
-        own.or_else(|| self.extras.all.get(&code)).map(Vec::as_slice)
+    /// Returns the configured value of an option for the client that holds `address`.
+    pub(crate) fn custom_option(&self, code: u8, address: Ipv4Addr) -> Option<&[u8]> {
+        let own = self
+            .custom_options
+            .by_address
+            .get(&address)
+            .and_then(|custom_options| custom_options.get(&code));
+        own.or_else(|| self.custom_options.all.get(&code)).map(Vec::as_slice)
     }
 
-    /// T1 and T2 for whoever has `address`, in seconds: the operator's as far as they fit the lease, which a RADIUS server
-    /// may have shortened.
+    /// Returns T1 and T2 in seconds for the client that holds `address`. Configured values apply only if they fit the
+    /// lease time, which a RADIUS server may have shortened.
     #[must_use]
     pub(crate) fn timers(&self, address: Ipv4Addr) -> (u32, u32) {
-        let usual = lease_timers(self.lease_s);
-        let set = |code| self.extra(code, address)?.try_into().ok().map(u32::from_be_bytes);
-        let (t1, t2) = (set(code::T1).unwrap_or(usual.0), set(code::T2).unwrap_or(usual.1));
-        if t1 < t2 && t2 < self.lease_s { (t1, t2) } else { usual }
+        let default = lease_timers(self.lease_s);
+        let configured =
+            |code| self.custom_option(code, address)?.try_into().ok().map(u32::from_be_bytes);
+        let (t1, t2) =
+            (configured(code::T1).unwrap_or(default.0), configured(code::T2).unwrap_or(default.1));
+        if t1 < t2 && t2 < self.lease_s { (t1, t2) } else { default }
     }
 }
 
@@ -106,9 +112,9 @@ mod tests {
             first_lease_s: None,
             mtu: 1500,
             domain: String::new(),
-            extras: Default::default(),
+            custom_options: Default::default(),
             relays: BTreeMap::new(),
-            waker: None,
+            signer: None,
         }
     }
 
@@ -133,8 +139,8 @@ mod tests {
     }
 
     #[test]
-    fn renewing_starts_at_half_and_rebinding_at_seven_eighths_of_the_lease_unless_others_fit() {
-        // lease, T1 and T2 if they are set, what clients are told
+    fn timers_default_to_half_and_seven_eighths_unless_configured_values_fit() {
+        // lease, configured T1 and T2, expected timers
         let rows = [
             (3600, [None, None], (1800, 3150)),
             (20, [None, None], (10, 17)),
@@ -144,12 +150,17 @@ mod tests {
             (3600, [Some(600), Some(900)], (600, 900)),
             (900, [Some(600), Some(900)], (450, 787)),
         ];
-        for (lease_s, set, want) in rows {
-            let timers = [code::T1, code::T2].into_iter().zip(set);
+        for (lease_s, configured, want) in rows {
+            let timers = [code::T1, code::T2].into_iter().zip(configured);
             let all = timers.filter_map(|(code, s)| Some((code, s?.to_be_bytes().to_vec())));
-            let extras = Arc::new(Extras { all: all.collect(), of: BTreeMap::new() });
-            let cfg = PoolConfig { lease_s, extras, ..pool(24) };
-            assert_eq!(cfg.timers(Ipv4Addr::LOCALHOST), want, "lease of {lease_s} s, {set:?}");
+            let custom_options =
+                Arc::new(CustomOptions { all: all.collect(), by_address: BTreeMap::new() });
+            let cfg = PoolConfig { lease_s, custom_options, ..pool(24) };
+            assert_eq!(
+                cfg.timers(Ipv4Addr::LOCALHOST),
+                want,
+                "lease of {lease_s} s, {configured:?}"
+            );
         }
     }
 }

@@ -1,10 +1,10 @@
 use std::net::Ipv4Addr;
 
-/// What is wrong with the octets of a message.
+/// A message is malformed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum WireError {
     /// Shorter than the fixed part of a message.
-    #[error("message has {have} octets, the fixed part takes {need}")]
+    #[error("message has {have} octets, needs at least {need}")]
     Truncated {
         /// Octets received.
         have: usize,
@@ -12,7 +12,7 @@ pub enum WireError {
         need: usize,
     },
     /// Neither BOOTREQUEST nor BOOTREPLY.
-    #[error("op is {0}, RFC 2131 §2 knows 1 and 2")]
+    #[error("op is {0}, must be 1 or 2 (RFC 2131 §2)")]
     Op(u8),
     /// Not Ethernet.
     #[error("hardware type {htype} with addresses of {hlen} octets is not Ethernet (1, 6)")]
@@ -22,20 +22,20 @@ pub enum WireError {
         /// Field `hlen`.
         hlen: u8,
     },
-    /// No options field, so BOOTP with a vendor area of another kind.
-    #[error("magic cookie is {0:02x?}, RFC 2131 §3 says 63 82 53 63")]
+    /// Wrong magic cookie: a BOOTP message with a different vendor area.
+    #[error("magic cookie is {0:02x?}, must be 63 82 53 63 (RFC 2131 §3)")]
     Cookie([u8; 4]),
-    /// An option reaches past the end of its field.
+    /// An option extends past the end of its field.
     #[error("option {code} needs {need} octets, {have} are left")]
     OptionTruncated {
         /// Option code.
         code: u8,
         /// Octets left in the field.
         have: usize,
-        /// Octets that the option claims.
+        /// Length that the option declares.
         need: usize,
     },
-    /// An option of fixed length has another one.
+    /// A fixed-length option has the wrong length.
     #[error("option {code} has {len} octets")]
     OptionLength {
         /// Option code.
@@ -44,18 +44,18 @@ pub enum WireError {
         len: usize,
     },
     /// Option 52 is not 1, 2 or 3.
-    #[error("option overload is {0}, RFC 2132 §9.3 knows 1 to 3")]
+    #[error("option overload is {0}, must be 1 to 3 (RFC 2132 §9.3)")]
     Overload(u8),
-    /// Without option 53 it is BOOTP, which has no leases.
+    /// Option 53 is missing: plain BOOTP, which has no leases.
     #[error("no message type: plain BOOTP")]
     NoMessageType,
-    /// A message type that this crate does not speak.
-    #[error("message type {0} is not one of RFC 2131")]
+    /// An unsupported message type.
+    #[error("message type {0} is not defined in RFC 2131")]
     MessageType(u8),
 }
 
 impl WireError {
-    /// The stable name, as in drop counters.
+    /// Returns the stable name used in drop counters.
     #[must_use]
     pub const fn label(&self) -> &'static str {
         match self {
@@ -72,44 +72,44 @@ impl WireError {
     }
 }
 
-/// Why the server stays silent. RFC 2131 asks for silence in most of these cases.
+/// The reason the server drops a message. RFC 2131 requires silence in most of these cases.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum DropReason {
     /// The octets are not a DHCP message.
     #[error("not a DHCP message")]
     Malformed(#[from] WireError),
     /// A message that only servers send.
-    #[error("a server's message came to the server port")]
+    #[error("server-only message received on the server port")]
     ServerMessage,
-    /// The hardware address is zero or a group address.
-    #[error("chaddr is not the address of a station")]
+    /// `chaddr` is zero or a multicast address.
+    #[error("chaddr is not a unicast address")]
     BadHardwareAddress,
-    /// The frame's source is not `chaddr`, and no router or relay explains it.
+    /// The frame's source is not `chaddr`, and the message did not pass a router or relay agent.
     #[error("chaddr is not the source of the frame")]
     HardwareAddressMismatch,
     /// A client identifier longer than one option cannot be echoed.
     #[error("client identifier has {0} octets")]
     ClientIdTooLong(usize),
-    /// Relay agent information longer than one option (RFC 3046 §2.0) is not kept in the log.
+    /// Relay agent information longer than one option (RFC 3046 §2.0) cannot be stored in the Raft log.
     #[error("relay agent information has {0} octets")]
     RelayInfoTooLong(usize),
-    /// The message lacks the address that its kind must name.
-    #[error("the message names no address")]
+    /// The message lacks the address that its type requires.
+    #[error("the message contains no address")]
     NoAddress,
-    /// The network is behind routers, and this does not come through one that is trusted with it.
-    #[error("no trusted relay agent of the pool's network has passed it on")]
+    /// The pool's network is routed, and the message did not come through a trusted relay agent.
+    #[error("not received through a trusted relay agent of the pool")]
     UntrustedRelay,
     /// The relay agent is on a network that this pool does not serve.
     #[error("relay {0} is outside the pool's network")]
     ForeignRelay(Ipv4Addr),
-    /// The client took another server's offer, or speaks to another server.
+    /// The message is addressed to another server, for example to accept its offer.
     #[error("meant for server {0}")]
     OtherServer(Ipv4Addr),
-    /// The client has an address of its own from a network that this pool does not serve.
+    /// The client's address is in a network that this pool does not serve.
     #[error("{0} is outside the pool's network")]
     WrongNetwork(Ipv4Addr),
-    /// No record of the client: RFC 2131 §4.3.2 demands silence.
-    #[error("no lease of this client is known")]
+    /// The server has no record of the client; RFC 2131 §4.3.2 requires silence.
+    #[error("no lease for this client")]
     UnknownClient,
     /// RELEASE or DECLINE of an address that the client does not hold.
     #[error("{0} is not held by this client")]
@@ -117,7 +117,7 @@ pub enum DropReason {
     /// No address is left.
     #[error("no free address")]
     PoolExhausted,
-    /// The same client's previous request is still being committed.
+    /// The client's previous request is still being committed.
     #[error("a request of this client is being committed")]
     CommitPending,
     /// Too many requests are being committed.
@@ -126,7 +126,7 @@ pub enum DropReason {
 }
 
 impl DropReason {
-    /// The stable name, as in drop counters.
+    /// Returns the stable name used in drop counters.
     #[must_use]
     pub const fn label(&self) -> &'static str {
         match self {

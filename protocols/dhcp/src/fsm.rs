@@ -1,3 +1,5 @@
+//! DHCPv4 server state machine. RFC 2131 §4.3.
+
 use crate::lease::{ClientKey, Lease, Leases};
 use crate::offers::{MAX_OFFERS, Offers};
 use crate::pending::{self, Pending};
@@ -9,82 +11,81 @@ use model::{Attachment, MacAddr, SessionId, Tick};
 use std::borrow::Cow;
 use std::net::Ipv4Addr;
 
-/// How many addresses one DISCOVER may look at: one more than can be set aside.
+/// Maximum addresses probed per DISCOVER: one more than offers can hold.
 const PROBES_MAX: usize = MAX_OFFERS + 1;
 
-/// How many offers are looked at for one that can give way.
-const GIVING_WAY_MAX: usize = 64;
+/// Maximum offers examined for one to evict.
+const EVICTION_SCAN_MAX: usize = 64;
 
-/// Names a command between [`Action::Commit`] and [`Server::on_committed`]; never used twice.
+/// Identifies a command from [`Action::Commit`] until [`Server::on_committed`]. Never reused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Token(pub u64);
 
-/// What the driver is to do.
+/// An output for the server's driver.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Action {
     /// Send a message from the server port.
     Reply {
-        /// Where it goes.
+        /// Destination.
         to: Destination,
         /// UDP payload.
         payload: Vec<u8>,
     },
-    /// Propose a command; its outcome comes back through [`Server::on_committed`].
+    /// Propose a command to the Raft log, and report its outcome through [`Server::on_committed`].
     Commit {
-        /// Names it.
+        /// Identifies the command.
         token: Token,
         /// The command.
         request: Commit,
     },
-    /// Count a message that gets no answer.
+    /// Count a dropped message.
     Drop(DropReason),
 }
 
-/// A change of the group's leases.
+/// A change to the group's leases.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Commit {
-    /// Give a client a lease. When the same client ([`ClientKey::host`]) holds a lease already,
-    /// the new one takes its place: the client has changed its hardware address, or the pool has
-    /// moved to another network.
+    /// Grant a lease. It replaces any lease that the same client ([`ClientKey::host`]) already holds, which happens
+    /// when the client's MAC address changes or the pool moves to another network.
     Grant {
         /// The client.
         key: ClientKey,
-        /// The router that it is behind: its packets come and go by this hardware address.
+        /// MAC address of the router in front of the client, which is the layer 2 next hop for its traffic.
         router: Option<MacAddr>,
-        /// The address it was offered.
+        /// The offered address.
         address: Ipv4Addr,
-        /// Option 12, for displays.
+        /// Option 12, for display.
         hostname: String,
-        /// Option 82 as received, empty when there was none.
+        /// Option 82 as received; empty if absent.
         relay_info: Vec<u8>,
         /// Lease time in seconds.
         lease_s: u32,
     },
     /// Extend a lease.
     Renew {
-        /// Its session.
+        /// The session of the lease.
         session: SessionId,
-        /// Lease time in seconds, from the commit on.
+        /// Lease time in seconds, counted from the commit.
         lease_s: u32,
     },
     /// End a lease.
     Release {
-        /// Its session.
+        /// The session of the lease.
         session: SessionId,
     },
-    /// Take an address out of use: a client has found it in use by a stranger.
+    /// Take an address out of use, because a client found another host using it.
     Decline {
-        /// The lease to end, if the client had one already.
+        /// The lease to end, if the client already had one.
         session: Option<SessionId>,
         /// The address.
         address: Ipv4Addr,
     },
 }
 
-/// What became of a command.
+/// The outcome of a command.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Outcome {
-    /// The lease is in the log.
+    /// The lease is committed.
     Granted {
         /// Its session.
         session: SessionId,
@@ -95,17 +96,17 @@ pub enum Outcome {
     Renewed,
     /// RELEASE or DECLINE took effect.
     Done,
-    /// The state machine said no, because the address is taken or the lease is gone. A node that is
-    /// not the owner any more reports [`Outcome::Unknown`]: it may not speak, least of all a NAK.
+    /// The state machine rejected the command: the address is taken or the lease has ended. A node that lost ownership
+    /// reports [`Outcome::Unknown`] instead, since it must not reply, least of all with a NAK.
     Refused,
-    /// Nobody knows: time ran out or ownership was lost. The client will repeat its request.
+    /// The result is unknown: the commit timed out or ownership was lost. The client will retransmit.
     Unknown,
 }
 
-/// How a REQUEST names its address. RFC 2131 §4.3.2 and table 4.
+/// The client state in which a REQUEST was sent. RFC 2131 §4.3.2 and table 4.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Claim {
-    /// Takes our offer.
+enum ClientState {
+    /// Accepts our offer.
     Selecting,
     /// Confirms an address after a restart.
     InitReboot,
@@ -115,16 +116,16 @@ enum Claim {
     Rebinding,
 }
 
-/// What the log was asked to do for a client.
+/// An operation that is waiting for its Raft commit.
 #[derive(Clone, Debug, PartialEq, Eq)]
-enum Wait {
-    /// A lease on the address, answered with an ACK.
+enum PendingOp {
+    /// A grant or renewal, answered with an ACK.
     Lease { address: Ipv4Addr, lease_s: u32, is_new: bool, request: Box<Request> },
-    /// The end of a lease, which has no answer.
+    /// A release or decline, which is not answered.
     End,
 }
 
-impl pending::Wait for Wait {
+impl pending::Operation for PendingOp {
     type Address = Ipv4Addr;
 
     fn is_end(&self) -> bool {
@@ -139,25 +140,25 @@ impl pending::Wait for Wait {
     }
 }
 
-/// The DHCP server of one group. It speaks only while its node owns the group: the driver
-/// delivers messages then, and calls [`Server::clear`] when ownership is lost.
+/// The DHCPv4 server of one group. The driver delivers messages only while this node is active for the group, and calls
+/// [`Server::clear`] when ownership is lost.
 #[derive(Debug, Default)]
 pub struct Server {
     offers: Offers<Ipv4Addr>,
-    pending: Pending<Wait>,
+    pending: Pending<PendingOp>,
 }
 
 impl Server {
-    /// A server that has offered nothing yet.
+    /// Creates a server with no offers.
     #[must_use]
     pub fn new() -> Self {
         Self::default()
     }
 
-    /// Consumes a UDP payload that arrived at the server port.
+    /// Handles a UDP payload received on the server port.
     ///
-    /// `from` is where the frame came from, with the Ethernet source; `dst_ip` is where the packet
-    /// was sent to: broadcast or one of our addresses.
+    /// `from` holds the frame's port, VLANs and source MAC. `dst_ip` is the packet's destination: broadcast or one of
+    /// our addresses.
     #[must_use]
     pub fn on_message(
         &mut self,
@@ -182,7 +183,7 @@ impl Server {
         vec![action.unwrap_or_else(Action::Drop)]
     }
 
-    /// Consumes the outcome of a command. One that comes too late, or twice, changes nothing.
+    /// Handles the outcome of a command. Late and duplicate outcomes have no effect.
     #[must_use]
     pub fn on_committed(
         &mut self,
@@ -192,17 +193,18 @@ impl Server {
         cfg: &PoolConfig,
     ) -> Vec<Action> {
         self.step(now);
-        let Some(Wait::Lease { address, lease_s, request, .. }) = self.pending.remove(token) else {
+        let Some(PendingOp::Lease { address, lease_s, request, .. }) = self.pending.remove(token)
+        else {
             return vec![];
         };
-        // The client is told the time that was committed, whatever the settings say by now.
+        // Reply with the committed lease time, even if the settings have changed since.
         let cfg = &*match cfg.lease_s == lease_s {
             true => Cow::Borrowed(cfg),
             false => Cow::Owned(PoolConfig { lease_s, ..cfg.clone() }),
         };
         match outcome {
             Outcome::Granted { address: granted, .. } if granted != address => {
-                // Its lease is on another address; the next DISCOVER will learn which.
+                // The client's lease is on another address, which its next DISCOVER will be offered.
                 vec![reply::nak(&request, NakReason::NotYourAddress, cfg)]
             }
             Outcome::Granted { .. } | Outcome::Renewed => vec![reply::ack(&request, address, cfg)],
@@ -211,13 +213,13 @@ impl Server {
         }
     }
 
-    /// Forgets offers and requests whose time is over. Early or repeated calls do no harm.
+    /// Expires offers and pending requests. Early or repeated calls are harmless.
     pub fn step(&mut self, now: Tick) {
         self.offers.expire(now);
         self.pending.expire(now);
     }
 
-    /// When [`Server::step`] is next due.
+    /// Returns when [`Server::step`] is next due.
     #[must_use]
     pub fn deadline(&self) -> Option<Tick> {
         match (self.offers.deadline(), self.pending.deadline()) {
@@ -226,19 +228,19 @@ impl Server {
         }
     }
 
-    /// Forgets everything: ownership was lost. Outcomes still to come will change nothing.
+    /// Clears all state after ownership was lost. Outcomes that arrive later have no effect.
     pub fn clear(&mut self) {
         self.offers.clear();
         self.pending.clear();
     }
 
-    /// How many addresses are set aside for clients with an open offer.
+    /// Returns the number of outstanding offers.
     #[must_use]
     pub fn offers_outstanding(&self) -> usize {
         self.offers.len()
     }
 
-    /// How many commands wait for their outcome.
+    /// Returns the number of commands that await their outcome.
     #[must_use]
     pub fn commits_pending(&self) -> usize {
         self.pending.len()
@@ -259,9 +261,9 @@ impl Server {
         Ok(reply::offer(request, address, cfg))
     }
 
-    /// The address to offer: the one reserved for the client, its lease, what it is being granted,
-    /// what it was offered, what it asks for, or the first free one from a place in the pool that
-    /// the client decides. When all of those are offered to others, the oldest offer gives way.
+    /// Selects the address to offer, in this order: the client's reservation, its lease, its pending grant, its
+    /// previous offer, its requested address, or the first free address from a position hashed from the client's key.
+    /// If every free address is on offer to other clients, the oldest offer is evicted.
     fn choose(
         &self,
         leases: &impl Leases,
@@ -289,19 +291,19 @@ impl Server {
         for _ in 0..PROBES_MAX.min(usize::try_from(count).unwrap_or(PROBES_MAX)) {
             let wanted = cfg.range.nth(at)?;
             let found = leases.free(Some(wanted))?;
-            if cfg.is_grantable(found) && !self.is_set_aside(found, client) {
+            if cfg.is_grantable(found) && !self.is_held_for_other(found, client) {
                 return Some(found);
             }
-            // All between the wanted and a higher found address is taken: go on behind it.
+            // Every address from `wanted` up to a higher `found` is taken, so continue after `found`.
             let skip = u64::from(u32::from(found).saturating_sub(u32::from(wanted)));
             at = (at + skip + 1) % count;
         }
-        // Whoever asks for addresses and never takes them must not keep the others from the last ones.
+        // Clients that never accept their offers must not block the last free addresses.
         let is_free = |&address: &Ipv4Addr| {
             leases.free(Some(address)) == Some(address) && self.pending.client_of(address).is_none()
         };
-        // Some were offered to those who have them, or for whom they are reserved.
-        self.offers.by_age().take(GIVING_WAY_MAX).find(is_free)
+        // Skip offers of addresses that are already leased or reserved.
+        self.offers.by_age().take(EVICTION_SCAN_MAX).find(is_free)
     }
 
     /// RFC 2131 §4.3.2.
@@ -314,20 +316,20 @@ impl Server {
     ) -> Result<Action, DropReason> {
         let client = request.key.host();
         if let Some(other) = request.other_server(cfg) {
-            // The client declines our offer by taking another one. RFC 2131 §3.1, 3.
+            // The client accepted another server's offer, which declines ours. RFC 2131 §3.1, 3.
             self.offers.remove(&client);
             return Err(DropReason::OtherServer(other));
         }
-        let (claim, address) = claim(leases, &request, cfg)?;
-        if let Some(wait) = self.pending.of_client(&client) {
-            match wait {
-                // The answer goes to the newest request, whose transaction id may have changed.
-                Wait::Lease { address: awaited, request: latest, .. }
+        let (client_state, address) = classify(leases, &request, cfg)?;
+        if let Some(op) = self.pending.of_client(&client) {
+            match op {
+                // Reply to the newest request, whose transaction ID may differ.
+                PendingOp::Lease { address: awaited, request: latest, .. }
                     if *awaited == address && latest.key == request.key =>
                 {
                     **latest = request;
                 }
-                Wait::Lease { .. } | Wait::End => {}
+                PendingOp::Lease { .. } | PendingOp::End => {}
             }
             return Err(DropReason::CommitPending);
         }
@@ -338,52 +340,54 @@ impl Server {
         if reserved.is_some_and(|own| own != address) {
             return Ok(reply::nak(&request, NakReason::NotYourAddress, cfg));
         }
-        if leases.is_for_another(address, &request.client()) {
+        if leases.is_reserved_for_other(address, &request.client()) {
             return Ok(reply::nak(&request, NakReason::Reserved, cfg));
         }
         match lease_of(leases, &request, cfg) {
             Some(lease) if lease.address == address => {
                 self.extend(&lease, &client, request, now, cfg)
             }
-            // Also after a restart, and in place of a lease elsewhere: it is known whose it is.
+            // A reserved address is granted in any client state, even after a reboot or in place of another lease.
             _ if reserved.is_some() => {
                 let lease_s = Self::new_lease_s(&request, cfg);
                 self.grant(address, &client, request, lease_s, now)
             }
-            // A client that was offered another address before this one began to wait for it may take that.
-            Some(lease) if lease.is_told || claim != Claim::Selecting => {
+            // A client may accept an offer of another address made before this one was pre-allocated to it.
+            Some(lease) if lease.is_acked || client_state != ClientState::Selecting => {
                 Ok(reply::nak(&request, NakReason::NotYourAddress, cfg))
             }
-            Some(_) | None => match claim {
-                Claim::Selecting if self.is_free(leases, address, &client, cfg) => {
+            Some(_) | None => match client_state {
+                ClientState::Selecting if self.is_free(leases, address, &client, cfg) => {
                     let lease_s = Self::new_lease_s(&request, cfg);
                     self.grant(address, &client, request, lease_s, now)
                 }
-                Claim::Selecting => Ok(reply::nak(&request, NakReason::AddressInUse, cfg)),
-                // Sent to us alone, so the lease was ours, and it has ended.
-                Claim::Renewing => Ok(reply::nak(&request, NakReason::NoLease, cfg)),
-                Claim::InitReboot | Claim::Rebinding if leases.by_address(address).is_some() => {
+                ClientState::Selecting => Ok(reply::nak(&request, NakReason::AddressInUse, cfg)),
+                // Unicast to us, so the lease was ours and has ended.
+                ClientState::Renewing => Ok(reply::nak(&request, NakReason::NoLease, cfg)),
+                ClientState::InitReboot | ClientState::Rebinding
+                    if leases.by_address(address).is_some() =>
+                {
                     Ok(reply::nak(&request, NakReason::AddressInUse, cfg))
                 }
-                // An operating system that has another identifier than the ROM which has just booted it: its own lease has
-                // given way to the ROM's, and it would wait for an answer in vain.
-                Claim::InitReboot if leases.by_host(&request.key.attachment).is_some() => {
+                // After a network boot, the OS uses a different client identifier than the boot ROM, whose lease has
+                // replaced its own. Without a NAK it would wait for a reply in vain.
+                ClientState::InitReboot if leases.by_host(&request.key.attachment).is_some() => {
                     Ok(reply::nak(&request, NakReason::NoLease, cfg))
                 }
-                Claim::InitReboot | Claim::Rebinding => Err(DropReason::UnknownClient),
+                ClientState::InitReboot | ClientState::Rebinding => Err(DropReason::UnknownClient),
             },
         }
     }
 
-    /// How long a new lease lasts. A client that cannot be asked to renew hears early of what changes while it is new.
+    /// Returns the time of a new lease. It is short for a client without FORCERENEW support, so that the client picks
+    /// up early changes soon.
     fn new_lease_s(request: &Request, cfg: &PoolConfig) -> u32 {
-        let first = cfg.first_lease_s.filter(|_| !request.takes_key);
+        let first = cfg.first_lease_s.filter(|_| !request.accepts_force_renew);
         first.map_or(cfg.lease_s, |first| first.min(cfg.lease_s))
     }
 
-    /// Extends a lease. A client that changed its hardware address, or is behind another router, gets its
-    /// lease anew, because the data plane would not let its packets in under the old one; so does one that hears of it
-    /// first now.
+    /// Extends a lease. It is granted again instead if the client's MAC address or router changed, since the data plane
+    /// would drop its packets under the old one, or if the lease was pre-allocated and never ACKed.
     fn extend(
         &mut self,
         lease: &Lease,
@@ -393,16 +397,16 @@ impl Server {
         cfg: &PoolConfig,
     ) -> Result<Action, DropReason> {
         let line = (request.key.attachment, request.router);
-        if (lease.key.attachment, lease.router) != line || !lease.is_told {
+        if (lease.key.attachment, lease.router) != line || !lease.is_acked {
             let lease_s =
-                if lease.is_told { cfg.lease_s } else { Self::new_lease_s(&request, cfg) };
+                if lease.is_acked { cfg.lease_s } else { Self::new_lease_s(&request, cfg) };
             return self.grant(lease.address, client, request, lease_s, now);
         }
         let commit = Commit::Renew { session: lease.session, lease_s: cfg.lease_s };
         let request = Box::new(request);
         let (address, lease_s) = (lease.address, cfg.lease_s);
-        let wait = Wait::Lease { address, lease_s, is_new: false, request };
-        self.propose(client, wait, commit, now)
+        let op = PendingOp::Lease { address, lease_s, is_new: false, request };
+        self.propose(client, op, commit, now)
     }
 
     fn grant(
@@ -422,12 +426,12 @@ impl Server {
             lease_s,
         };
         let request = Box::new(request);
-        let wait = Wait::Lease { address, lease_s, is_new: true, request };
-        self.propose(client, wait, commit, now)
+        let op = PendingOp::Lease { address, lease_s, is_new: true, request };
+        self.propose(client, op, commit, now)
     }
 
-    /// RFC 2131 §4.3.3. Only the holder of a lease or an offer is believed: whoever may decline any
-    /// address can empty the pool.
+    /// RFC 2131 §4.3.3. Only the holder of a lease or offer may decline it; otherwise any client could exhaust the
+    /// pool.
     fn on_decline(
         &mut self,
         leases: &impl Leases,
@@ -457,7 +461,8 @@ impl Server {
         cfg: &PoolConfig,
     ) -> Result<Action, DropReason> {
         let other = request.other_server(cfg);
-        if let Some(other) = other.filter(|&other| !was_ours(leases, request, other, cfg)) {
+        if let Some(other) = other.filter(|&other| !is_former_gateway(leases, request, other, cfg))
+        {
             return Err(DropReason::OtherServer(other));
         }
         let address = request.ciaddr;
@@ -479,27 +484,27 @@ impl Server {
         Ok(reply::ack_inform(request, cfg))
     }
 
-    /// Proposes the end of a lease, once; a reply that its client still waits for is given up.
+    /// Proposes the end of a lease once, cancelling any reply still pending for the client.
     fn end(&mut self, client: &ClientKey, commit: Commit, now: Tick) -> Result<Action, DropReason> {
-        if self.pending.of_client(client) == Some(&mut Wait::End) {
+        if self.pending.of_client(client) == Some(&mut PendingOp::End) {
             return Err(DropReason::CommitPending);
         }
-        self.propose(client, Wait::End, commit, now)
+        self.propose(client, PendingOp::End, commit, now)
     }
 
     fn propose(
         &mut self,
         client: &ClientKey,
-        wait: Wait,
+        op: PendingOp,
         request: Commit,
         now: Tick,
     ) -> Result<Action, DropReason> {
-        let token = self.pending.insert(client, wait, now).ok_or(DropReason::Busy)?;
+        let token = self.pending.insert(client, op, now).ok_or(DropReason::Busy)?;
         self.offers.remove(client);
         Ok(Action::Commit { token, request })
     }
 
-    /// Whether `client` may have an address that it has no lease on.
+    /// Whether an address is available for a new lease to `client`.
     fn is_free(
         &self,
         leases: &impl Leases,
@@ -508,63 +513,71 @@ impl Server {
         cfg: &PoolConfig,
     ) -> bool {
         cfg.is_grantable(address)
-            && !self.is_set_aside(address, client)
+            && !self.is_held_for_other(address, client)
             && leases.free(Some(address)) == Some(address)
     }
 
-    /// Whether an address is offered, or being granted, to somebody else.
-    fn is_set_aside(&self, address: Ipv4Addr, client: &ClientKey) -> bool {
+    /// Whether an address is offered or being granted to another client.
+    fn is_held_for_other(&self, address: Ipv4Addr, client: &ClientKey) -> bool {
         let holders = [self.offers.client_of(address), self.pending.client_of(address)];
         holders.into_iter().flatten().any(|holder| holder != client)
     }
 }
 
-/// Which kind of REQUEST this is, and for which address. RFC 2131 §4.3.2, table 4.
-fn claim(
+/// Classifies a REQUEST and returns the address that it refers to. RFC 2131 §4.3.2, table 4.
+fn classify(
     leases: &impl Leases,
     request: &Request,
     cfg: &PoolConfig,
-) -> Result<(Claim, Ipv4Addr), DropReason> {
+) -> Result<(ClientState, Ipv4Addr), DropReason> {
     let ciaddr = Some(request.ciaddr).filter(|a| !a.is_unspecified());
     if request.server_id.is_some() {
-        // `ciaddr` must be zero here; a client that fills it in place of option 50 means the same.
+        // `ciaddr` must be zero here, but some clients set it instead of option 50.
         let address = request.requested.or(ciaddr).ok_or(DropReason::NoAddress)?;
-        return Ok((Claim::Selecting, address));
+        return Ok((ClientState::Selecting, address));
     }
     match ciaddr {
-        None => request.requested.map(|a| (Claim::InitReboot, a)).ok_or(DropReason::NoAddress),
+        None => {
+            request.requested.map(|a| (ClientState::InitReboot, a)).ok_or(DropReason::NoAddress)
+        }
         Some(address) if request.is_relayed() || request.dst_ip.is_broadcast() => {
-            Ok((Claim::Rebinding, address))
+            Ok((ClientState::Rebinding, address))
         }
         Some(address)
             if request.dst_ip == request.our_address(cfg)
-                || was_ours(leases, request, request.dst_ip, cfg) =>
+                || is_former_gateway(leases, request, request.dst_ip, cfg) =>
         {
-            Ok((Claim::Renewing, address))
+            Ok((ClientState::Renewing, address))
         }
         Some(_) => Err(DropReason::OtherServer(request.dst_ip)),
     }
 }
 
-/// Whether `server` is a gateway that the pool had before: the client asks there about a lease that it has from us.
-fn was_ours(leases: &impl Leases, request: &Request, server: Ipv4Addr, cfg: &PoolConfig) -> bool {
+/// Whether `server` is a former gateway address of the pool, which the client still uses for a lease from us.
+fn is_former_gateway(
+    leases: &impl Leases,
+    request: &Request,
+    server: Ipv4Addr,
+    cfg: &PoolConfig,
+) -> bool {
     cfg.relays.is_empty()
         && cfg.in_network(server)
         && held(leases, &request.key, request.ciaddr).is_some()
 }
 
-/// The client's lease, unless the pool has moved to another network since, or the address was
-/// reserved for somebody else.
+/// Returns the client's lease, unless the pool has moved to another network or the address is now reserved for another
+/// client.
 fn lease_of(leases: &impl Leases, request: &Request, cfg: &PoolConfig) -> Option<Lease> {
-    let stays = |lease: &Lease| {
-        cfg.in_network(lease.address) && !leases.is_for_another(lease.address, &request.client())
+    let is_valid = |lease: &Lease| {
+        cfg.in_network(lease.address)
+            && !leases.is_reserved_for_other(lease.address, &request.client())
     };
-    leases.by_client(&request.key).filter(stays)
+    leases.by_client(&request.key).filter(is_valid)
 }
 
-/// The client's lease on `address`, held under the very attachment that asks to end it.
+/// Returns the client's lease on `address`, if it was ACKed to the same attachment.
 fn held(leases: &impl Leases, key: &ClientKey, address: Ipv4Addr) -> Option<Lease> {
-    let is_own = |lease: &Lease| lease.is_told && lease.key.attachment == key.attachment;
+    let is_own = |lease: &Lease| lease.is_acked && lease.key.attachment == key.attachment;
     leases.by_client(key).filter(|lease| lease.address == address && is_own(lease))
 }
 

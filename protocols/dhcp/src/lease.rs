@@ -1,24 +1,25 @@
 use model::{Attachment, DhcpClient, MacAddr, SessionId, UnixMs};
 use std::net::Ipv4Addr;
 
-/// Who asks. Port and VLANs belong to it: a subscriber who copies the identifier or the hardware address of one behind another
-/// port is a different client.
+/// The identity of a DHCP client. It includes port and VLANs, so a host that copies the client identifier or MAC
+/// address of one on another line is a different client.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct ClientKey {
-    /// Access port, VLANs, and the hardware address of the client (`chaddr`).
+    /// Access port, VLANs and the client's MAC address (`chaddr`).
     pub attachment: Attachment,
-    /// Option 61 as received, empty when there was none.
+    /// Option 61 as received; empty if absent.
     pub client_id: Vec<u8>,
 }
 
 impl ClientKey {
-    /// The host, whatever it calls itself: cloned machines have the same identifier, and one that boots from the network has several.
+    /// Returns the key without the client identifier. Cloned machines share an identifier, and a network-booted one
+    /// uses several.
     #[must_use]
     pub fn host(&self) -> Self {
         Self { attachment: self.attachment, client_id: Vec::new() }
     }
 
-    /// The same client under another hardware address: without that where option 61 identifies.
+    /// Returns the key without the MAC address if option 61 is present, so that it survives a change of MAC address.
     #[must_use]
     pub fn identity(&self) -> Self {
         let mut key = self.clone();
@@ -28,10 +29,10 @@ impl ClientKey {
         key
     }
 
-    /// A number that depends on the identity only, equal on every node and in every build.
+    /// Returns a 64-bit FNV-1a hash of the identity, equal on every node and in every build.
     ///
-    /// It picks where in the pool the search for an address starts, so that a client tends to get
-    /// the address it had, also from another owner. FNV-1a, 64 bits.
+    /// It selects where the search for a free address starts, so a client tends to get its previous address, even after
+    /// a failover.
     pub(crate) fn hash(&self) -> u64 {
         let key = self.identity();
         let at = key.attachment;
@@ -47,38 +48,38 @@ impl ClientKey {
 /// A committed, unexpired lease.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Lease {
-    /// The session that carries it.
+    /// The session of the lease.
     pub session: SessionId,
-    /// Who holds it.
+    /// The client.
     pub key: ClientKey,
     /// The address.
     pub address: Ipv4Addr,
-    /// The router that its holder is behind.
+    /// MAC address of the router in front of the client, if any.
     pub router: Option<MacAddr>,
-    /// When it ends.
+    /// Expiry time.
     pub expires_at: UnixMs,
-    /// Whether the client knows of it. Else the address waits for its host, which has come by IPv6, and taking it is
-    /// a grant.
-    pub is_told: bool,
+    /// Whether the lease was ACKed to the client. If not, the address is pre-allocated for a host that arrived over
+    /// IPv6, and requesting it is a new grant.
+    pub is_acked: bool,
 }
 
-/// What the server needs to know of the group's leases: the replicated state.
+/// The server's read-only view of the group's replicated leases.
 ///
-/// Offers that this server has made itself need not show here; [`Server`](crate::Server) keeps them.
+/// It need not include the server's own offers; [`Server`](crate::Server) tracks those.
 pub trait Leases {
     /// The lease of a client, found by [`ClientKey::identity`].
     fn by_client(&self, key: &ClientKey) -> Option<Lease>;
-    /// The lease on an address, whoever holds it.
+    /// Returns the lease on an address.
     fn by_address(&self, address: Ipv4Addr) -> Option<Lease>;
-    /// The lease of a host, under whatever client identifier it has it.
+    /// Returns the lease of a host under any client identifier.
     fn by_host(&self, host: &Attachment) -> Option<Lease>;
     /// A free address of the pool, `wanted` if it is free; `None` when the pool is exhausted.
     /// Reserved addresses are not free.
     fn free(&self, wanted: Option<Ipv4Addr>) -> Option<Ipv4Addr>;
-    /// The address that is reserved for a client and that it can have now: it gets no other.
+    /// Returns the client's reserved address if it is available. The client then gets no other.
     fn reserved(&self, client: &DhcpClient<'_>) -> Option<Ipv4Addr>;
-    /// Whether an address is reserved, and not for this client.
-    fn is_for_another(&self, address: Ipv4Addr, client: &DhcpClient<'_>) -> bool;
+    /// Whether an address is reserved for a different client.
+    fn is_reserved_for_other(&self, address: Ipv4Addr, client: &DhcpClient<'_>) -> bool;
 }
 
 #[cfg(test)]
@@ -93,7 +94,7 @@ mod tests {
     }
 
     #[test]
-    fn option_61_identifies_a_client_where_it_is_and_the_hardware_address_where_not() {
+    fn option_61_identifies_a_client_if_present_and_the_mac_address_otherwise() {
         let rows = [
             (key(1, 1, b""), key(1, 1, b""), true),
             (key(1, 1, b""), key(1, 2, b""), false),

@@ -1,8 +1,8 @@
-//! The router's side of neighbour discovery, sans-IO: RFC 4861, 4862 and 8106.
+//! The router side of IPv6 Neighbor Discovery and SLAAC, sans-IO: RFC 4861, 4862 and 8106.
 //!
-//! One [`Advertiser`] serves one subscriber. Packets go in and out from the IPv6 header on, as PPP carries
-//! them; on Ethernet the driver sends each to the subscriber's own MAC address, which RFC 6085 allows for
-//! multicast, so that subscribers who share a VLAN do not see each other's prefixes.
+//! One [`Advertiser`] serves one subscriber. Packets start at the IPv6 header, as PPP carries them. On Ethernet the
+//! driver sends each one to the subscriber's unicast MAC address, which RFC 6085 allows for multicast, so subscribers
+//! on a shared VLAN do not see each other's prefixes.
 
 mod config;
 mod error;

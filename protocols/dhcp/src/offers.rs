@@ -3,10 +3,10 @@ use model::Tick;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-/// How many offers are remembered. A flood of DISCOVERs pushes out the oldest: an offer is only a
-/// hint, the log decides who gets the address, so losing one costs at worst a NAK.
+/// Maximum number of outstanding offers. A DISCOVER flood evicts the oldest. An offer is only a hint and the Raft log
+/// decides who gets the address, so losing one causes at worst a NAK.
 pub const MAX_OFFERS: usize = 1024;
-/// How long an address stays set aside for the client that it was offered to.
+/// Time for which an offered address is held for its client.
 pub const OFFER_HOLD: Duration = Duration::from_secs(5);
 
 #[derive(Clone, Copy, Debug)]
@@ -31,7 +31,7 @@ impl<A> Default for Offers<A> {
 }
 
 impl<A: Copy + Ord> Offers<A> {
-    /// Remembers an offer in place of the client's last one, and of another client's for the address.
+    /// Records an offer, replacing the client's previous one and any other offer of the address.
     pub(crate) fn put(&mut self, client: ClientKey, address: A, now: Tick) {
         self.remove(&client);
         if let Some(other) = self.by_address.get(&address).cloned() {
@@ -44,24 +44,26 @@ impl<A: Copy + Ord> Offers<A> {
         self.by_expiry.insert((expires_at, address));
         self.by_address.insert(address, client.clone());
         self.by_client.insert(client, Offer { address, expires_at });
+        debug_assert_eq!(self.by_client.len(), self.by_address.len(), "offer indexes agree");
+        debug_assert_eq!(self.by_client.len(), self.by_expiry.len(), "offer indexes agree");
     }
 
-    /// The address set aside for a client.
+    /// Returns the address offered to a client.
     pub(crate) fn address_of(&self, client: &ClientKey) -> Option<A> {
         self.by_client.get(client).map(|offer| offer.address)
     }
 
-    /// The addresses that are set aside, those first that have been so for the longest time.
+    /// Iterates over the offered addresses, oldest first.
     pub(crate) fn by_age(&self) -> impl Iterator<Item = A> + '_ {
         self.by_expiry.iter().map(|&(_, address)| address)
     }
 
-    /// The client that an address is set aside for.
+    /// Returns the client to which an address is offered.
     pub(crate) fn client_of(&self, address: A) -> Option<&ClientKey> {
         self.by_address.get(&address)
     }
 
-    /// Forgets a client's offer.
+    /// Removes a client's offer.
     pub(crate) fn remove(&mut self, client: &ClientKey) {
         if let Some(offer) = self.by_client.remove(client) {
             self.by_address.remove(&offer.address);
@@ -69,14 +71,14 @@ impl<A: Copy + Ord> Offers<A> {
         }
     }
 
-    /// Forgets what has expired.
+    /// Removes expired offers.
     pub(crate) fn expire(&mut self, now: Tick) {
         while self.deadline().is_some_and(|at| at <= now) {
             self.remove_oldest();
         }
     }
 
-    /// When the oldest offer expires.
+    /// Returns when the oldest offer expires.
     pub(crate) fn deadline(&self) -> Option<Tick> {
         self.by_expiry.first().map(|&(at, _)| at)
     }

@@ -3,55 +3,55 @@ use model::Tick;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// How many requests may wait for the log. Clients beyond are left without an answer and repeat.
+/// Maximum number of requests waiting for a Raft commit. Further ones are dropped, and their clients retransmit.
 pub const MAX_PENDING: usize = 4096;
-/// Room beyond [`MAX_PENDING`] that only RELEASE and DECLINE may use: they free what others wait for.
+/// Extra capacity beyond [`MAX_PENDING`] for RELEASE and DECLINE, which free resources for other clients.
 pub const RELEASE_RESERVE: usize = 1024;
-/// How long an outcome is waited for; then the request counts as lost and the client will repeat it.
+/// Commit timeout. After it the request is dropped, and the client retransmits.
 pub const COMMIT_WAIT_MAX: Duration = Duration::from_secs(10);
 
-/// What the log was asked to do for a client.
-pub(crate) trait Wait {
-    /// What is leased: an address, or in DHCPv6 also a prefix.
+/// An operation that is waiting for its Raft commit.
+pub(crate) trait Operation {
+    /// The leased resource: an address, or in DHCPv6 also a prefix.
     type Address: Copy + Ord;
 
     /// Whether it ends a lease.
     fn is_end(&self) -> bool;
 
-    /// What the client is being granted and did not have before: one of each kind at most.
+    /// Returns what is newly granted to the client: at most one address and one prefix.
     fn new_addresses(&self) -> [Option<Self::Address>; 2];
 }
 
 #[derive(Debug)]
-struct Entry<W> {
+struct Entry<O> {
     client: ClientKey,
-    wait: W,
+    op: O,
     expires_at: Tick,
 }
 
-/// Requests on their way through the log: one per client.
+/// Requests waiting for a Raft commit, at most one per client.
 #[derive(Debug)]
-pub(crate) struct Pending<W: Wait> {
+pub(crate) struct Pending<O: Operation> {
     /// Ordered by token, hence by age, hence by expiry.
-    entries: BTreeMap<Token, Entry<W>>,
+    entries: BTreeMap<Token, Entry<O>>,
     by_client: BTreeMap<ClientKey, Token>,
-    /// Addresses of leases that are new.
-    new_addresses: BTreeMap<W::Address, ClientKey>,
-    /// Never reset: an outcome that comes late must not meet another request.
+    /// Addresses that are being granted for the first time.
+    new_addresses: BTreeMap<O::Address, ClientKey>,
+    /// Never reset, so that a late outcome cannot match a newer request.
     last_token: u64,
 }
 
-impl<W: Wait> Default for Pending<W> {
+impl<O: Operation> Default for Pending<O> {
     fn default() -> Self {
         let (entries, by_client) = (BTreeMap::new(), BTreeMap::new());
         Self { entries, by_client, new_addresses: BTreeMap::new(), last_token: 0 }
     }
 }
 
-impl<W: Wait> Pending<W> {
-    /// Notes a request and names it; replaces what the client was waiting for. `None` when full.
-    pub(crate) fn insert(&mut self, client: &ClientKey, wait: W, now: Tick) -> Option<Token> {
-        let limit = MAX_PENDING + if wait.is_end() { RELEASE_RESERVE } else { 0 };
+impl<O: Operation> Pending<O> {
+    /// Records a request, replacing the client's pending one, and returns its token; `None` if full.
+    pub(crate) fn insert(&mut self, client: &ClientKey, op: O, now: Tick) -> Option<Token> {
+        let limit = MAX_PENDING + if op.is_end() { RELEASE_RESERVE } else { 0 };
         if self.entries.len() >= limit {
             return None;
         }
@@ -60,43 +60,44 @@ impl<W: Wait> Pending<W> {
         }
         self.last_token += 1;
         let token = Token(self.last_token);
-        for address in wait.new_addresses().into_iter().flatten() {
+        for address in op.new_addresses().into_iter().flatten() {
             self.new_addresses.insert(address, client.clone());
         }
         self.by_client.insert(client.clone(), token);
         let client = client.clone();
-        self.entries.insert(token, Entry { client, wait, expires_at: now + COMMIT_WAIT_MAX });
+        self.entries.insert(token, Entry { client, op, expires_at: now + COMMIT_WAIT_MAX });
+        debug_assert_eq!(self.entries.len(), self.by_client.len(), "one entry per client");
         Some(token)
     }
 
-    /// What a client waits for.
-    pub(crate) fn of_client(&mut self, client: &ClientKey) -> Option<&mut W> {
+    /// Returns a client's pending operation.
+    pub(crate) fn of_client(&mut self, client: &ClientKey) -> Option<&mut O> {
         let token = self.by_client.get(client)?;
-        self.entries.get_mut(token).map(|entry| &mut entry.wait)
+        self.entries.get_mut(token).map(|entry| &mut entry.op)
     }
 
-    /// What a client is being granted.
-    pub(crate) fn new_addresses_of(&self, client: &ClientKey) -> [Option<W::Address>; 2] {
+    /// Returns what is being granted to a client.
+    pub(crate) fn new_addresses_of(&self, client: &ClientKey) -> [Option<O::Address>; 2] {
         let entry = self.by_client.get(client).and_then(|token| self.entries.get(token));
-        entry.map_or([None; 2], |entry| entry.wait.new_addresses())
+        entry.map_or([None; 2], |entry| entry.op.new_addresses())
     }
 
     /// The client that is being granted an address.
-    pub(crate) fn client_of(&self, address: W::Address) -> Option<&ClientKey> {
+    pub(crate) fn client_of(&self, address: O::Address) -> Option<&ClientKey> {
         self.new_addresses.get(&address)
     }
 
-    /// Takes out the request that an outcome belongs to.
-    pub(crate) fn remove(&mut self, token: Token) -> Option<W> {
+    /// Removes and returns the operation for a token.
+    pub(crate) fn remove(&mut self, token: Token) -> Option<O> {
         let entry = self.entries.remove(&token)?;
         self.by_client.remove(&entry.client);
-        for address in entry.wait.new_addresses().into_iter().flatten() {
+        for address in entry.op.new_addresses().into_iter().flatten() {
             self.new_addresses.remove(&address);
         }
-        Some(entry.wait)
+        Some(entry.op)
     }
 
-    /// Forgets requests whose outcome never came.
+    /// Removes requests that have timed out.
     pub(crate) fn expire(&mut self, now: Tick) {
         while let Some((&token, entry)) = self.entries.first_key_value()
             && entry.expires_at <= now
@@ -105,7 +106,7 @@ impl<W: Wait> Pending<W> {
         }
     }
 
-    /// When the oldest request counts as lost.
+    /// Returns when the oldest request times out.
     pub(crate) fn deadline(&self) -> Option<Tick> {
         self.entries.first_key_value().map(|(_, entry)| entry.expires_at)
     }

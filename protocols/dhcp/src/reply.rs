@@ -4,22 +4,22 @@ use crate::{Action, PoolConfig};
 use model::{Attachment, MacAddr};
 use std::net::Ipv4Addr;
 
-/// Where a reply goes.
+/// The destination of a reply.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Destination {
-    /// Port and VLANs to send on, and the station behind them that the request came from.
+    /// Port, VLANs and source MAC of the request.
     pub attachment: Attachment,
-    /// Destination of the Ethernet frame: the station or broadcast.
+    /// Destination MAC address: the request's source, or broadcast.
     pub mac: MacAddr,
     /// Destination of the IP packet.
     pub ip: Ipv4Addr,
-    /// Its source: the address that the client or its relay agent knows us by.
+    /// Source of the IP packet: our address as the client or its relay agent knows it.
     pub src: Ipv4Addr,
     /// UDP destination port: 68, or 67 at a relay agent.
     pub port: u16,
 }
 
-/// Why a client is told that its address is wrong; the text goes into option 56.
+/// The reason for a NAK. Its text is sent in option 56.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum NakReason {
     WrongNetwork,
@@ -33,9 +33,9 @@ pub(crate) enum NakReason {
 impl NakReason {
     const fn text(self) -> &'static str {
         match self {
-            Self::WrongNetwork => "address is of another network",
+            Self::WrongNetwork => "address is on another network",
             Self::AddressInUse => "address is in use",
-            Self::NotYourAddress => "address is not the one of your lease",
+            Self::NotYourAddress => "address does not match the lease",
             Self::NoLease => "no such lease",
             Self::Reserved => "address is reserved for another client",
             Self::Refused => "lease refused",
@@ -49,7 +49,7 @@ pub(crate) fn offer(request: &Request, address: Ipv4Addr, cfg: &PoolConfig) -> A
     message.ciaddr = Ipv4Addr::UNSPECIFIED; // RFC 2131 table 3: zero in an OFFER.
     message.yiaddr = address;
     message.siaddr = next_server(address, cfg);
-    message.options = settings(request, address, Some(cfg.lease_s), cfg);
+    message.options = reply_options(request, address, Some(cfg.lease_s), cfg);
     Action::Reply { to: destination(request, address, cfg), payload: message.encode() }
 }
 
@@ -58,13 +58,13 @@ pub(crate) fn ack(request: &Request, address: Ipv4Addr, cfg: &PoolConfig) -> Act
     let mut message = header(request, MessageType::Ack);
     message.yiaddr = address;
     message.siaddr = next_server(address, cfg);
-    message.options = settings(request, address, Some(cfg.lease_s), cfg);
+    message.options = reply_options(request, address, Some(cfg.lease_s), cfg);
     Action::Reply { to: destination(request, address, cfg), payload: message.encode() }
 }
 
-/// Whom a client boots from: the TFTP server (option 66), when that is an address. RFC 2131 §2.
+/// Returns the boot server (`siaddr`): the TFTP server from option 66, if that is an IP address. RFC 2131 §2.
 fn next_server(address: Ipv4Addr, cfg: &PoolConfig) -> Ipv4Addr {
-    let server = cfg.extra(code::TFTP_SERVER, address);
+    let server = cfg.custom_option(code::TFTP_SERVER, address);
     let server = server.and_then(|text| std::str::from_utf8(text).ok()?.parse().ok());
     server.unwrap_or(Ipv4Addr::UNSPECIFIED)
 }
@@ -72,15 +72,15 @@ fn next_server(address: Ipv4Addr, cfg: &PoolConfig) -> Ipv4Addr {
 /// DHCPACK to an INFORM: settings only, no address and no lease times. RFC 2131 §4.3.5.
 pub(crate) fn ack_inform(request: &Request, cfg: &PoolConfig) -> Action {
     let mut message = header(request, MessageType::Ack);
-    message.options = settings(request, request.ciaddr, None, cfg);
+    message.options = reply_options(request, request.ciaddr, None, cfg);
     Action::Reply { to: destination(request, request.ciaddr, cfg), payload: message.encode() }
 }
 
-/// DHCPNAK: server identifier, client identifier and a text, nothing else. RFC 2131 table 3.
+/// Builds a DHCPNAK with only server identifier, client identifier and message. RFC 2131 table 3.
 ///
-/// It is broadcast, since the client's address is wrong; through a relay agent the broadcast bit
-/// makes the agent do so. RFC 2131 §4.1, §4.3.2. No router passes a broadcast on, so a client that renews
-/// through one is told at the address that it still uses.
+/// It is broadcast, since the client's address is wrong; for a relayed request, the broadcast bit makes the agent do
+/// so. RFC 2131 §4.1, §4.3.2. Routers do not forward broadcasts, so a client that renews through one gets the NAK at
+/// its current address.
 pub(crate) fn nak(request: &Request, reason: NakReason, cfg: &PoolConfig) -> Action {
     let mut message = header(request, MessageType::Nak);
     message.ciaddr = Ipv4Addr::UNSPECIFIED;
@@ -108,13 +108,13 @@ fn header(request: &Request, kind: MessageType) -> Message {
     message
 }
 
-/// Options of an OFFER or ACK for whoever has `address`, lease times only with `lease_s`.
+/// Builds the options of an OFFER or ACK for `address`. Lease times are included only if `lease_s` is set.
 ///
-/// Server identifier, lease time and client identifier are always there. Then comes what every
-/// subscriber needs, asked for or not: mask, router, DNS, T1 and T2; then what else the client's
-/// list names. What would exceed the client's message size is left out, and the rest stands in the
-/// order of the list (RFC 2132 §9.8). A client without a list is told all that an operator has set.
-fn settings(
+/// Server identifier, lease time and client identifier are always present. Next in priority are the options that every
+/// subscriber needs, requested or not: mask, router, DNS, T1 and T2; then the rest of the client's parameter request
+/// list. Options that would exceed the client's maximum message size are omitted, and the others are sent in the order
+/// of the list (RFC 2132 §9.8). A client without a list gets all configured options.
+fn reply_options(
     request: &Request,
     address: Ipv4Addr,
     lease_s: Option<u32>,
@@ -126,38 +126,41 @@ fn settings(
     if let Some(lease_s) = lease_s {
         options.push(code::LEASE_TIME, &lease_s.to_be_bytes());
     }
-    // Message type, end, and the client identifier, which is to be echoed and so keeps its room.
+    // Reserve room for message type, end, and the client identifier, which must be echoed.
     let mut used = OPTIONS_AT + Options::encoded_octets(1) + 1;
     used += options.iter().map(|(_, data)| Options::encoded_octets(data.len())).sum::<usize>();
     if !request.key.client_id.is_empty() {
         used += Options::encoded_octets(request.key.client_id.len());
     }
-    let is_ack = request.kind == MessageType::Request && request.takes_key;
-    let key = cfg.waker.as_ref().filter(|_| is_ack);
-    let key = key.map(|waker| waker.told(request.key.attachment.mac));
+    let is_ack = request.kind == MessageType::Request && request.accepts_force_renew;
+    let key = cfg.signer.as_ref().filter(|_| is_ack);
+    let key = key.map(|signer| signer.key_option(request.key.attachment.mac));
     used += key.as_ref().map_or(0, |key| Options::encoded_octets(key.len()));
-    let own = cfg.extras.of.get(&address);
-    let unasked = own.into_iter().chain([&cfg.extras.all]).flat_map(|extras| extras.keys());
-    let unasked = unasked.filter(|_| request.parameters.is_empty());
+    let own = cfg.custom_options.by_address.get(&address);
+    let unrequested = own
+        .into_iter()
+        .chain([&cfg.custom_options.all])
+        .flat_map(|custom_options| custom_options.keys());
+    let unrequested = unrequested.filter(|_| request.parameters.is_empty());
     let mut chosen: Vec<(u8, Vec<u8>)> = vec![];
-    for &code in NEEDED.iter().chain(&request.parameters).chain(unasked) {
+    for &code in NEEDED.iter().chain(&request.parameters).chain(unrequested) {
         let is_timer = matches!(code, code::T1 | code::T2);
         if chosen.iter().any(|(have, _)| *have == code) || (is_timer && lease_s.is_none()) {
             continue;
         }
-        // RFC 3442: not the routes without prefix lengths for a client that takes the others.
+        // RFC 3442: omit classful routes for a client that requests classless ones.
         if code == code::STATIC_ROUTES && request.parameters.contains(&code::CLASSLESS_ROUTES) {
             continue;
         }
-        let Some(data) = setting(code, address, cfg) else { continue };
-        let with = used + Options::encoded_octets(data.len());
-        if with <= request.reply_octets_max {
+        let Some(data) = option_value(code, address, cfg) else { continue };
+        let total = used + Options::encoded_octets(data.len());
+        if total <= request.reply_octets_max {
             chosen.push((code, data));
-            used = with;
+            used = total;
         }
     }
     chosen.sort_by_key(|(code, _)| {
-        request.parameters.iter().position(|asked| asked == code).unwrap_or(usize::MAX)
+        request.parameters.iter().position(|requested| requested == code).unwrap_or(usize::MAX)
     });
     for (code, data) in chosen {
         options.push(code, &data);
@@ -169,10 +172,10 @@ fn settings(
     options
 }
 
-/// The value of an option for whoever has `address`, `None` when there is none.
-fn setting(code: u8, address: Ipv4Addr, cfg: &PoolConfig) -> Option<Vec<u8>> {
+/// Returns the value of an option for `address`, if it has one.
+fn option_value(code: u8, address: Ipv4Addr, cfg: &PoolConfig) -> Option<Vec<u8>> {
     let is_timer = matches!(code, code::T1 | code::T2);
-    if let Some(data) = cfg.extra(code, address).filter(|_| !is_timer) {
+    if let Some(data) = cfg.custom_option(code, address).filter(|_| !is_timer) {
         return Some(data.to_vec());
     }
     match code {
@@ -204,10 +207,9 @@ fn push_echoes(options: &mut Options, request: &Request) {
     }
 }
 
-/// Where an OFFER or ACK with `yiaddr` goes. RFC 2131 §4.1.
+/// Returns the destination of an OFFER or ACK for `yiaddr`. RFC 2131 §4.1.
 ///
-/// The frame goes back to the station that the request came from: that is the client, except for a
-/// relay agent, or a router in front of a client that renews.
+/// The frame goes to the request's source MAC: the client, a relay agent, or the router in front of a renewing client.
 fn destination(request: &Request, yiaddr: Ipv4Addr, cfg: &PoolConfig) -> Destination {
     let (ip, port) = if request.is_relayed() {
         (request.giaddr, SERVER_PORT)

@@ -3,20 +3,20 @@ use crate::{ClientKey, DropReason, PoolConfig};
 use model::{Attachment, DhcpClient, MacAddr};
 use std::net::Ipv4Addr;
 
-/// Longest data that goes into the log, in octets: what one option can carry.
+/// Maximum length of option data stored in the Raft log: the size of one option.
 const OPTION_OCTETS_MAX: usize = 255;
 /// IPv4 and UDP headers, which the sizes of option 57 include.
 const HEADER_OCTETS: usize = 28;
-/// The smallest size that option 57 may name and each client takes. RFC 2131 §2, RFC 2132 §9.10.
+/// The minimum value of option 57, which every client accepts. RFC 2131 §2, RFC 2132 §9.10.
 const DATAGRAM_OCTETS_MIN: usize = 576;
-/// Replies never exceed an Ethernet frame, whatever the client asks for.
+/// Replies never exceed an Ethernet payload, whatever option 57 allows.
 const DATAGRAM_OCTETS_MAX: usize = 1500;
 
-/// A client's message after all checks that need no lease: what an answer is made from.
+/// A parsed client message that has passed all checks that need no lease state.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Request {
     pub(crate) kind: MessageType,
-    /// Where the frame came from; its MAC is the client's, a relay agent's or a router's.
+    /// Origin of the frame. The MAC address is the client's, a relay agent's or a router's.
     pub(crate) from: Attachment,
     /// Destination of the IP packet.
     pub(crate) dst_ip: Ipv4Addr,
@@ -26,17 +26,17 @@ pub(crate) struct Request {
     pub(crate) ciaddr: Ipv4Addr,
     pub(crate) giaddr: Ipv4Addr,
     pub(crate) key: ClientKey,
-    /// The router that the client is behind.
+    /// MAC address of the router in front of the client, if any.
     pub(crate) router: Option<MacAddr>,
     pub(crate) requested: Option<Ipv4Addr>,
     pub(crate) server_id: Option<Ipv4Addr>,
-    /// What the client is told in place of our own server identifier.
+    /// Server identifier to send instead of our own (RFC 5107).
     pub(crate) server_id_override: Option<Ipv4Addr>,
-    /// Whether the client renews when it is asked to.
-    pub(crate) takes_key: bool,
+    /// Whether the client supports FORCERENEW.
+    pub(crate) accepts_force_renew: bool,
     /// Option 55.
     pub(crate) parameters: Vec<u8>,
-    /// Octets that a reply may have, without option 82, which never reaches the client.
+    /// Maximum reply size, excluding option 82, which never reaches the client.
     pub(crate) reply_octets_max: usize,
     pub(crate) hostname: String,
     /// Option 82, as received.
@@ -79,7 +79,7 @@ impl Request {
             requested: options.ipv4(code::REQUESTED_ADDRESS)?.filter(|a| !a.is_unspecified()),
             server_id: options.ipv4(code::SERVER_ID)?,
             server_id_override: message.server_id_override(),
-            takes_key: message.takes_key(),
+            accepts_force_renew: message.accepts_force_renew(),
             parameters: options.get(code::PARAMETER_LIST).unwrap_or_default().to_vec(),
             reply_octets_max: size - HEADER_OCTETS,
             hostname: hostname(options.get(code::HOST_NAME).unwrap_or_default()),
@@ -87,7 +87,7 @@ impl Request {
         })
     }
 
-    /// Who asks, as reservations know it.
+    /// Returns the client's identifiers for matching reservations.
     pub(crate) fn client(&self) -> DhcpClient<'_> {
         DhcpClient {
             attachment: self.key.attachment,
@@ -96,14 +96,14 @@ impl Request {
         }
     }
 
-    /// Whether a relay agent passed the message on.
+    /// Whether a relay agent forwarded the message.
     pub(crate) fn is_relayed(&self) -> bool {
         !self.giaddr.is_unspecified()
     }
 
-    /// The address that the client, or its relay agent, reaches us by.
+    /// Returns the address at which the client or its relay agent reaches us.
     pub(crate) fn our_address(&self, cfg: &PoolConfig) -> Ipv4Addr {
-        // Behind routers no address of the client's network is ours.
+        // In a routed network we have no address in the client's subnet.
         if cfg.relays.is_empty() { cfg.gateway } else { self.dst_ip }
     }
 
@@ -112,19 +112,19 @@ impl Request {
         self.server_id_override.unwrap_or_else(|| self.our_address(cfg))
     }
 
-    /// The server that the message is meant for, when it is not us.
+    /// Returns the server identifier in the message if it is not ours.
     pub(crate) fn other_server(&self, cfg: &PoolConfig) -> Option<Ipv4Addr> {
         let ours = [Some(self.our_address(cfg)), self.server_id_override];
         self.server_id.filter(|&id| !ours.contains(&Some(id)))
     }
 }
 
-/// Checks who sent the message, and from which network; returns the router that the client is behind.
+/// Validates the sender and its network. Returns the MAC address of the router in front of the client, if any.
 ///
-/// On the access ports' own networks the frame's source must be the client itself, unless a relay agent there speaks
-/// for it: the data plane lets a session's packets in from `chaddr` only, and one port could else draw the whole pool
-/// by inventing hardware addresses. A network behind routers has only the relay agents that are trusted, and a client
-/// that renews or releases goes past them through the same routers.
+/// On a directly attached network, the frame's source must be the client itself or a relay agent. The data plane
+/// accepts a session's packets only from `chaddr`, and without this check one port could exhaust the pool with spoofed
+/// MAC addresses. A routed network accepts only its trusted relay agents; renewals and releases bypass the agent but
+/// must come through the same routers.
 fn check_source(
     message: &Message,
     from: Attachment,
@@ -138,7 +138,7 @@ fn check_source(
     }
     let link = message.link();
     if let Some(link) = link.filter(|link| !cfg.in_network(*link)) {
-        // RFC 2131 §4.3.1: a relayed client needs an address of its own network.
+        // RFC 2131 §4.3.1: a relayed client needs an address from its own subnet.
         return Err(DropReason::ForeignRelay(link));
     }
     if !cfg.relays.is_empty() {
@@ -155,8 +155,8 @@ fn check_source(
     Ok(None)
 }
 
-/// Option 12 as text for logs and displays: control characters and trailing NULs are left out, and
-/// so is what exceeds an option's length once octets that are no UTF-8 have become U+FFFD.
+/// Converts option 12 to text for logs and display. Drops control characters and NULs, replaces invalid UTF-8 with
+/// U+FFFD, and truncates the result to the length of one option.
 fn hostname(octets: &[u8]) -> String {
     let text: String =
         String::from_utf8_lossy(octets).chars().filter(|c| !c.is_control()).collect();

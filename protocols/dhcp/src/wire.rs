@@ -1,4 +1,4 @@
-//! Messages on the wire. RFC 2131 §2, RFC 2132, RFC 3396.
+//! DHCPv4 wire format. RFC 2131 §2, RFC 2132, RFC 3396.
 //!
 //! ```text
 //!   0 op  1 htype  2 hlen  3 hops | 4 xid | 8 secs  10 flags | 12 ciaddr | 16 yiaddr | 20 siaddr
@@ -42,11 +42,11 @@ pub mod code {
     pub const MESSAGE_TYPE: u8 = 53;
     /// Server identifier.
     pub const SERVER_ID: u8 = 54;
-    /// Options that the client wants, best first.
+    /// Options that the client requests, in order of preference.
     pub const PARAMETER_LIST: u8 = 55;
-    /// Text, why the server said no.
+    /// Error message in a NAK.
     pub const MESSAGE: u8 = 56;
-    /// Largest message that the client takes.
+    /// Largest message that the client accepts.
     pub const MAX_MESSAGE_SIZE: u8 = 57;
     /// T1 in seconds.
     pub const T1: u8 = 58;
@@ -62,15 +62,15 @@ pub mod code {
     pub const AUTHENTICATION: u8 = 90;
     /// Static routes with prefix lengths. RFC 3442.
     pub const CLASSLESS_ROUTES: u8 = 121;
-    /// Algorithms with which the client takes a FORCERENEW. RFC 6704.
+    /// Authentication algorithms that the client supports for FORCERENEW. RFC 6704.
     pub const FORCERENEW_NONCE: u8 = 145;
 }
 
-/// Sub-options of the relay agent information that the server acts by.
+/// Sub-options of option 82 that the server interprets.
 mod relay {
     /// The subnet of the client, when it is not that of `giaddr`. RFC 3527.
     pub(super) const LINK_SELECTION: u8 = 5;
-    /// The server identifier to tell, so that renewals pass the relay agent too. RFC 5107.
+    /// The server identifier to send, so that renewals also pass the relay agent. RFC 5107.
     pub(super) const SERVER_ID_OVERRIDE: u8 = 11;
 }
 
@@ -85,7 +85,7 @@ pub(crate) const OPTIONS_AT: usize = 240;
 const MESSAGE_OCTETS_MIN: usize = 300;
 const FLAG_BROADCAST: u16 = 0x8000;
 
-/// Which way a message goes.
+/// The BOOTP `op` field.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Op {
     /// From a client.
@@ -101,19 +101,19 @@ pub enum MessageType {
     Discover,
     /// Server offers an address.
     Offer,
-    /// Client takes an offer, confirms an address or extends a lease.
+    /// Client accepts an offer, confirms an address or extends a lease.
     Request,
     /// Client found the address in use.
     Decline,
     /// Server commits to a lease.
     Ack,
-    /// Server says that the client's address is wrong.
+    /// Server rejects the client's address.
     Nak,
-    /// Client gives its address back.
+    /// Client releases its address.
     Release,
-    /// Client has an address and wants the other settings.
+    /// Client has an address and requests only configuration.
     Inform,
-    /// Server asks the client to renew now.
+    /// Server makes the client renew immediately.
     ForceRenew,
 }
 
@@ -154,7 +154,7 @@ impl MessageType {
 pub struct Options(Vec<(u8, Vec<u8>)>);
 
 impl Options {
-    /// Adds an option; data for a code that is there already is joined to it (RFC 3396 §7).
+    /// Adds an option. Data for an existing code is concatenated (RFC 3396 §7).
     pub fn push(&mut self, code: u8, data: &[u8]) {
         match self.0.iter_mut().find(|(have, _)| *have == code) {
             Some((_, joined)) => joined.extend_from_slice(data),
@@ -188,7 +188,7 @@ impl Options {
     /// An option that is one address.
     ///
     /// # Errors
-    /// [`WireError::OptionLength`] when it has not four octets.
+    /// [`WireError::OptionLength`] if its length is not four.
     pub fn ipv4(&self, code: u8) -> Result<Option<Ipv4Addr>, WireError> {
         Ok(self.array::<4>(code)?.map(Ipv4Addr::from))
     }
@@ -196,7 +196,7 @@ impl Options {
     /// An option that is a list of addresses, empty when it is missing.
     ///
     /// # Errors
-    /// [`WireError::OptionLength`] when its length is no multiple of four.
+    /// [`WireError::OptionLength`] when its length is not a multiple of four.
     pub fn ipv4s(&self, code: u8) -> Result<Vec<Ipv4Addr>, WireError> {
         let data = self.get(code).unwrap_or_default();
         let (addresses, rest) = data.as_chunks::<4>();
@@ -207,7 +207,7 @@ impl Options {
         }
     }
 
-    /// Octets that an option with `data_octets` of data takes, with its code and length octets.
+    /// Returns the encoded size of an option with `data_octets` of data, including code and length octets.
     pub(crate) fn encoded_octets(data_octets: usize) -> usize {
         data_octets + 2 * data_octets.div_ceil(usize::from(u8::MAX)).max(1)
     }
@@ -239,7 +239,7 @@ impl Options {
     }
 }
 
-/// Appends an option, in as many parts as its length asks for (RFC 3396 §5).
+/// Appends an option, split into as many parts as needed (RFC 3396 §5).
 fn write_option(out: &mut Vec<u8>, code: u8, data: &[u8]) {
     if data.is_empty() {
         out.extend_from_slice(&[code, 0]);
@@ -255,17 +255,17 @@ fn write_option(out: &mut Vec<u8>, code: u8, data: &[u8]) {
 pub struct Message {
     /// Direction.
     pub op: Op,
-    /// Relay agents passed.
+    /// Number of relay agents passed.
     pub hops: u8,
     /// Transaction id, chosen by the client.
     pub xid: u32,
-    /// Seconds since the client began.
+    /// Seconds since the exchange began.
     pub secs: u16,
     /// Flags as received: the broadcast bit, the rest must be zero.
     pub flags: u16,
-    /// The address that the client has and answers ARP for.
+    /// The client's current address, for which it answers ARP.
     pub ciaddr: Ipv4Addr,
-    /// The address that the server gives.
+    /// The address that the server assigns.
     pub yiaddr: Ipv4Addr,
     /// Next server of a network boot.
     pub siaddr: Ipv4Addr,
@@ -299,17 +299,17 @@ impl Message {
         }
     }
 
-    /// Whether the client cannot take unicast before it has an address. RFC 2131 §4.1.
+    /// Whether the broadcast bit is set: the client cannot receive unicast without an address. RFC 2131 §4.1.
     #[must_use]
     pub fn wants_broadcast(&self) -> bool {
         self.flags & FLAG_BROADCAST != 0
     }
 
-    /// Whether the client takes a key for FORCERENEW.
+    /// Whether the client supports FORCERENEW with nonce authentication.
     #[must_use]
-    pub fn takes_key(&self) -> bool {
+    pub fn accepts_force_renew(&self) -> bool {
         let algorithms = self.options.get(code::FORCERENEW_NONCE).unwrap_or_default();
-        algorithms.contains(&crate::wake::ALGORITHM)
+        algorithms.contains(&crate::reconfigure::ALGORITHM)
     }
 
     fn relay_address(&self, sub_option: u8) -> Option<Ipv4Addr> {
@@ -318,14 +318,14 @@ impl Message {
         Some(Ipv4Addr::from(octets)).filter(|address| !address.is_unspecified())
     }
 
-    /// An address of the subnet that a relayed client is in; `None` for others. RFC 2131 §4.3.1, RFC 3527.
+    /// Returns an address in a relayed client's subnet; `None` if not relayed. RFC 2131 §4.3.1, RFC 3527.
     #[must_use]
     pub fn link(&self) -> Option<Ipv4Addr> {
         let relay = Some(self.giaddr).filter(|address| !address.is_unspecified());
         self.relay_address(relay::LINK_SELECTION).or(relay)
     }
 
-    /// The server identifier that the relay agent wants to be told. RFC 5107 §4.
+    /// Returns the server identifier override from the relay agent. RFC 5107 §4.
     #[must_use]
     pub fn server_id_override(&self) -> Option<Ipv4Addr> {
         self.relay_address(relay::SERVER_ID_OVERRIDE)
@@ -338,10 +338,10 @@ impl Message {
 
     /// Reads a UDP payload.
     ///
-    /// A missing end option is forgiven, since the length of the datagram says the same.
+    /// A missing end option is tolerated, since the datagram length marks the end.
     ///
     /// # Errors
-    /// [`WireError`] says what is wrong; the message is then to be dropped.
+    /// [`WireError`] if the message is malformed and must be dropped.
     pub fn decode(octets: &[u8]) -> Result<Self, WireError> {
         let Some((fixed, field)) = octets.split_first_chunk::<OPTIONS_AT>() else {
             return Err(WireError::Truncated { have: octets.len(), need: OPTIONS_AT });
@@ -415,20 +415,20 @@ impl Message {
     }
 }
 
-/// Whether a UDP payload is a DISCOVER: the one message that an overloaded server may leave
-/// unanswered, since its client has nothing to lose yet.
+/// Whether a UDP payload is a DISCOVER. An overloaded server sheds only these, since their clients have no lease to
+/// lose.
 #[must_use]
 pub fn is_discover(octets: &[u8]) -> bool {
     Message::decode(octets)
         .is_ok_and(|message| message.op == Op::Request && message.kind == MessageType::Discover)
 }
 
-/// What a message says of where its client is.
+/// The fields of a message that locate its client.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Origin {
     /// Hardware address of the client.
     pub chaddr: MacAddr,
-    /// The address that it has.
+    /// The client's current address.
     pub ciaddr: Ipv4Addr,
     /// As [`Message::link`].
     pub link: Option<Ipv4Addr>,
@@ -441,22 +441,22 @@ impl Default for Origin {
 }
 
 impl Origin {
-    /// Reads it from a UDP payload; what is no message says nothing.
+    /// Extracts the fields from a UDP payload. Returns the default if it is too short.
     #[must_use]
     pub fn of(octets: &[u8]) -> Self {
         let Some(fixed) = octets.first_chunk::<OPTIONS_AT>() else { return Self::default() };
         let address =
             |at: usize| Ipv4Addr::new(fixed[at], fixed[at + 1], fixed[at + 2], fixed[at + 3]);
         let chaddr = MacAddr([28, 29, 30, 31, 32, 33].map(|at| fixed[at]));
-        // Most messages come without a relay agent, and need not be decoded for this.
+        // Most messages are not relayed and need no full decoding.
         let is_relayed = !address(24).is_unspecified();
         let link = is_relayed.then(|| Message::decode(octets).ok()?.link()).flatten();
         Self { chaddr, ciaddr: address(12), link }
     }
 }
 
-/// Reads the options field, then `file` and `sname` when option 52 says so, in this order
-/// (RFC 3396 §5). An option 52 inside these two has no meaning.
+/// Parses the options field, then `file` and `sname` if option 52 selects them, in this order (RFC 3396 §5). An option
+/// 52 inside those two is ignored.
 fn read_options(fixed: &[u8; OPTIONS_AT], field: &[u8]) -> Result<Options, WireError> {
     let mut options = Options::default();
     options.read(field)?;

@@ -1,4 +1,4 @@
-//! Octets that no honest peer sends. Nothing may panic, and state stays bounded.
+//! Property tests with malformed DHCPv4 input: nothing may panic, and state stays bounded.
 
 #![expect(clippy::unwrap_used, reason = "clippy allows it in tests, but not in their helpers")]
 
@@ -26,9 +26,9 @@ fn pool() -> PoolConfig {
         first_lease_s: None,
         mtu: 1500,
         domain: "isp.example".to_owned(),
-        extras: Default::default(),
+        custom_options: Default::default(),
         relays: Default::default(),
-        waker: None,
+        signer: None,
     }
 }
 
@@ -56,7 +56,7 @@ fn kind() -> impl Strategy<Value = MessageType> {
     ]
 }
 
-/// Options that the server or the client looks at, with data of any length, sensible or not.
+/// Generates options that the server or client interprets, with valid or arbitrary data.
 fn options() -> impl Strategy<Value = Vec<(u8, Vec<u8>)>> {
     let known = prop::sample::select(vec![
         1, 3, 6, 12, 15, 26, 28, 50, 51, 54, 55, 56, 57, 58, 59, 61, 82, 121, 254,
@@ -85,7 +85,7 @@ prop_compose! {
     }
 }
 
-/// A message with some octets changed and its end cut off.
+/// Generates a corrupted and possibly truncated message.
 fn damaged() -> impl Strategy<Value = Vec<u8>> {
     (
         message(),
@@ -133,12 +133,12 @@ proptest! {
     }
 
     #[test]
-    fn a_message_survives_the_wire(message in message()) {
+    fn messages_round_trip(message in message()) {
         prop_assert_eq!(Message::decode(&message.encode()), Ok(message));
     }
 
     #[test]
-    fn any_sequence_of_messages_gets_one_action_each_and_every_reply_can_be_read(
+    fn each_message_yields_one_action_and_every_reply_decodes(
         script in prop::collection::vec((damaged(), address(), any::<bool>(), 0_u64..3_000), 1..60)
     ) {
         let cfg = pool();
@@ -193,7 +193,7 @@ proptest! {
                 (reply.xid, reply.chaddr, reply.op) = (xid, MAC, dhcp::wire::Op::Reply);
             }
             actions.extend(client.step(Event::Message(&reply.encode()), now));
-            prop_assert!(client.deadline().is_some(), "a started client always goes on");
+            prop_assert!(client.deadline().is_some(), "a started client always has a deadline");
         }
     }
 }

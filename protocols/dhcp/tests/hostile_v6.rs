@@ -1,5 +1,4 @@
-//! DHCPv6 messages and neighbour discovery that no honest peer sends. Nothing may panic, and state stays
-//! bounded.
+//! Property tests with malformed DHCPv6 and Neighbor Discovery input: nothing may panic, and state stays bounded.
 
 #![expect(clippy::unwrap_used, reason = "clippy allows it in tests, but not in their helpers")]
 
@@ -31,7 +30,7 @@ fn link() -> LinkConfig {
         dns: vec![Ipv6Addr::LOCALHOST],
         domain: "isp.example".to_owned(),
         rapid_commit: true,
-        waker: None,
+        signer: None,
     }
 }
 
@@ -153,13 +152,13 @@ proptest! {
     }
 
     #[test]
-    fn a_message_survives_the_wire(relayed in relayed()) {
+    fn messages_round_trip(relayed in relayed()) {
         prop_assert_eq!(Relayed::decode(&relayed.encode_forward()), Ok(relayed.clone()));
         prop_assert_eq!(Relayed::decode(&relayed.encode_reply()), Ok(relayed));
     }
 
     #[test]
-    fn identity_associations_survive_the_wire(ias in prop::collection::vec(ia(), 0..=8)) {
+    fn identity_associations_round_trip(ias in prop::collection::vec(ia(), 0..=8)) {
         let mut message = Message::new(MessageType::Reply, 1);
         for ia in &ias {
             message.options.push_ia(ia);
@@ -168,14 +167,14 @@ proptest! {
     }
 
     #[test]
-    fn an_advertisement_survives_the_wire(advertisement in advertisement()) {
+    fn advertisements_round_trip(advertisement in advertisement()) {
         let message = NdMessage::RouterAdvertisement(advertisement);
         let packet = Packet { src: Ipv6Addr::LOCALHOST, dst: ALL_SERVERS, message };
         prop_assert_eq!(Packet::decode(&packet.encode()), Ok(Some(packet)));
     }
 
     #[test]
-    fn any_sequence_of_messages_gets_one_action_each_and_every_reply_can_be_read(
+    fn each_message_yields_one_action_and_every_reply_decodes(
         script in prop::collection::vec((relayed(), any::<bool>(), any::<bool>(), 0_u64..3_000), 1..60)
     ) {
         let cfg = link();
@@ -225,7 +224,7 @@ proptest! {
             actions = client.step(Event::Deadline, now);
             reply.xid = xid;
             actions.extend(client.step(Event::Message(&reply.encode()), now));
-            prop_assert!(client.deadline().is_some(), "a started client always goes on");
+            prop_assert!(client.deadline().is_some(), "a started client always has a deadline");
         }
     }
 

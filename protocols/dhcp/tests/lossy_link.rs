@@ -1,7 +1,7 @@
-//! Clients and the server over a link that loses, repeats, delays and reorders, with a log that
-//! takes its time, loses outcomes, and changes hands. One seed decides everything.
+//! Simulates DHCPv4 clients and a server over a link that drops, duplicates, delays and reorders packets, with slow
+//! commits, lost outcomes and failovers. Each run is determined by its seed.
 //!
-//! An address has one holder at any time, and no ACK leaves before its lease is in the log.
+//! Invariants: an address has at most one holder, and no ACK is sent before its lease is committed.
 
 #![expect(clippy::unwrap_used, reason = "clippy allows it in tests, but not in their helpers")]
 
@@ -23,10 +23,10 @@ use table::LeaseTable;
 const CLIENTS: usize = 20;
 const END_AT_MS: u64 = 700_000;
 const COMMIT_MS_MAX: u64 = 20;
-/// Time between two owners.
+/// Interval between failovers.
 const TAKEOVER_MS: u64 = 45_000;
 
-enum What {
+enum SimEvent {
     ToServer {
         client: usize,
         payload: Vec<u8>,
@@ -49,7 +49,7 @@ enum What {
     Wake {
         client: usize,
     },
-    /// The client is switched off, politely or not, and on again.
+    /// The client powers off, with or without a RELEASE, and starts again.
     Restart {
         client: usize,
     },
@@ -60,14 +60,14 @@ enum What {
 }
 
 struct Sim {
-    link: Faults<What>,
+    link: Faults<SimEvent>,
     cfg: PoolConfig,
     table: LeaseTable,
     server: Server,
     owner: u64,
     clients: Vec<Client>,
     held: BTreeMap<usize, Ipv4Addr>,
-    /// When each client is woken next.
+    /// The next timer of each client.
     wakes: BTreeMap<usize, u64>,
 }
 
@@ -82,9 +82,9 @@ impl Sim {
             first_lease_s: None,
             mtu: 1500,
             domain: String::new(),
-            extras: Default::default(),
+            custom_options: Default::default(),
             relays: Default::default(),
-            waker: None,
+            signer: None,
         };
         let mut sim = Self {
             link: Faults::new(seed),
@@ -100,10 +100,10 @@ impl Sim {
             let fresh = sim.client(client, None);
             sim.clients.push(fresh);
             let (start, restart) = (sim.link.below(1_000), 5_000 + sim.link.below(60_000));
-            sim.link.after(start, What::Start { client });
-            sim.link.after(restart, What::Restart { client });
+            sim.link.after(start, SimEvent::Start { client });
+            sim.link.after(restart, SimEvent::Restart { client });
         }
-        sim.link.after(TAKEOVER_MS, What::Takeover);
+        sim.link.after(TAKEOVER_MS, SimEvent::Takeover);
         sim
     }
 
@@ -123,9 +123,9 @@ impl Sim {
     }
 
     fn run(&mut self) {
-        while let Some(what) = self.link.next(END_AT_MS) {
+        while let Some(event) = self.link.next(END_AT_MS) {
             self.table.expire(self.link.now());
-            self.step(what);
+            self.step(event);
         }
         for client in 0..CLIENTS {
             let key = self.key(client);
@@ -136,40 +136,40 @@ impl Sim {
         }
     }
 
-    fn step(&mut self, what: What) {
+    fn step(&mut self, event: SimEvent) {
         let now = self.link.now();
-        match what {
-            What::ToServer { client, payload, dst_ip } => {
+        match event {
+            SimEvent::ToServer { client, payload, dst_ip } => {
                 let from = self.key(client).attachment;
                 let actions =
                     self.server.on_message(&self.table, &payload, from, dst_ip, now, &self.cfg);
-                self.obey_server(actions);
+                self.run_server_actions(actions);
             }
-            What::ToClient { mac: to, payload } => {
+            SimEvent::ToClient { mac: to, payload } => {
                 for client in 0..CLIENTS {
                     if to == mac(client) || to.is_multicast() {
-                        self.tell(client, Event::Message(&payload));
+                        self.step_client(client, Event::Message(&payload));
                     }
                 }
             }
-            What::Apply { owner, token, request } => {
+            SimEvent::Apply { owner, token, request } => {
                 let outcome = self.table.apply(&request, now);
                 let ms = 1 + self.link.below(COMMIT_MS_MAX);
-                self.link.after(ms, What::Outcome { owner, token, outcome });
+                self.link.after(ms, SimEvent::Outcome { owner, token, outcome });
             }
-            What::Outcome { owner, token, outcome } if owner == self.owner => {
+            SimEvent::Outcome { owner, token, outcome } if owner == self.owner => {
                 let actions = self.server.on_committed(token, outcome, now, &self.cfg);
-                self.obey_server(actions);
+                self.run_server_actions(actions);
             }
-            What::Outcome { .. } => self.link.count("outcome for a former owner"),
-            What::Wake { client } if self.wakes.get(&client) == Some(&self.link.now_ms) => {
+            SimEvent::Outcome { .. } => self.link.count("outcome for a former owner"),
+            SimEvent::Wake { client } if self.wakes.get(&client) == Some(&self.link.now_ms) => {
                 self.wakes.remove(&client);
-                self.tell(client, Event::Deadline);
+                self.step_client(client, Event::Deadline);
             }
-            What::Wake { .. } => {} // The deadline has moved since.
-            What::Restart { client } => self.restart(client),
-            What::Start { client } => self.tell(client, Event::Start),
-            What::Takeover => self.take_over(),
+            SimEvent::Wake { .. } => {} // The deadline has moved since.
+            SimEvent::Restart { client } => self.restart(client),
+            SimEvent::Start { client } => self.step_client(client, Event::Start),
+            SimEvent::Takeover => self.take_over(),
         }
     }
 
@@ -179,23 +179,23 @@ impl Sim {
         }
         let held = self.held.remove(&client);
         let mut previous = None;
-        if self.link.happens(50) {
-            self.tell(client, Event::Release);
+        if self.link.chance(50) {
+            self.step_client(client, Event::Release);
             self.link.count("release");
         } else {
             previous = held.filter(|_| self.link.below(2) == 0);
             self.link.count(if previous.is_some() { "reboot" } else { "power loss" });
         }
         self.clients[client] = self.client(client, previous);
-        // Longer than any copy of the RELEASE is under way: a late one would end the next lease.
-        // Often longer than the lease.
+        // Stay off until every copy of the RELEASE has arrived, since a late one would end the next lease. This is
+        // often longer than the lease.
         let off = 2_000 + self.link.below(30_000);
-        self.link.after(off, What::Start { client });
+        self.link.after(off, SimEvent::Start { client });
         let again = off + 3_000 + self.link.below(60_000);
-        self.link.after(again, What::Restart { client });
+        self.link.after(again, SimEvent::Restart { client });
     }
 
-    /// Another node owns the group: same log, nothing else.
+    /// Fails over to another node, which shares only the replicated state.
     fn take_over(&mut self) {
         self.owner += 1;
         if self.owner.is_multiple_of(2) {
@@ -203,16 +203,20 @@ impl Sim {
         } else {
             self.server = Server::new();
         }
-        self.link.after(TAKEOVER_MS, What::Takeover);
+        self.link.after(TAKEOVER_MS, SimEvent::Takeover);
     }
 
-    fn tell(&mut self, client: usize, event: Event<'_>) {
+    fn step_client(&mut self, client: usize, event: Event<'_>) {
         let now = self.link.now();
         let actions = self.clients[client].step(event, now);
         for action in actions {
             match action {
                 client::Action::Send { payload, dst_ip, .. } => {
-                    self.link.send(|| What::ToServer { client, payload: payload.clone(), dst_ip });
+                    self.link.send(|| SimEvent::ToServer {
+                        client,
+                        payload: payload.clone(),
+                        dst_ip,
+                    });
                 }
                 client::Action::Bound { address, .. } => {
                     self.link.count("bound");
@@ -232,17 +236,17 @@ impl Sim {
         if let Some(at) = self.clients[client].deadline() {
             let at_ms = at.as_ns().div_ceil(1_000_000).max(self.link.now_ms);
             if self.wakes.insert(client, at_ms) != Some(at_ms) {
-                self.link.after(at_ms - self.link.now_ms, What::Wake { client });
+                self.link.after(at_ms - self.link.now_ms, SimEvent::Wake { client });
             }
         }
     }
 
-    fn obey_server(&mut self, actions: Vec<Action>) {
+    fn run_server_actions(&mut self, actions: Vec<Action>) {
         for action in actions {
             match action {
                 Action::Reply { to, payload } => {
                     self.check_reply(&payload);
-                    self.link.send(|| What::ToClient { mac: to.mac, payload: payload.clone() });
+                    self.link.send(|| SimEvent::ToClient { mac: to.mac, payload: payload.clone() });
                 }
                 Action::Commit { token, request } => self.commit(token, request),
                 Action::Drop(reason) => self.link.count(reason.label()),
@@ -253,15 +257,15 @@ impl Sim {
     fn commit(&mut self, token: Token, request: Commit) {
         let owner = self.owner;
         let ms = 1 + self.link.below(COMMIT_MS_MAX);
-        if self.link.happens(5) {
+        if self.link.chance(5) {
             self.link.count("unknown outcome");
-            self.link.after(ms, What::Outcome { owner, token, outcome: Outcome::Unknown });
-            if self.link.happens(50) {
-                return; // And it is not applied either.
+            self.link.after(ms, SimEvent::Outcome { owner, token, outcome: Outcome::Unknown });
+            if self.link.chance(50) {
+                return; // The command is not applied either.
             }
-            // The outcome of the late application finds its token gone.
+            // The command is applied late, and its outcome no longer matches a token.
         }
-        self.link.after(ms, What::Apply { owner, token, request });
+        self.link.after(ms, SimEvent::Apply { owner, token, request });
     }
 
     fn check_reply(&mut self, payload: &[u8]) {
@@ -300,17 +304,17 @@ fn mac(client: usize) -> MacAddr {
 }
 
 #[test]
-fn no_two_clients_hold_one_address_and_all_are_bound_when_the_link_calms_down() {
+fn addresses_are_unique_and_all_clients_bind_after_faults_end() {
     let mut seen = BTreeMap::new();
     for seed in 1..=8 {
         let mut sim = Sim::new(seed, "10.70.0.100-10.70.0.122");
         sim.run();
-        for (what, count) in sim.link.seen {
-            *seen.entry(what).or_insert(0) += count;
+        for (event, count) in sim.link.seen {
+            *seen.entry(event).or_insert(0) += count;
         }
     }
-    // A quiet simulation proves nothing.
-    for what in [
+    // Check that the simulation exercised each case.
+    for event in [
         "bound",
         "lost",
         "nak",
@@ -323,12 +327,12 @@ fn no_two_clients_hold_one_address_and_all_are_bound_when_the_link_calms_down() 
         "commit_pending",
         "unknown_client",
     ] {
-        assert!(seen.get(what).is_some_and(|&n| n > 0), "{what} never happened: {seen:?}");
+        assert!(seen.get(event).is_some_and(|&n| n > 0), "{event} never happened: {seen:?}");
     }
 }
 
 #[test]
-fn a_pool_that_just_suffices_is_fully_used_in_the_end() {
+fn exactly_sufficient_pool_is_fully_used() {
     for seed in 1..=3 {
         Sim::new(seed, "10.70.0.100-10.70.0.119").run();
     }

@@ -1,7 +1,7 @@
-//! DHCPv6 clients and the server over a link that loses, repeats, delays and reorders, with a log that
-//! takes its time, loses outcomes, and changes hands. One seed decides everything.
+//! Simulates DHCPv6 clients and a server over a link that drops, duplicates, delays and reorders packets, with slow
+//! commits, lost outcomes and failovers. Each run is determined by its seed.
 //!
-//! An address and a prefix have one holder at any time, and no REPLY leaves before its lease is in the log.
+//! Invariants: an address or prefix has at most one holder, and no REPLY is sent before its lease is committed.
 
 #![expect(clippy::unwrap_used, reason = "clippy allows it in tests, but not in their helpers")]
 
@@ -24,10 +24,10 @@ use table::LeaseTable;
 const CLIENTS: usize = 14;
 const END_AT_MS: u64 = 700_000;
 const COMMIT_MS_MAX: u64 = 20;
-/// Time between two owners.
+/// Interval between failovers.
 const TAKEOVER_MS: u64 = 45_000;
 
-enum What {
+enum SimEvent {
     ToServer {
         client: usize,
         payload: Vec<u8>,
@@ -49,7 +49,7 @@ enum What {
     Wake {
         client: usize,
     },
-    /// The client is switched off, politely or not, and on again.
+    /// The client powers off, with or without a RELEASE, and starts again.
     Restart {
         client: usize,
     },
@@ -60,14 +60,14 @@ enum What {
 }
 
 struct Sim {
-    link: Faults<What>,
+    link: Faults<SimEvent>,
     cfg: LinkConfig,
     table: LeaseTable,
     server: Server,
     owner: u64,
     clients: Vec<Client>,
     held: BTreeMap<usize, Vec<Ipv6Net>>,
-    /// When each client is woken next.
+    /// The next timer of each client.
     wakes: BTreeMap<usize, u64>,
 }
 
@@ -84,7 +84,7 @@ impl Sim {
             dns: vec![],
             domain: String::new(),
             rapid_commit: true,
-            waker: None,
+            signer: None,
         };
         let mut sim = Self {
             link: Faults::new(seed),
@@ -100,10 +100,10 @@ impl Sim {
             let fresh = sim.client(client);
             sim.clients.push(fresh);
             let (start, restart) = (sim.link.below(1_000), 5_000 + sim.link.below(60_000));
-            sim.link.after(start, What::Start { client });
-            sim.link.after(restart, What::Restart { client });
+            sim.link.after(start, SimEvent::Start { client });
+            sim.link.after(restart, SimEvent::Restart { client });
         }
-        sim.link.after(TAKEOVER_MS, What::Takeover);
+        sim.link.after(TAKEOVER_MS, SimEvent::Takeover);
         sim
     }
 
@@ -119,9 +119,9 @@ impl Sim {
     }
 
     fn run(&mut self) {
-        while let Some(what) = self.link.next(END_AT_MS) {
+        while let Some(event) = self.link.next(END_AT_MS) {
             self.table.expire(self.link.now());
-            self.step(what);
+            self.step(event);
         }
         for client in 0..CLIENTS {
             let held = self.held.get(&client).map_or(0, Vec::len);
@@ -133,39 +133,41 @@ impl Sim {
         }
     }
 
-    fn step(&mut self, what: What) {
+    fn step(&mut self, event: SimEvent) {
         let now = self.link.now();
-        match what {
-            What::ToServer { client, payload } => {
+        match event {
+            SimEvent::ToServer { client, payload } => {
                 let (src, dst) = (Ipv6Addr::LOCALHOST, ALL_SERVERS);
                 let datagram =
                     Datagram { from: key(client).attachment, src, dst, payload: &payload };
                 let actions = self.server.on_message(&self.table, &datagram, now, &self.cfg);
-                self.obey_server(actions);
+                self.run_server_actions(actions);
             }
-            What::ToClient { client, payload } => self.tell(client, Event::Message(&payload)),
-            What::Apply { owner, token, request } => {
+            SimEvent::ToClient { client, payload } => {
+                self.step_client(client, Event::Message(&payload))
+            }
+            SimEvent::Apply { owner, token, request } => {
                 let outcome = self.table.apply(&request, now);
                 let ms = 1 + self.link.below(COMMIT_MS_MAX);
-                self.link.after(ms, What::Outcome { owner, token, outcome });
+                self.link.after(ms, SimEvent::Outcome { owner, token, outcome });
             }
-            What::Outcome { owner, token, outcome } if owner == self.owner => {
+            SimEvent::Outcome { owner, token, outcome } if owner == self.owner => {
                 let actions = self.server.on_committed(token, outcome, now, &self.cfg);
-                self.obey_server(actions);
+                self.run_server_actions(actions);
             }
-            What::Outcome { .. } => self.link.count("outcome for a former owner"),
-            What::Wake { client } if self.wakes.get(&client) == Some(&self.link.now_ms) => {
+            SimEvent::Outcome { .. } => self.link.count("outcome for a former owner"),
+            SimEvent::Wake { client } if self.wakes.get(&client) == Some(&self.link.now_ms) => {
                 self.wakes.remove(&client);
-                self.tell(client, Event::Deadline);
+                self.step_client(client, Event::Deadline);
             }
-            What::Wake { .. } => {} // The deadline has moved since.
-            What::Restart { client } => self.restart(client),
-            What::Start { client } => self.tell(client, Event::Start),
-            What::Takeover => {
-                // Another node owns the group: same log, nothing else.
+            SimEvent::Wake { .. } => {} // The deadline has moved since.
+            SimEvent::Restart { client } => self.restart(client),
+            SimEvent::Start { client } => self.step_client(client, Event::Start),
+            SimEvent::Takeover => {
+                // Fail over to another node, which shares only the replicated state.
                 self.owner += 1;
                 self.server = Server::new();
-                self.link.after(TAKEOVER_MS, What::Takeover);
+                self.link.after(TAKEOVER_MS, SimEvent::Takeover);
             }
         }
     }
@@ -175,26 +177,26 @@ impl Sim {
             return;
         }
         self.held.remove(&client);
-        if self.link.happens(50) {
-            self.tell(client, Event::Release);
+        if self.link.chance(50) {
+            self.step_client(client, Event::Release);
             self.link.count("release");
         } else {
             self.link.count("power loss");
         }
         self.clients[client] = self.client(client);
-        // Longer than any copy of the RELEASE is under way, and often longer than the lease.
+        // Stay off until every copy of the RELEASE has arrived. This is often longer than the lease.
         let off = 2_000 + self.link.below(30_000);
-        self.link.after(off, What::Start { client });
+        self.link.after(off, SimEvent::Start { client });
         let again = off + 3_000 + self.link.below(60_000);
-        self.link.after(again, What::Restart { client });
+        self.link.after(again, SimEvent::Restart { client });
     }
 
-    fn tell(&mut self, client: usize, event: Event<'_>) {
+    fn step_client(&mut self, client: usize, event: Event<'_>) {
         let now = self.link.now();
         for action in self.clients[client].step(event, now) {
             match action {
                 client::Action::Send(payload) => {
-                    self.link.send(|| What::ToServer { client, payload: payload.clone() });
+                    self.link.send(|| SimEvent::ToServer { client, payload: payload.clone() });
                 }
                 client::Action::Bound { address, prefix, .. } => {
                     self.link.count("bound");
@@ -219,18 +221,18 @@ impl Sim {
         if let Some(at) = self.clients[client].deadline() {
             let at_ms = at.as_ns().div_ceil(1_000_000).max(self.link.now_ms);
             if self.wakes.insert(client, at_ms) != Some(at_ms) {
-                self.link.after(at_ms - self.link.now_ms, What::Wake { client });
+                self.link.after(at_ms - self.link.now_ms, SimEvent::Wake { client });
             }
         }
     }
 
-    fn obey_server(&mut self, actions: Vec<Action>) {
+    fn run_server_actions(&mut self, actions: Vec<Action>) {
         for action in actions {
             match action {
                 Action::Reply { to, payload } => {
                     let client = usize::from(to.attachment.mac.0[5]);
                     self.check_reply(client, &payload);
-                    self.link.send(|| What::ToClient { client, payload: payload.clone() });
+                    self.link.send(|| SimEvent::ToClient { client, payload: payload.clone() });
                 }
                 Action::Commit { token, request } => self.commit(token, request),
                 Action::Drop(reason) => self.link.count(reason.label()),
@@ -241,14 +243,14 @@ impl Sim {
     fn commit(&mut self, token: Token, request: Commit) {
         let owner = self.owner;
         let ms = 1 + self.link.below(COMMIT_MS_MAX);
-        if self.link.happens(5) {
+        if self.link.chance(5) {
             self.link.count("unknown outcome");
-            self.link.after(ms, What::Outcome { owner, token, outcome: Outcome::Unknown });
-            if self.link.happens(50) {
-                return; // And it is not applied either.
+            self.link.after(ms, SimEvent::Outcome { owner, token, outcome: Outcome::Unknown });
+            if self.link.chance(50) {
+                return; // The command is not applied either.
             }
         }
-        self.link.after(ms, What::Apply { owner, token, request });
+        self.link.after(ms, SimEvent::Apply { owner, token, request });
     }
 
     fn check_reply(&mut self, client: usize, payload: &[u8]) {
@@ -276,17 +278,17 @@ fn key(client: usize) -> ClientKey {
 }
 
 #[test]
-fn no_two_clients_share_a_lease_and_all_are_bound_when_the_link_calms_down() {
+fn leases_are_unique_and_all_clients_bind_after_faults_end() {
     let mut seen = BTreeMap::new();
     for seed in 1..=8 {
         let mut sim = Sim::new(seed);
         sim.run();
-        for (what, count) in sim.link.seen {
-            *seen.entry(what).or_insert(0) += count;
+        for (event, count) in sim.link.seen {
+            *seen.entry(event).or_insert(0) += count;
         }
     }
-    // A quiet simulation proves nothing.
-    for what in [
+    // Check that the simulation exercised each case.
+    for event in [
         "bound",
         "lost",
         "advertise",
@@ -297,6 +299,6 @@ fn no_two_clients_share_a_lease_and_all_are_bound_when_the_link_calms_down() {
         "outcome for a former owner",
         "commit_pending",
     ] {
-        assert!(seen.get(what).is_some_and(|&n| n > 0), "{what} never happened: {seen:?}");
+        assert!(seen.get(event).is_some_and(|&n| n > 0), "{event} never happened: {seen:?}");
     }
 }

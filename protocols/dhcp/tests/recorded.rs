@@ -1,6 +1,6 @@
-//! Walks `tests/recorded/`: messages of real clients, and what this server answers.
+//! Replays the messages of real clients in `tests/recorded/` and compares the server's output.
 //!
-//! The log answers at once. `UPDATE_RECORDED=1` rewrites the answers; review the difference.
+//! Commits complete immediately. `UPDATE_RECORDED=1` rewrites the expected output; review the diff.
 
 #![expect(clippy::unwrap_used, reason = "clippy allows it in tests, but not in their helpers")]
 
@@ -19,11 +19,11 @@ use table::LeaseTable;
 
 #[test]
 fn real_clients_get_the_recorded_answers() {
-    cases::compare("recorded", 10, answers);
+    cases::compare("recorded", 10, replay);
 }
 
-/// Plays one case: the names of its answer files with their contents.
-fn answers(case: &Path) -> Vec<(PathBuf, String)> {
+/// Replays one case and returns the path and contents of each output file.
+fn replay(case: &Path) -> Vec<(PathBuf, String)> {
     let (cfg, mut table) = setup(case);
     let mut server = Server::new();
     let inputs = cases::sorted(case, |path| path.extension().is_some_and(|e| e == "hex"));
@@ -68,9 +68,9 @@ fn setup(case: &Path) -> (PoolConfig, LeaseTable) {
         first_lease_s: None,
         mtu: 1500,
         domain: "isp.example".to_owned(),
-        extras: Default::default(),
+        custom_options: Default::default(),
         relays: Default::default(),
-        waker: None,
+        signer: None,
     };
     let mut held = vec![];
     for line in std::fs::read_to_string(case.join("setup.txt")).unwrap().lines() {
@@ -80,8 +80,8 @@ fn setup(case: &Path) -> (PoolConfig, LeaseTable) {
             ["gateway", gateway] => cfg.gateway = gateway.parse().unwrap(),
             ["lease_s", lease_s] => cfg.lease_s = lease_s.parse().unwrap(),
             ["relay", address, mac] => {
-                let place = attachment(mac);
-                let relay = Relay { line: place.line(), mac: Some(place.mac) };
+                let at = attachment(mac);
+                let relay = Relay { line: at.line(), mac: Some(at.mac) };
                 cfg.relays.insert(address.parse().unwrap(), relay);
             }
             ["lease", mac, address] => held.push((attachment(mac), address.parse().unwrap())),

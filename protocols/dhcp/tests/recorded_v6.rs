@@ -1,6 +1,6 @@
-//! Walks `tests/recorded-v6/`: DHCPv6 messages of real clients, and what this server answers.
+//! Replays the DHCPv6 messages of real clients in `tests/recorded-v6/` and compares the server's output.
 //!
-//! The log answers at once. `UPDATE_RECORDED=1` rewrites the answers; review the difference.
+//! Commits complete immediately. `UPDATE_RECORDED=1` rewrites the expected output; review the diff.
 
 #![expect(clippy::unwrap_used, reason = "clippy allows it in tests, but not in their helpers")]
 
@@ -18,11 +18,11 @@ use table::LeaseTable;
 
 #[test]
 fn real_clients_get_the_recorded_answers() {
-    cases::compare("recorded-v6", 8, answers);
+    cases::compare("recorded-v6", 8, replay);
 }
 
-/// Plays one case: the names of its answer files with their contents.
-fn answers(case: &Path) -> Vec<(PathBuf, String)> {
+/// Replays one case and returns the path and contents of each output file.
+fn replay(case: &Path) -> Vec<(PathBuf, String)> {
     let cfg = setup(case);
     let (mut table, mut server) = (LeaseTable::new(&cfg), Server::new());
     let inputs = cases::sorted(case, |path| path.extension().is_some_and(|e| e == "hex"));
@@ -70,7 +70,7 @@ fn setup(case: &Path) -> LinkConfig {
         dns: vec!["2001:db8::53".parse().unwrap(), "2001:db8::54".parse().unwrap()],
         domain: "isp.example".to_owned(),
         rapid_commit: true,
-        waker: None,
+        signer: None,
     };
     let pool =
         |net: &str, len: &str| Some(Pool { net: net.parse().unwrap(), len: len.parse().unwrap() });
@@ -100,10 +100,10 @@ fn describe(text: &mut String, action: &Action) {
             for relay in relays {
                 let (link, peer) = (relay.link, relay.peer);
                 writeln!(text, "  relay {} link {link} peer {peer}", relay.hop_count).unwrap();
-                others(text, &relay.options);
+                describe_options(text, &relay.options);
             }
             writeln!(text, "  {:?} xid {:06x}", message.kind, message.xid).unwrap();
-            others(text, &message.options);
+            describe_options(text, &message.options);
             for ia in message.options.ias().unwrap() {
                 let (t1_s, t2_s) = (ia.t1_s, ia.t2_s);
                 writeln!(text, "  {:?} {:08x} t1 {t1_s} t2 {t2_s}", ia.kind, ia.iaid).unwrap();
@@ -119,8 +119,8 @@ fn describe(text: &mut String, action: &Action) {
     }
 }
 
-/// All options but identity associations.
-fn others(text: &mut String, options: &Options) {
+/// Describes all options except identity associations.
+fn describe_options(text: &mut String, options: &Options) {
     for (code, data) in options.iter() {
         match code {
             code::IA_NA | code::IA_PD => {}

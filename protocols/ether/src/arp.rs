@@ -5,12 +5,12 @@ use std::net::Ipv4Addr;
 const HARDWARE_ETHERNET: u16 = 1;
 const ARP_OCTETS: usize = 28;
 
-/// What an ARP packet asks or says.
+/// The ARP opcode.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ArpOperation {
-    /// Who has the target address?
+    /// Requests the hardware address of the target.
     Request,
-    /// The sender has the sender address.
+    /// Supplies the hardware address of the sender.
     Reply,
 }
 
@@ -30,9 +30,9 @@ pub struct Arp {
 }
 
 impl Arp {
-    /// Returns the announcement that `mac` has `ip`, to be broadcast.
+    /// Returns a gratuitous ARP for `ip` at `mac`, to be broadcast.
     ///
-    /// The request form, as RFC 5227 §2.3 and §3 ask for: some hosts ignore unasked replies.
+    /// It uses the request form, as RFC 5227 §2.3 and §3 specify: some hosts ignore unsolicited replies.
     #[must_use]
     pub fn gratuitous(mac: MacAddr, ip: Ipv4Addr) -> Self {
         Self {
@@ -44,7 +44,7 @@ impl Arp {
         }
     }
 
-    /// Returns the answer of `mac` to this request, which asked for our address `target_ip`.
+    /// Returns the reply to this request, resolving `target_ip` to `mac`.
     #[must_use]
     pub fn answer(&self, mac: MacAddr) -> Self {
         Self {

@@ -1,11 +1,10 @@
-/// Returns the Internet checksum of `parts` as if they stood one after the other. RFC 1071 §1.
+/// Returns the Internet checksum of the concatenation of `parts`. RFC 1071 §1.
 ///
-/// Put the result into a checksum field that was zero while summing. Over data that already carries
-/// its checksum the result is 0 when it matches. A part may have an odd length: the next one goes on
-/// in the low half of the same word.
+/// To fill a checksum field, zero it before summing. Over data that includes a correct checksum, the result is 0. A
+/// part may have an odd length: the next part continues in the low half of the same word.
 #[must_use]
 pub fn checksum(parts: &[&[u8]]) -> u16 {
-    // 2^48 words fit into the sum before it overflows; no input comes near.
+    // The sum overflows only after 2^48 words, far more than any input.
     let mut sum: u64 = 0;
     let mut high = true;
     for octet in parts.iter().flat_map(|part| part.iter()) {
@@ -23,13 +22,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_example_of_rfc_1071_sums_up() {
+    fn matches_the_example_in_rfc_1071() {
         let data = [0x00, 0x01, 0xf2, 0x03, 0xf4, 0xf5, 0xf6, 0xf7];
         assert_eq!(checksum(&[&data]), !0xddf2);
     }
 
     #[test]
-    fn where_the_data_is_cut_does_not_matter() {
+    fn result_is_independent_of_the_split() {
         let data = [0x00, 0x01, 0xf2, 0x03, 0xf4, 0xf5, 0xf6];
         for cut in 0..=data.len() {
             let (a, b) = data.split_at(cut);

@@ -1,16 +1,16 @@
 use model::MacAddr;
 
-/// Why octets are not a frame or packet that this crate reads.
+/// The input is not a valid or supported frame or packet.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum WireError {
-    /// The input ends before the header or the length it announces.
+    /// The input is shorter than its header or length field requires.
     #[error("{what} has {have} octets, needs {need}")]
     Truncated {
-        /// The part that is short.
+        /// The truncated part.
         what: &'static str,
         /// Octets present.
         have: usize,
-        /// Octets that the format asks for.
+        /// Octets required.
         need: usize,
     },
     /// The type field is an IEEE 802.3 length.
@@ -41,8 +41,8 @@ pub enum WireError {
     /// An ARP operation other than request and reply.
     #[error("ARP operation {0} is neither request nor reply")]
     ArpOperation(u16),
-    /// The IP version nibble is not that of the EtherType.
-    #[error("IP version is {0}, which the EtherType does not announce")]
+    /// The IP version does not match the EtherType.
+    #[error("IP version {0} does not match the EtherType")]
     IpVersion(u8),
     /// The header length is below 5 words or longer than the total length.
     #[error(
@@ -57,7 +57,7 @@ pub enum WireError {
     /// The IPv4 header checksum does not match.
     #[error("IPv4 header checksum does not match")]
     IpChecksum,
-    /// A fragment: the rest of the datagram is elsewhere.
+    /// The packet is a fragment; reassembly is not supported.
     #[error("IPv4 packet is a fragment")]
     Fragment,
     /// The UDP length is below 8 or longer than the IP payload.
@@ -65,7 +65,7 @@ pub enum WireError {
     UdpLength {
         /// Length field.
         udp_octets: usize,
-        /// What IP carries.
+        /// Length of the IP payload.
         ip_payload_octets: usize,
     },
     /// The UDP checksum does not match.

@@ -1,7 +1,7 @@
 use crate::WireError;
 use model::{MacAddr, Vlans};
 
-/// EtherType numbers of the IEEE registry that the project meets.
+/// The IEEE EtherType values that Tandem uses.
 pub mod ethertype {
     /// Internet Protocol version 4.
     pub const IPV4: u16 = 0x0800;
@@ -19,22 +19,22 @@ pub mod ethertype {
     pub const PPPOE_SESSION: u16 = 0x8864;
 }
 
-/// Octets of the shortest frame, without the frame check sequence.
+/// Minimum frame length in octets, without the frame check sequence.
 pub const FRAME_OCTETS_MIN: usize = 60;
 
-/// VLAN tags that a frame may carry.
+/// Maximum number of VLAN tags per frame.
 pub const TAGS_MAX: usize = 2;
 
-/// Values below are IEEE 802.3 lengths, not types.
+/// Smaller values are IEEE 802.3 lengths, not EtherTypes.
 const ETHERTYPE_MIN: u16 = 0x0600;
 const VID_MASK: u16 = 0x0fff;
-/// Where the identifier of the outer tag stands, after both addresses.
+/// Offset of the outer TPID, after both addresses.
 const TPID_AT: usize = 12;
 
-/// An Ethernet II frame with up to two VLAN tags.
+/// An Ethernet II frame with up to two VLAN tags (QinQ).
 ///
-/// Priority and drop-eligible bits of tags are not kept. The payload of a received frame includes
-/// its padding: what it carries must have a length of its own.
+/// The priority and drop-eligible bits of tags are discarded. The payload of a received frame includes any padding, so
+/// the inner protocol needs its own length field.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Frame<'a> {
     /// Destination address.
@@ -47,14 +47,14 @@ pub struct Frame<'a> {
     pub s_tag: bool,
     /// Type of the payload, after all tags.
     pub ethertype: u16,
-    /// What follows the type.
+    /// The payload.
     pub payload: &'a [u8],
 }
 
 impl<'a> Frame<'a> {
     /// Reads a frame without its frame check sequence.
     ///
-    /// A priority tag (VID 0) is stepped over and leaves no trace, IEEE 802.1Q §9.6.
+    /// A priority tag (VID 0) is skipped, IEEE 802.1Q §9.6.
     ///
     /// # Errors
     /// [`WireError::Truncated`], [`WireError::GroupSource`], [`WireError::TooManyTags`] or
@@ -124,7 +124,7 @@ impl<'a> Frame<'a> {
     }
 }
 
-/// Whether a frame has two tags.
+/// Whether a frame has two VLAN tags (QinQ).
 #[must_use]
 pub fn has_two_tags(frame: &[u8]) -> bool {
     let is_tag = |at: usize| {
@@ -134,7 +134,7 @@ pub fn has_two_tags(frame: &[u8]) -> bool {
     is_tag(TPID_AT) && is_tag(TPID_AT + 4)
 }
 
-/// Makes the outer tag of a frame, if it has one, a service tag (TPID 0x88a8) or a customer tag (0x8100).
+/// Sets the TPID of a frame's outer tag, if it has one, to S-tag (0x88a8) or C-tag (0x8100).
 pub fn set_outer_tag(frame: &mut [u8], is_service: bool) {
     let Some(field) = frame.get_mut(TPID_AT..TPID_AT + 2) else { return };
     if [ethertype::VLAN, ethertype::SVLAN].map(u16::to_be_bytes).iter().any(|tag| tag == field) {

@@ -1,7 +1,7 @@
 use crate::{WireError, checksum};
 use std::net::Ipv4Addr;
 
-/// IP protocol numbers that the project meets.
+/// The IP protocol numbers that Tandem uses.
 pub mod ip_protocol {
     /// Internet Control Message Protocol.
     pub const ICMP: u8 = 1;
@@ -30,7 +30,7 @@ pub struct Ipv4<'a> {
     pub protocol: u8,
     /// Time to live.
     pub ttl: u8,
-    /// What the packet carries, cut to Total Length.
+    /// Payload, truncated to Total Length.
     pub payload: &'a [u8],
 }
 
@@ -44,7 +44,7 @@ impl<'a> Ipv4<'a> {
     ///
     /// # Errors
     /// [`WireError::Truncated`], [`WireError::IpVersion`], [`WireError::IpLengths`],
-    /// [`WireError::IpChecksum`], or [`WireError::Fragment`] for a sound packet that is a fragment.
+    /// [`WireError::IpChecksum`], or [`WireError::Fragment`] for a valid fragment.
     pub fn parse(packet: &'a [u8]) -> Result<Ipv4<'a>, WireError> {
         let truncated =
             |need| WireError::Truncated { what: "IPv4 packet", have: packet.len(), need };
@@ -76,9 +76,9 @@ impl<'a> Ipv4<'a> {
         })
     }
 
-    /// Returns the packet as octets, of the default traffic class.
+    /// Encodes the packet with the default traffic class.
     ///
-    /// A payload above [`Self::PAYLOAD_OCTETS_MAX`] cannot be sent and is cut there.
+    /// A payload above [`Self::PAYLOAD_OCTETS_MAX`] is truncated.
     #[must_use]
     pub fn emit(&self) -> Vec<u8> {
         self.emit_with_tos(0)
@@ -92,7 +92,7 @@ impl<'a> Ipv4<'a> {
     pub fn emit_with_tos(&self, tos: u8) -> Vec<u8> {
         let payload = &self.payload[..self.payload.len().min(Self::PAYLOAD_OCTETS_MAX)];
         let total = u16::try_from(IP_HEADER_OCTETS + payload.len())
-            .expect("the payload was cut to what 16 bits can tell");
+            .expect("the payload was truncated to a 16-bit length");
         let mut out = Vec::with_capacity(usize::from(total));
         out.extend_from_slice(&[0x45, tos]);
         out.extend_from_slice(&total.to_be_bytes());
@@ -108,7 +108,7 @@ impl<'a> Ipv4<'a> {
     }
 }
 
-/// A UDP datagram in an IPv4 packet of its own.
+/// A UDP datagram with its IPv4 header.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Udp4<'a> {
     /// Source address.
@@ -121,7 +121,7 @@ pub struct Udp4<'a> {
     pub dst_port: u16,
     /// Time to live of the packet.
     pub ttl: u8,
-    /// What the datagram carries.
+    /// UDP payload.
     pub payload: &'a [u8],
 }
 
@@ -174,12 +174,12 @@ impl<'a> Udp4<'a> {
 
     /// Returns the whole IPv4 packet with both checksums.
     ///
-    /// A payload above [`Self::PAYLOAD_OCTETS_MAX`] cannot be sent and is cut there.
+    /// A payload above [`Self::PAYLOAD_OCTETS_MAX`] is truncated.
     #[must_use]
     pub fn emit(&self) -> Vec<u8> {
         let payload = &self.payload[..self.payload.len().min(Self::PAYLOAD_OCTETS_MAX)];
         let length = u16::try_from(UDP_HEADER_OCTETS + payload.len())
-            .expect("the payload was cut to what 16 bits can tell")
+            .expect("the payload was truncated to a 16-bit length")
             .to_be_bytes();
         let mut datagram = Vec::with_capacity(UDP_HEADER_OCTETS + payload.len());
         datagram.extend_from_slice(&self.src_port.to_be_bytes());
@@ -188,7 +188,7 @@ impl<'a> Udp4<'a> {
         datagram.extend_from_slice(&[0, 0]);
         datagram.extend_from_slice(payload);
         let sum = match checksum(&[&pseudo_header(self.src, self.dst, length), &datagram]) {
-            0 => 0xffff, // 0 would say that there is no checksum, RFC 768.
+            0 => 0xffff, // 0 would mean "no checksum", RFC 768.
             sum => sum,
         };
         datagram[6..8].copy_from_slice(&sum.to_be_bytes());

@@ -4,8 +4,8 @@ use std::net::Ipv6Addr;
 const IP_HEADER_OCTETS: usize = 40;
 const UDP_HEADER_OCTETS: usize = 8;
 
-/// A whole IPv6 packet. Extension headers are not looked into: what a BNG itself has to read, neighbour
-/// discovery and DHCPv6, comes without.
+/// An IPv6 packet. Extension headers are not parsed: Neighbor Discovery and DHCPv6, which the BNG handles itself, use
+/// none.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Ipv6<'a> {
     /// Source address.
@@ -14,9 +14,9 @@ pub struct Ipv6<'a> {
     pub dst: Ipv6Addr,
     /// Protocol of the payload.
     pub next_header: u8,
-    /// Routers that it may still pass.
+    /// Hop Limit.
     pub hop_limit: u8,
-    /// What the packet carries, cut to Payload Length.
+    /// Payload, truncated to Payload Length.
     pub payload: &'a [u8],
 }
 
@@ -46,12 +46,12 @@ impl<'a> Ipv6<'a> {
 
     /// Returns the packet as octets.
     ///
-    /// A payload above [`Self::PAYLOAD_OCTETS_MAX`] cannot be sent and is cut there.
+    /// A payload above [`Self::PAYLOAD_OCTETS_MAX`] is truncated.
     #[must_use]
     pub fn emit(&self) -> Vec<u8> {
         let payload = &self.payload[..self.payload.len().min(Self::PAYLOAD_OCTETS_MAX)];
         let length =
-            u16::try_from(payload.len()).expect("the payload was cut to what 16 bits can tell");
+            u16::try_from(payload.len()).expect("the payload was truncated to a 16-bit length");
         let mut out = Vec::with_capacity(IP_HEADER_OCTETS + payload.len());
         out.extend_from_slice(&[0x60, 0, 0, 0]);
         out.extend_from_slice(&length.to_be_bytes());
@@ -62,7 +62,7 @@ impl<'a> Ipv6<'a> {
         out
     }
 
-    /// The answer to an ICMPv6 Echo Request as a packet, from where that went to; `None` for anything else. RFC 4443 §4.2.
+    /// Returns the reply packet if this is an ICMPv6 Echo Request, otherwise `None`. RFC 4443 §4.2.
     #[must_use]
     pub fn echo_reply(&self) -> Option<Vec<u8>> {
         const REPLY: [u8; 4] = [129, 0, 0, 0];
@@ -72,18 +72,18 @@ impl<'a> Ipv6<'a> {
             return None;
         }
         let mut payload = [&REPLY, rest].concat();
-        let sum = self.back(&payload).payload_checksum().to_be_bytes();
+        let sum = self.reversed(&payload).payload_checksum().to_be_bytes();
         payload[2..4].copy_from_slice(&sum);
-        Some(self.back(&payload).emit())
+        Some(self.reversed(&payload).emit())
     }
 
-    /// A packet of the same protocol to where this one came from.
-    fn back<'b>(&self, payload: &'b [u8]) -> Ipv6<'b> {
+    /// Returns a packet of the same protocol with source and destination swapped.
+    fn reversed<'b>(&self, payload: &'b [u8]) -> Ipv6<'b> {
         let (src, dst, next_header) = (self.dst, self.src, self.next_header);
         Ipv6 { src, dst, next_header, hop_limit: 64, payload }
     }
 
-    /// The checksum of the payload with its pseudo-header, RFC 8200 §8.1: 0 when the one in it matches.
+    /// Returns the checksum over pseudo-header and payload (RFC 8200 §8.1); 0 if the embedded checksum is correct.
     #[must_use]
     pub fn payload_checksum(&self) -> u16 {
         let length = u32::try_from(self.payload.len()).unwrap_or(u32::MAX).to_be_bytes();
@@ -92,7 +92,7 @@ impl<'a> Ipv6<'a> {
     }
 }
 
-/// A UDP datagram in an IPv6 packet of its own.
+/// A UDP datagram with its IPv6 header.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Udp6<'a> {
     /// Source address.
@@ -103,9 +103,9 @@ pub struct Udp6<'a> {
     pub src_port: u16,
     /// Destination port.
     pub dst_port: u16,
-    /// Routers that the packet may still pass.
+    /// Hop Limit.
     pub hop_limit: u8,
-    /// What the datagram carries.
+    /// UDP payload.
     pub payload: &'a [u8],
 }
 
@@ -147,12 +147,12 @@ impl<'a> Udp6<'a> {
 
     /// Returns the whole IPv6 packet with its checksum.
     ///
-    /// A payload above [`Self::PAYLOAD_OCTETS_MAX`] cannot be sent and is cut there.
+    /// A payload above [`Self::PAYLOAD_OCTETS_MAX`] is truncated.
     #[must_use]
     pub fn emit(&self) -> Vec<u8> {
         let payload = &self.payload[..self.payload.len().min(Self::PAYLOAD_OCTETS_MAX)];
         let length = u16::try_from(UDP_HEADER_OCTETS + payload.len())
-            .expect("the payload was cut to what 16 bits can tell");
+            .expect("the payload was truncated to a 16-bit length");
         let mut datagram = Vec::with_capacity(usize::from(length));
         for field in [self.src_port, self.dst_port, length, 0] {
             datagram.extend_from_slice(&field.to_be_bytes());
@@ -187,7 +187,7 @@ mod tests {
     }
 
     #[test]
-    fn a_datagram_survives_and_a_changed_octet_is_found() {
+    fn datagram_round_trips_and_corruption_is_detected() {
         let octets = datagram().emit();
         assert_eq!(Udp6::parse(&octets), Ok(Some(datagram())));
         let padded = [&octets[..], &[0; 9]].concat();
@@ -203,7 +203,7 @@ mod tests {
     }
 
     #[test]
-    fn other_packets_are_told_from_broken_ones() {
+    fn non_udp_packets_are_distinguished_from_malformed_ones() {
         let mut octets = datagram().emit();
         octets[6] = 58;
         assert_eq!(Udp6::parse(&octets), Ok(None));

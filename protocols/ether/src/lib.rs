@@ -1,7 +1,7 @@
 //! Ethernet II, VLAN tags, ARP, IPv4, IPv6 and UDP framing, sans-IO.
 //!
-//! Everything here turns octets into borrowed structs and back. Nothing keeps state, allocates on
-//! the way in, or panics on what the network sends.
+//! The codecs convert between octets and borrowed structs. They keep no state, do not allocate when parsing, and never
+//! panic on network input.
 
 mod arp;
 mod checksum;

@@ -1,4 +1,4 @@
-//! Frames, ARP, IPv4 and UDP: known octets, refusals, random input.
+//! Ethernet, ARP, IPv4 and UDP codecs: known encodings, malformed input and property tests.
 
 #![expect(clippy::unwrap_used, reason = "the helpers of this test are tests, too")]
 
@@ -21,7 +21,7 @@ fn hex(text: &str) -> Vec<u8> {
         .collect()
 }
 
-/// A frame to A from C: tags and type as given, then 46 octets.
+/// Builds a frame from C to A with the given tags and type, and 46 octets of payload.
 fn tagged(tags: &str) -> Vec<u8> {
     let mut octets = hex(&format!("0200000000a1 0200000000c1 {tags}"));
     octets.resize(octets.len() + 46, 0x55);
@@ -37,7 +37,7 @@ fn tags_of_every_kind_are_read() {
         ("88a8 00c9 0800", 201, 0, true, ethertype::IPV4),
         ("88a8 00c9 8100 0014 8863", 201, 20, true, ethertype::PPPOE_DISCOVERY),
         ("8100 00c8 8100 0014 8863", 200, 20, false, ethertype::PPPOE_DISCOVERY),
-        ("8100 0000 86dd", 0, 0, false, ethertype::IPV6), // a priority tag is no VLAN
+        ("8100 0000 86dd", 0, 0, false, ethertype::IPV6), // a priority tag is not a VLAN
         ("88a8 0000 8100 0014 0806", 20, 0, false, ethertype::ARP),
     ] {
         let octets = tagged(tags);
@@ -68,7 +68,7 @@ fn a_short_payload_is_padded() {
 }
 
 #[test]
-fn unsound_frames_are_refused_by_name() {
+fn malformed_frames_are_rejected_with_their_label() {
     let cases: &[(&str, &str)] = &[
         ("0200000000a1 0200000000c1 88", "ether_truncated"),
         ("0200000000a1 0200000000c1 8100 00", "ether_truncated"),
@@ -83,7 +83,7 @@ fn unsound_frames_are_refused_by_name() {
 }
 
 #[test]
-fn an_announcement_is_a_request_for_the_own_address() {
+fn gratuitous_arp_is_a_request_for_the_senders_address() {
     let ip = Ipv4Addr::new(10, 80, 0, 100);
     let mac = MacAddr::virtual_router(51);
     let want = "0001 0800 06 04 0001 00005e000133 0a500064 000000000000 0a500064";
@@ -91,7 +91,7 @@ fn an_announcement_is_a_request_for_the_own_address() {
 }
 
 #[test]
-fn an_arp_answer_turns_the_request_round() {
+fn arp_reply_swaps_sender_and_target() {
     let request = hex("0001 0800 06 04 0001 0200000000c1 64400002 000000000000 64400001 0000");
     let request = Arp::parse(&request).unwrap();
     let answer = request.answer(A);
@@ -140,7 +140,7 @@ fn a_udp_checksum_of_zero_is_sent_as_all_ones_and_means_none_when_received() {
         let packet = Udp4 { payload, ..dhcp_like() }.emit();
         u16::from_be_bytes([packet[26], packet[27]])
     };
-    // With a payload of 0 the field shows what is missing to the sum of 0xffff.
+    // The checksum for a zero payload is the value that brings the sum to 0xffff.
     let zero = sum_of(&[0, 0]).to_be_bytes();
     assert_eq!(sum_of(&zero), 0xffff);
     let mut packet = dhcp_like().emit();
@@ -159,7 +159,7 @@ fn any_flipped_bit_of_a_udp_packet_is_noticed() {
 }
 
 #[test]
-fn what_is_not_whole_udp_is_none() {
+fn fragments_and_other_protocols_parse_as_none() {
     let tcp = Ipv4 {
         src: Ipv4Addr::LOCALHOST,
         dst: Ipv4Addr::LOCALHOST,
@@ -178,7 +178,7 @@ fn what_is_not_whole_udp_is_none() {
 }
 
 #[test]
-fn options_and_padding_are_stepped_over() {
+fn options_and_padding_are_skipped() {
     // Router Alert (RFC 2113), then two octets of IGMP-like payload, then Ethernet padding.
     let mut packet =
         hex("46 c0 001a 0000 4000 01 02 0000 00000000 e0000016 94040000 abcd 00000000");
@@ -189,7 +189,7 @@ fn options_and_padding_are_stepped_over() {
 }
 
 #[test]
-fn lying_lengths_are_refused() {
+fn inconsistent_lengths_are_rejected() {
     let with = |at: usize, octets: &[u8]| {
         let mut packet = dhcp_like().emit();
         packet[at..at + octets.len()].copy_from_slice(octets);
@@ -212,7 +212,7 @@ fn lying_lengths_are_refused() {
 }
 
 #[test]
-fn a_payload_that_no_length_field_can_tell_is_cut() {
+fn oversized_payload_is_truncated() {
     let payload = vec![7; 70_000];
     let packet = Udp4 { payload: &payload, ..dhcp_like() }.emit();
     assert_eq!(packet.len(), 65_535);
@@ -235,7 +235,7 @@ proptest! {
     }
 
     #[test]
-    fn a_frame_is_read_as_it_was_written(
+    fn frames_round_trip(
         (dst, src) in any::<([u8; 6], [u8; 6])>(),
         vlans in any_vlans(),
         s_tag: bool,
@@ -251,7 +251,7 @@ proptest! {
     }
 
     #[test]
-    fn arp_is_read_as_it_was_written(
+    fn arp_round_trips(
         reply: bool,
         (sender_mac, target_mac) in any::<([u8; 6], [u8; 6])>(),
         (sender_ip, target_ip) in any::<(Ipv4Addr, Ipv4Addr)>(),
@@ -264,7 +264,7 @@ proptest! {
     }
 
     #[test]
-    fn udp_is_read_as_it_was_written(
+    fn udp_round_trips(
         (src, dst) in any::<(Ipv4Addr, Ipv4Addr)>(),
         (src_port, dst_port, ttl) in any::<(u16, u16, u8)>(),
         payload in prop::collection::vec(any::<u8>(), 0..600),
@@ -279,7 +279,7 @@ proptest! {
 }
 
 #[test]
-fn the_outer_tag_alone_changes_its_kind() {
+fn set_outer_tag_changes_only_the_outer_tpid() {
     let vlans = Vlans { outer: 200, inner: 20 };
     let frame = Frame {
         dst: MacAddr::BROADCAST,

@@ -12,10 +12,10 @@ mod mschap;
 pub(crate) use mschap::Exchange;
 pub use mschap::MsChapResponse;
 
-/// The longest user name that is taken, in octets: what a RADIUS attribute can carry.
+/// Maximum user name length in octets: the size of a RADIUS attribute.
 pub(crate) const USERNAME_MAX_OCTETS: usize = 253;
 
-/// The most octets of a text for the peer; PAP counts it in one octet. RFC 1334 §2.2.2.
+/// Maximum length of a message to the peer, in octets. PAP has a one-octet length field. RFC 1334 §2.2.2.
 const MESSAGE_MAX_OCTETS: usize = 120;
 
 pub(crate) const MD5_OCTETS: usize = 16;
@@ -35,15 +35,14 @@ pub(crate) mod chap {
     pub(crate) const FAILURE: u8 = 4;
 }
 
-/// What a peer offered as proof: to be checked here against a readable password, or by a RADIUS server
-/// with the attributes that carry these fields.
+/// A peer's credentials, to be checked locally against a clear-text password or by a RADIUS server.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Credentials {
     /// Name and password in the clear.
     Pap {
         /// Peer-ID, as [`octets_text`] writes it.
         username: String,
-        /// Password, as it came.
+        /// Password, as received.
         password: SecretOctets,
     },
     /// The answer to a CHAP-MD5 challenge.
@@ -65,7 +64,7 @@ pub enum Credentials {
         id: u8,
         /// The challenge.
         challenge: [u8; MD5_OCTETS],
-        /// What the peer made of it.
+        /// The peer's response.
         response: MsChapResponse,
     },
 }
@@ -81,8 +80,8 @@ impl Credentials {
         }
     }
 
-    /// The answer for [`Event::Auth`](crate::Event::Auth) by the account's password, `None` when there
-    /// is no such account.
+    /// Checks the credentials against the account's password (`None` for an unknown account) and returns the outcome
+    /// for [`Event::Auth`](crate::Event::Auth).
     #[must_use]
     pub fn check(&self, password: Option<&str>) -> AuthOutcome {
         let message = match (self, password) {
@@ -100,7 +99,7 @@ impl Credentials {
         }
     }
 
-    /// MS-CHAPv2's proof to the peer, once it has proven itself.
+    /// Returns the MS-CHAPv2 authenticator response if the peer's response is valid.
     fn proof(&self, password: &str) -> Option<String> {
         match self {
             Self::Pap { .. } | Self::Chap { .. } => None,
@@ -112,9 +111,9 @@ impl Credentials {
         }
     }
 
-    /// Whether the peer knows `password`. The time taken tells no more than the lengths.
+    /// Whether the credentials match `password`. Timing reveals only the lengths.
     ///
-    /// An MS-CHAPv2 peer wants a proof in return: answer it by [`Self::check`].
+    /// An MS-CHAPv2 peer also expects an authenticator response, so use [`Self::check`] to answer it.
     #[must_use]
     pub fn verify(&self, password: &str) -> bool {
         match self {
@@ -141,19 +140,19 @@ pub(crate) fn chap_md5(id: u8, password: &str, challenge: &[u8]) -> [u8; MD5_OCT
     md5.finalize().into()
 }
 
-/// A text cut to what fits each message, at a character's border.
+/// Truncates a text to the maximum message length, at a character boundary.
 pub(crate) fn short_text(text: &str) -> &str {
     &text[..text.floor_char_boundary(MESSAGE_MAX_OCTETS)]
 }
 
-/// Octets with their length in one octet before them; the callers bound them.
+/// Appends octets with a one-octet length prefix. Callers limit the length.
 fn put_counted(out: &mut Vec<u8>, octets: &[u8]) {
     let octets = &octets[..octets.len().min(usize::from(u8::MAX))];
     out.push(u8::try_from(octets.len()).expect("octets were cut to 255"));
     out.extend_from_slice(octets);
 }
 
-/// Splits off octets that stand behind their length.
+/// Splits off a field with a one-octet length prefix.
 pub(crate) fn take_counted<'a>(
     data: &'a [u8],
     what: &'static str,
@@ -191,40 +190,40 @@ pub(crate) fn chap_value(code: u8, id: u8, value: &[u8], name: &str) -> Vec<u8> 
 enum Stage {
     /// LCP is not open.
     Idle,
-    /// The peer has not shown valid credentials yet.
+    /// The peer has not sent valid credentials yet.
     Waiting,
     Accepted,
     Rejected,
 }
 
-/// What an authenticator asks of the engine.
+/// An output of the authenticator.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Output {
     Send(Vec<u8>),
-    Ask(Credentials),
+    Check(Credentials),
     /// The peer never answered the challenges.
     GiveUp,
 }
 
-/// The server's side.
+/// The server side of authentication.
 #[derive(Clone, Debug)]
 pub(crate) struct Authenticator {
     stage: Stage,
     protocol: AuthProtocol,
-    /// Of the challenge (CHAP) or of the newest request (PAP).
+    /// Identifier of the challenge (CHAP) or of the newest request (PAP).
     id: u8,
-    /// A question is with the driver. At most one is, so that an answer needs no name.
-    asked: bool,
-    /// LCP went down since; the answer must not count for the next attempt.
-    asked_before_restart: bool,
-    /// Whom the open question is about.
+    /// Whether the driver is checking credentials. At most one check is pending, so results need no token.
+    check_pending: bool,
+    /// Whether LCP went down during the pending check, whose result must then be discarded.
+    check_is_stale: bool,
+    /// User name of the pending check.
     username: String,
     challenge: [u8; MD5_OCTETS],
     attempts_left: u8,
-    /// Wrong passwords that do not end the link.
+    /// Remaining retries after a wrong password.
     retries_left: u8,
     deadline: Option<Tick>,
-    /// Text of the outcome, repeated when the peer repeats itself.
+    /// Message of the outcome, resent if the peer retransmits.
     message: String,
 }
 
@@ -233,10 +232,10 @@ impl Authenticator {
         Self {
             stage: Stage::Idle,
             protocol: AuthProtocol::ChapMd5,
-            // `begin` counts up before the first challenge.
+            // `begin` increments it before the first challenge.
             id: seed.chap_id.wrapping_sub(1),
-            asked: false,
-            asked_before_restart: false,
+            check_pending: false,
+            check_is_stale: false,
             username: String::new(),
             challenge: seed.challenge,
             attempts_left: 0,
@@ -281,22 +280,22 @@ impl Authenticator {
         Some(Output::Send(chap_value(chap::CHALLENGE, self.id, &self.challenge, short_text(name))))
     }
 
-    /// LCP is not open any more.
+    /// Resets the state after LCP went down.
     pub(crate) fn reset(&mut self) {
-        self.asked_before_restart |= self.asked;
+        self.check_is_stale |= self.check_pending;
         self.stage = Stage::Idle;
         self.deadline = None;
         self.message.clear();
         self.next_challenge();
     }
 
-    /// RFC 1994 §2.3 wants another challenge each time. The next one follows from this one: it repeats
-    /// none, and who sees this one sits on the path of a link without integrity anyway.
+    /// Derives the next challenge, since RFC 1994 §2.3 requires a new one each time. It is predictable only to an
+    /// on-path attacker, and the link has no integrity protection anyway.
     fn next_challenge(&mut self) {
         self.challenge = Md5::digest(self.challenge).into();
     }
 
-    /// Repeats the challenge when its time has come. RFC 1994 §4.1: until a valid response.
+    /// Retransmits the challenge when due, until a valid response arrives. RFC 1994 §4.1.
     pub(crate) fn expire(&mut self, name: &str, now: Tick, p: &Policy<'_>) -> Option<Output> {
         if self.deadline.is_none_or(|at| now < at) {
             return None;
@@ -307,7 +306,7 @@ impl Authenticator {
     /// Consumes a packet of `protocol`, the number of PAP or CHAP.
     ///
     /// # Errors
-    /// Why the packet was dropped.
+    /// The reason the packet was dropped.
     pub(crate) fn receive(
         &mut self,
         protocol: u16,
@@ -330,15 +329,15 @@ impl Authenticator {
         let (password, _) = take_counted(rest, "PAP password")?;
         let username = name(username)?;
         match self.stage {
-            Stage::Idle | Stage::Waiting if self.asked => Err(WireError::Busy),
+            Stage::Idle | Stage::Waiting if self.check_pending => Err(WireError::Busy),
             Stage::Idle | Stage::Waiting => {
                 self.id = packet.id;
-                self.asked = true;
+                self.check_pending = true;
                 self.username.clone_from(&username);
                 let password = SecretOctets::new(password);
-                Ok(Output::Ask(Credentials::Pap { username, password }))
+                Ok(Output::Check(Credentials::Pap { username, password }))
             }
-            // RFC 1334 §2.2.1: a repeated request gets the same answer, under its own identifier.
+            // RFC 1334 §2.2.1: a retransmitted request gets the same outcome, with its own identifier.
             Stage::Accepted | Stage::Rejected => {
                 self.id = packet.id;
                 Ok(Output::Send(self.outcome()))
@@ -352,7 +351,7 @@ impl Authenticator {
         }
         let lost_failure = self.stage == Stage::Waiting && !self.message.is_empty();
         if lost_failure && packet.id == self.id.wrapping_sub(1) {
-            return Ok(Output::Send(self.retry_allowed()));
+            return Ok(Output::Send(self.retry_failure()));
         }
         if packet.id != self.id {
             let (code, id) = (packet.code, packet.id);
@@ -361,14 +360,14 @@ impl Authenticator {
         let (value, username) = take_counted(packet.data, "CHAP value")?;
         let credentials = self.credentials(value, name(username)?)?;
         match self.stage {
-            Stage::Idle | Stage::Waiting if self.asked => Err(WireError::Busy),
+            Stage::Idle | Stage::Waiting if self.check_pending => Err(WireError::Busy),
             Stage::Idle | Stage::Waiting => {
-                self.asked = true;
+                self.check_pending = true;
                 credentials.username().clone_into(&mut self.username);
                 self.deadline = None;
-                Ok(Output::Ask(credentials))
+                Ok(Output::Check(credentials))
             }
-            // RFC 1994 §4.2: a repeated response gets the same answer, whatever it says now.
+            // RFC 1994 §4.2: a repeated response gets the same outcome, whatever its contents.
             Stage::Accepted | Stage::Rejected => Ok(Output::Send(self.outcome())),
         }
     }
@@ -384,11 +383,11 @@ impl Authenticator {
         Ok(Credentials::Chap { username, id, challenge: challenge.to_vec(), response })
     }
 
-    /// Takes the driver's answer; returns the name and the frame for the peer, `None` when nobody
-    /// waits for it. After a refusal [`Self::may_retry`] tells whether the link goes on.
+    /// Applies the driver's result. Returns the user name and the frame for the peer; `None` if no current check is
+    /// pending. After a rejection, [`Self::may_retry`] shows whether the link stays up.
     pub(crate) fn decide(&mut self, accepted: bool, message: &str) -> Option<(String, Vec<u8>)> {
-        let is_current = self.asked && !self.asked_before_restart;
-        (self.asked, self.asked_before_restart) = (false, false);
+        let is_current = self.check_pending && !self.check_is_stale;
+        (self.check_pending, self.check_is_stale) = (false, false);
         let username = std::mem::take(&mut self.username);
         if !is_current {
             return None;
@@ -411,20 +410,20 @@ impl Authenticator {
         self.next_challenge();
         self.message = mschap::failure(message, true, &self.challenge);
         self.id = self.id.wrapping_add(1);
-        Some((username, self.retry_allowed()))
+        Some((username, self.retry_failure()))
     }
 
-    /// The Failure that lets the peer try again, under the identifier of what it refuses.
-    fn retry_allowed(&self) -> Vec<u8> {
+    /// Builds the Failure that allows a retry, with the identifier of the rejected response.
+    fn retry_failure(&self) -> Vec<u8> {
         frame(protocol::CHAP, chap::FAILURE, self.id.wrapping_sub(1), self.message.as_bytes())
     }
 
-    /// Whether the peer may still show valid credentials.
+    /// Whether the peer may still send valid credentials.
     pub(crate) fn may_retry(&self) -> bool {
         self.stage == Stage::Waiting
     }
 
-    /// The Ack or Success once more, `None` unless the peer is authenticated.
+    /// Returns the Ack or Success again; `None` unless the peer is authenticated.
     pub(crate) fn success(&self) -> Option<Vec<u8>> {
         (self.stage == Stage::Accepted).then(|| self.outcome())
     }
@@ -447,11 +446,11 @@ impl Authenticator {
     }
 }
 
-/// The Ack or Success for a peer that another node accepted. `None` for one of MS-CHAPv2: its Success
-/// carries a proof that only who checked the response can make.
+/// Returns the Ack or Success for a peer that another node authenticated. Returns `None` for MS-CHAPv2, whose Success
+/// needs an authenticator response that only the original check can produce.
 ///
 /// # Errors
-/// [`WireError::Unexpected`] when the packet does not ask for an outcome.
+/// [`WireError::Unexpected`] if the packet is not a PAP request or CHAP response.
 pub(crate) fn repeat_accepted(
     protocol: u16,
     packet: Packet<'_>,
@@ -467,7 +466,7 @@ pub(crate) fn repeat_accepted(
     }
 }
 
-/// The PPP protocol that carries it.
+/// Returns the PPP protocol number of an authentication protocol.
 pub(crate) fn number(protocol: AuthProtocol) -> u16 {
     match protocol {
         AuthProtocol::Pap => protocol::PAP,

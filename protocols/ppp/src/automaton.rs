@@ -1,4 +1,4 @@
-//! Runs the table of [`crate::fsm`] for one control protocol: timers, counters, packets, options.
+//! Option negotiation for one control protocol: drives the [`crate::fsm`] table with timers, counters and packets.
 
 use crate::WireError;
 use crate::config::Policy;
@@ -6,38 +6,38 @@ use crate::fsm::{Act, Event, State, transition};
 use crate::wire::{self, ConfigOption, ConfigOptions, Packet, code};
 use model::Tick;
 
-/// What to say to one option of the peer's Configure-Request.
+/// The verdict on one option of the peer's Configure-Request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Verdict {
-    /// Take it.
+    /// Accept the option.
     Ack,
-    /// Ask for this whole option instead; after Max-Failure of these it is rejected.
+    /// Suggest this encoded option instead. After Max-Failure Naks, the option is rejected.
     Nak(Vec<u8>),
-    /// As `Nak`, but without agreement there is no link: after Max-Failure the engine gives up.
-    Insist(Vec<u8>),
-    /// Never negotiable.
+    /// Like `Nak`, but for a mandatory option: after Max-Failure Naks, negotiation fails.
+    Require(Vec<u8>),
+    /// The option is not negotiable.
     Reject,
 }
 
-/// What to say to a Configure-Request.
+/// The reply to a Configure-Request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Reply {
-    /// All options are taken.
+    /// Configure-Ack.
     Ack,
-    /// These options should read so.
+    /// Configure-Nak with these options.
     Nak(Vec<u8>),
-    /// These options must go.
+    /// Configure-Reject with these options.
     Reject(Vec<u8>),
-    /// No agreement in sight.
+    /// Negotiation cannot converge.
     GiveUp,
 }
 
-/// What to do after the peer refused options of ours.
+/// The next step after the peer sent a Nak or Reject.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Next {
-    /// Ask again with what is left.
+    /// Send a new request with the updated options.
     Retry,
-    /// No agreement in sight.
+    /// Negotiation cannot converge.
     GiveUp,
 }
 
@@ -49,35 +49,42 @@ pub(crate) trait Negotiation {
     /// Whether `code` is one of the protocol's codes beyond Code-Reject.
     fn is_extended(code: u8) -> bool;
 
-    /// Appends the options that we ask for now.
-    fn wanted(&self, out: &mut Vec<u8>);
+    /// Appends the options for our next Configure-Request.
+    fn write_request(&self, out: &mut Vec<u8>);
 
-    /// Judges the peer's options; remembers them when the answer is an Ack.
-    fn judge(&mut self, options: &[u8], may_nak: bool, p: &Policy<'_>) -> Result<Reply, WireError>;
+    /// Evaluates the peer's options, and stores them if the reply is an Ack.
+    fn evaluate(
+        &mut self,
+        options: &[u8],
+        may_nak: bool,
+        p: &Policy<'_>,
+    ) -> Result<Reply, WireError>;
 
-    /// The peer wants one of our options to read differently.
-    fn naked(&mut self, option: ConfigOption<'_>, p: &Policy<'_>) -> Next;
+    /// Handles a Nak of one of our options.
+    fn on_nak(&mut self, option: ConfigOption<'_>, p: &Policy<'_>) -> Next;
 
-    /// The peer does not want one of our options.
-    fn rejected(&mut self, kind: u8) -> Next;
+    /// Handles a Reject of one of our options.
+    fn on_reject(&mut self, kind: u8) -> Next;
 }
 
-/// Collects the verdicts on all options of a request.
+/// Combines the verdicts on all options of a request into a reply.
 ///
-/// Rejects leave before Naks: RFC 1661 §5.4. Each verdict is at most as long as its option (six
-/// octets with a Nak of a six-octet option), so the reply never outgrows the request.
-pub(crate) fn judge_each<'a>(
+/// Rejects take precedence over Naks (RFC 1661 §5.4). A verdict is at most as long as its option (six octets for a Nak
+/// of a six-octet option), so the reply never exceeds the request.
+pub(crate) fn evaluate_each<'a>(
     options: &'a [u8],
     may_nak: bool,
-    mut judge: impl FnMut(ConfigOption<'a>) -> Verdict,
+    mut evaluate: impl FnMut(ConfigOption<'a>) -> Verdict,
 ) -> Result<Reply, WireError> {
     let (mut naks, mut rejects, mut give_up) = (Vec::new(), Vec::new(), false);
     for option in ConfigOptions::new(options) {
         let option = option?;
-        match judge(option) {
+        match evaluate(option) {
             Verdict::Ack => {}
-            Verdict::Nak(better) | Verdict::Insist(better) if may_nak => naks.extend(better),
-            Verdict::Insist(_) => give_up = true,
+            Verdict::Nak(suggestion) | Verdict::Require(suggestion) if may_nak => {
+                naks.extend(suggestion)
+            }
+            Verdict::Require(_) => give_up = true,
             Verdict::Nak(_) | Verdict::Reject => rejects.extend_from_slice(option.whole),
         }
     }
@@ -92,7 +99,7 @@ pub(crate) fn judge_each<'a>(
     })
 }
 
-/// What an automaton asks of the engine around it.
+/// An output of the automaton for the enclosing engine.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Output {
     /// A frame for the peer.
@@ -118,21 +125,20 @@ pub(crate) struct Automaton<N> {
     attempts_left: u8,
     /// Configure-Naks sent without an Ack since: bounded by Max-Failure.
     naks_sent: u8,
-    /// Naks of our options heard without an Ack since: bounded by Max-Failure, because each is answered at once.
-    /// Rejects end by themselves: what was rejected is not asked for again.
-    naks_heard: u8,
+    /// Configure-Naks received without an Ack since. Bounded by Max-Failure, because each is answered immediately.
+    /// Rejects need no bound, since a rejected option is not requested again.
+    naks_received: u8,
     /// Identifier of the newest Configure-Request.
     request_id: u8,
-    /// Whether that request has no reply yet. A second reply is a copy and must not take an
-    /// opened layer down.
+    /// Whether that request is still unanswered. A second reply is a duplicate and must not take an opened layer down.
     awaits_reply: bool,
     last_id: u8,
     deadline: Option<Tick>,
     /// Data of our Terminate-Requests.
-    farewell: Box<str>,
+    terminate_message: Box<str>,
 }
 
-/// What the actions of one event need.
+/// The context that the actions of one event need.
 struct Input<'a> {
     packet: Option<Packet<'a>>,
     reply: Option<(u8, Vec<u8>)>,
@@ -146,16 +152,16 @@ impl<N: Negotiation> Automaton<N> {
             state: State::Initial,
             attempts_left: 0,
             naks_sent: 0,
-            naks_heard: 0,
+            naks_received: 0,
             request_id: 0,
             awaits_reply: false,
             last_id: 0,
             deadline: None,
-            farewell: Box::default(),
+            terminate_message: Box::default(),
         }
     }
 
-    /// An automaton that is open already; its next identifier follows `last_id`.
+    /// Creates an automaton in the Opened state. Its next identifier follows `last_id`.
     pub(crate) fn opened(options: N, last_id: u8, p: &Policy<'_>) -> Self {
         let attempts_left = p.max_configure;
         Self { state: State::Opened, last_id, attempts_left, ..Self::new(options) }
@@ -176,7 +182,7 @@ impl<N: Negotiation> Automaton<N> {
 
     pub(crate) fn lower_up(&mut self, now: Tick, p: &Policy<'_>, out: &mut Vec<Output>) {
         self.naks_sent = 0;
-        self.naks_heard = 0;
+        self.naks_received = 0;
         self.awaits_reply = false;
         self.run(Event::Up, &Input { packet: None, reply: None, now }, p, out);
     }
@@ -189,32 +195,32 @@ impl<N: Negotiation> Automaton<N> {
         self.run(Event::Open, &Input { packet: None, reply: None, now }, p, out);
     }
 
-    /// `farewell` is cut by the caller.
+    /// Closes the layer. The caller truncates `terminate_message`.
     pub(crate) fn close(
         &mut self,
-        farewell: &str,
+        terminate_message: &str,
         now: Tick,
         p: &Policy<'_>,
         out: &mut Vec<Output>,
     ) {
-        self.farewell = farewell.into();
+        self.terminate_message = terminate_message.into();
         self.run(Event::Close, &Input { packet: None, reply: None, now }, p, out);
     }
 
-    /// Closes the layer unless it is over already.
+    /// Closes the layer unless it is already down or closing.
     pub(crate) fn abandon(
         &mut self,
-        farewell: &str,
+        terminate_message: &str,
         now: Tick,
         p: &Policy<'_>,
         out: &mut Vec<Output>,
     ) {
         if self.state.is_alive() {
-            self.close(farewell, now, p, out);
+            self.close(terminate_message, now, p, out);
         }
     }
 
-    /// Acts when the Restart timer has run out; harmless before.
+    /// Handles expiry of the Restart timer. Early calls are harmless.
     pub(crate) fn expire(&mut self, now: Tick, p: &Policy<'_>, out: &mut Vec<Output>) {
         if self.deadline.is_none_or(|at| now < at) {
             return;
@@ -226,7 +232,7 @@ impl<N: Negotiation> Automaton<N> {
     /// Consumes a packet of this protocol.
     ///
     /// # Errors
-    /// Why the packet was dropped.
+    /// The reason the packet was dropped.
     pub(crate) fn receive(
         &mut self,
         packet: Packet<'_>,
@@ -239,7 +245,7 @@ impl<N: Negotiation> Automaton<N> {
         }
         let mut input = Input { packet: Some(packet), reply: None, now };
         let event = match packet.code {
-            code::CONFIGURE_REQUEST => match self.judge(packet, p)? {
+            code::CONFIGURE_REQUEST => match self.evaluate(packet, p)? {
                 Reply::Ack => {
                     input.reply = Some((code::CONFIGURE_ACK, packet.data.to_vec()));
                     Event::RequestGood
@@ -286,12 +292,12 @@ impl<N: Negotiation> Automaton<N> {
         Ok(())
     }
 
-    fn judge(&mut self, packet: Packet<'_>, p: &Policy<'_>) -> Result<Reply, WireError> {
+    fn evaluate(&mut self, packet: Packet<'_>, p: &Policy<'_>) -> Result<Reply, WireError> {
         if matches!(self.state, State::Closed | State::Closing | State::Stopping) {
             // The table treats good and bad requests alike here; the options must not change.
             return Ok(Reply::Ack);
         }
-        let reply = self.options.judge(packet.data, self.naks_sent < p.max_failure, p)?;
+        let reply = self.options.evaluate(packet.data, self.naks_sent < p.max_failure, p)?;
         match reply {
             Reply::Ack => self.naks_sent = 0,
             Reply::Nak(_) => self.naks_sent += 1,
@@ -311,13 +317,13 @@ impl<N: Negotiation> Automaton<N> {
     /// RFC 1661 §5.2: the options must be exactly those of the request.
     fn acked(&mut self, packet: Packet<'_>) -> Result<(), WireError> {
         self.is_current(packet)?;
-        let mut asked = Vec::new();
-        self.options.wanted(&mut asked);
-        if asked != packet.data {
+        let mut requested = Vec::new();
+        self.options.write_request(&mut requested);
+        if requested != packet.data {
             return Err(WireError::ForeignOptions { protocol: N::PROTOCOL, code: packet.code });
         }
         self.awaits_reply = false;
-        self.naks_heard = 0;
+        self.naks_received = 0;
         Ok(())
     }
 
@@ -326,23 +332,23 @@ impl<N: Negotiation> Automaton<N> {
         self.is_current(packet)?;
         let refused = ConfigOptions::new(packet.data).collect::<Result<Vec<_>, _>>()?;
         let is_nak = packet.code == code::CONFIGURE_NAK;
-        let mut asked = Vec::new();
-        self.options.wanted(&mut asked);
-        let was_asked =
-            |o: &ConfigOption<'_>| ConfigOptions::new(&asked).any(|a| a.as_ref() == Ok(o));
-        if refused.is_empty() || !is_nak && !refused.iter().all(was_asked) {
+        let mut requested = Vec::new();
+        self.options.write_request(&mut requested);
+        let was_requested =
+            |o: &ConfigOption<'_>| ConfigOptions::new(&requested).any(|a| a.as_ref() == Ok(o));
+        if refused.is_empty() || !is_nak && !refused.iter().all(was_requested) {
             return Err(WireError::ForeignOptions { protocol: N::PROTOCOL, code: packet.code });
         }
         self.awaits_reply = false;
-        self.naks_heard = self.naks_heard.saturating_add(is_nak.into());
-        if self.naks_heard > p.max_failure {
+        self.naks_received = self.naks_received.saturating_add(is_nak.into());
+        if self.naks_received > p.max_failure {
             return Ok(Next::GiveUp);
         }
         for option in refused {
             let next = if is_nak {
-                self.options.naked(option, p)
+                self.options.on_nak(option, p)
             } else {
-                self.options.rejected(option.kind)
+                self.options.on_reject(option.kind)
             };
             match next {
                 Next::Retry => {}
@@ -364,7 +370,7 @@ impl<N: Negotiation> Automaton<N> {
     }
 
     fn act(&mut self, act: Act, input: &Input<'_>, p: &Policy<'_>, out: &mut Vec<Output>) {
-        let heard_id = input.packet.map_or(0, |packet| packet.id);
+        let received_id = input.packet.map_or(0, |packet| packet.id);
         let send = |code, id, data: &[u8]| Output::Send(wire::frame(N::PROTOCOL, code, id, data));
         match act {
             Act::LayerUp => out.push(Output::Up),
@@ -378,29 +384,29 @@ impl<N: Negotiation> Automaton<N> {
             }
             Act::SendRequest => {
                 let repeats = self.awaits_reply;
-                // RFC 1661 §5.1: a repeated request may keep its identifier, so that a late reply
-                // to the first copy still counts.
+                // RFC 1661 §5.1: a retransmission may keep its identifier, so a late reply to the first one still
+                // counts.
                 if !repeats {
                     self.request_id = self.next_id();
                     self.awaits_reply = true;
                 }
-                let mut asked = Vec::new();
-                self.options.wanted(&mut asked);
-                out.push(send(code::CONFIGURE_REQUEST, self.request_id, &asked));
+                let mut requested = Vec::new();
+                self.options.write_request(&mut requested);
+                out.push(send(code::CONFIGURE_REQUEST, self.request_id, &requested));
                 self.spend_attempt(input.now, p);
             }
             Act::SendAck | Act::SendNak => {
                 if let Some((code, options)) = &input.reply {
-                    out.push(send(*code, heard_id, options));
+                    out.push(send(*code, received_id, options));
                 }
             }
             Act::SendTerminate => {
                 self.awaits_reply = false;
                 let id = self.next_id();
-                out.push(send(code::TERMINATE_REQUEST, id, self.farewell.as_bytes()));
+                out.push(send(code::TERMINATE_REQUEST, id, self.terminate_message.as_bytes()));
                 self.spend_attempt(input.now, p);
             }
-            Act::SendTerminateAck => out.push(send(code::TERMINATE_ACK, heard_id, &[])),
+            Act::SendTerminateAck => out.push(send(code::TERMINATE_ACK, received_id, &[])),
             Act::SendCodeReject => {
                 if let Some(packet) = input.packet {
                     let id = self.next_id();
@@ -411,7 +417,7 @@ impl<N: Negotiation> Automaton<N> {
         }
     }
 
-    /// The Restart counter's first value: Max-Terminate on the way out, else Max-Configure.
+    /// Returns the initial Restart counter: Max-Terminate while closing, otherwise Max-Configure.
     fn attempts(&self, p: &Policy<'_>) -> u8 {
         match self.state {
             State::Closing | State::Stopping => p.max_terminate,

@@ -1,9 +1,9 @@
-//! The subscriber's end of one session: what simulated subscribers and tests dial in with.
+//! PPP client for one session, used by simulated subscribers and tests.
 
 use crate::auth::short_text;
 use crate::automaton::{Automaton, Output};
 use crate::config::{AuthProtocol, Policy};
-use crate::echo::{Beat, Keepalive};
+use crate::echo::{Keepalive, KeepaliveAction};
 use crate::error::{Dropped, WireError};
 use crate::fsm::State;
 use crate::ipcp::ClientOptions;
@@ -29,16 +29,16 @@ enum Phase {
     Done,
 }
 
-/// A PAP request or CHAP response that waits for its outcome and is repeated until then.
+/// A PAP request or CHAP response that is retransmitted until its outcome arrives.
 ///
-/// RFC 1994 leaves the repeating to us: the server answers a repeated response, but nobody would
-/// repeat a lost Success.
+/// RFC 1994 leaves retransmission to the peer: the server answers a repeated response, but does not retransmit a lost
+/// Success by itself.
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct Attempt {
-    /// `None` for PAP, whose frame has the password in it and is built when needed.
+    /// `None` for PAP, whose frame contains the password and is built on demand.
     chap_response: Option<Vec<u8>>,
     id: u8,
-    /// The proof that an MS-CHAPv2 server owes us.
+    /// The authenticator response expected from an MS-CHAPv2 server.
     proof: Option<String>,
     attempts_left: u8,
     deadline: Tick,
@@ -50,26 +50,26 @@ pub struct Client {
     phase: Phase,
     lcp: Automaton<LcpOptions>,
     ipcp: Automaton<ClientOptions>,
-    /// `None` where no IPv6 is asked for.
+    /// `None` if IPv6 is not requested.
     ipv6cp: Option<Box<Automaton<ipv6cp::Options>>>,
     attempt: Option<Attempt>,
     keepalive: Option<Keepalive>,
     establish_by: Option<Tick>,
-    /// The newest `Up`.
+    /// The last `Up` action.
     announced: Option<Action>,
-    /// What `Networks` said last.
+    /// The state in the last `Networks` action.
     open: OpenNetworks,
     dropped: Dropped,
 }
 
-/// Tells our sequence of magic numbers from a server's.
+/// Makes our sequence of magic numbers differ from a server's.
 const MAGIC_SALT: u32 = 0xc11e_4700;
 
 impl Client {
     /// An engine that waits for `Start`.
     #[must_use]
     pub fn new(magic: u32) -> Self {
-        // `start` replaces the placeholder of the configuration.
+        // `start` replaces these placeholders with the configured values.
         let lcp = LcpOptions::new(Auth::Agreed(None), MRU_DEFAULT_OCTETS, magic, MAGIC_SALT);
         Self {
             phase: Phase::Idle,
@@ -93,7 +93,7 @@ impl Client {
             Event::Start => self.start(&mut run),
             Event::Frame(frame) => {
                 if let Err(error) = self.frame(frame, &mut run) {
-                    self.dropped.note(error);
+                    self.dropped.record(error);
                 }
             }
             Event::Deadline => self.expire(&mut run),
@@ -102,7 +102,7 @@ impl Client {
         run.actions
     }
 
-    /// When `Event::Deadline` is wanted; earlier or repeated ones are harmless.
+    /// Returns when `Event::Deadline` is due. Early or repeated events are harmless.
     #[must_use]
     pub fn deadline(&self) -> Option<Tick> {
         if self.phase == Phase::Done {
@@ -127,7 +127,7 @@ impl Client {
         (self.announced.is_some() || self.open.ipv6.is_some()) && !self.is_ending()
     }
 
-    /// Frames that were dropped so far, and why the last one was.
+    /// Returns the number of dropped frames and the last reason.
     #[must_use]
     pub fn dropped(&self) -> Dropped {
         self.dropped
@@ -236,9 +236,9 @@ impl Client {
                 let id = self.lcp.next_id();
                 self.begin_attempt(id, None, None, run);
             }
-            // The server speaks first, or demands nothing.
+            // With CHAP, wait for the server's challenge.
             Auth::Agreed(Some(AuthProtocol::ChapMd5 | AuthProtocol::MsChapV2)) => {}
-            Auth::Agreed(None) | Auth::Demanded(_) => self.start_networks(run),
+            Auth::Agreed(None) | Auth::Required(_) => self.start_networks(run),
         }
     }
 
@@ -277,18 +277,18 @@ impl Client {
                     self.ncp_rejected(protocol, run);
                 }
                 Ok(_) => {}
-                Err(error) => self.dropped.note(error),
+                Err(error) => self.dropped.record(error),
             },
-            code::ECHO_REQUEST | code::ECHO_REPLY => match self.lcp.options.echoed(packet) {
+            code::ECHO_REQUEST | code::ECHO_REPLY => match self.lcp.options.on_echo(packet) {
                 Ok(Some(reply)) => run.send(reply),
                 Ok(None) => {
                     if let Some(keepalive) = &mut self.keepalive {
                         keepalive.answered();
                     }
                 }
-                Err(error) => self.dropped.note(error),
+                Err(error) => self.dropped.record(error),
             },
-            // Discard-Request, Identification and Time-Remaining want nothing.
+            // Discard-Request, Identification and Time-Remaining need no reply.
             _ => {}
         }
     }
@@ -324,9 +324,9 @@ impl Client {
             return;
         }
         match keepalive.expire(run.now, run.cfg.echo_interval, run.cfg.echo_unanswered_max) {
-            Beat::Quiet => {}
-            Beat::Probe(id) => run.send(self.lcp.options.probe(id)),
-            Beat::Dead => self.finish(Cause::LostCarrier, run),
+            KeepaliveAction::Wait => {}
+            KeepaliveAction::Probe(id) => run.send(self.lcp.options.probe(id)),
+            KeepaliveAction::Dead => self.finish(Cause::LostCarrier, run),
         }
     }
 
@@ -355,7 +355,7 @@ impl Client {
     }
 }
 
-/// What one step works with.
+/// The context of one step.
 struct Run<'a> {
     now: Tick,
     cfg: &'a ClientConfig,

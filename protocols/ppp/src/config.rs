@@ -1,40 +1,40 @@
 use std::time::Duration;
 
-/// How a peer proves who it is.
+/// A PPP authentication protocol.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum AuthProtocol {
     /// Password Authentication Protocol, RFC 1334 §2.
     Pap,
     /// Challenge Handshake Authentication Protocol with MD5, RFC 1994.
     ChapMd5,
-    /// Microsoft's CHAP, version 2, RFC 2759: also shows the peer that we know its password.
+    /// Microsoft CHAP version 2, RFC 2759, with mutual authentication.
     MsChapV2,
 }
 
 /// Settings of [`crate::Server`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ServerConfig {
-    /// The MRU to ask for, and the most to send, in octets. RFC 2516 §7 allows 1492.
+    /// The MRU to request, and the upper limit of the MTU, in octets. RFC 2516 §7 allows 1492.
     pub mru_octets: u16,
-    /// Protocols to demand, best first. Empty refuses every peer.
+    /// Authentication protocols to require, in order of preference. If empty, every peer is refused.
     pub auth: Vec<AuthProtocol>,
-    /// How often a peer may try another password on the same link; MS-CHAPv2 alone knows a way to.
+    /// Password retries on the same link. Only MS-CHAPv2 supports them.
     pub auth_retries: u8,
-    /// Whether a session may be granted IPv6. If not, IPv6CP is rejected before the grant already.
+    /// Whether a session may be granted IPv6. If not, IPv6CP is rejected even before the grant.
     pub ipv6: bool,
     /// Name in CHAP challenges: the AC-Name.
     pub name: String,
     /// Time between LCP echoes; zero sends none.
     pub echo_interval: Duration,
-    /// Echoes in a row that may stay unanswered; the session ends one interval after the last.
+    /// Number of consecutive echoes that may go unanswered. The session ends one interval after the last.
     pub echo_unanswered_max: u8,
     /// RFC 1661 §4.6 Restart timer, also between CHAP challenges.
     pub restart: Duration,
-    /// RFC 1661 §4.6 Max-Configure, also the most CHAP challenges.
+    /// RFC 1661 §4.6 Max-Configure; also limits CHAP challenges.
     pub max_configure: u8,
     /// RFC 1661 §4.6 Max-Terminate.
     pub max_terminate: u8,
-    /// RFC 1661 §4.6 Max-Failure, also the most refusals of our own options that are borne.
+    /// RFC 1661 §4.6 Max-Failure; also limits received Naks of our own options.
     pub max_failure: u8,
     /// Time from the start until IPCP or IPv6CP must be open.
     pub auth_timeout: Duration,
@@ -92,8 +92,8 @@ pub(crate) struct Policy<'a> {
     pub(crate) max_terminate: u8,
     pub(crate) max_failure: u8,
     pub(crate) mru_octets: u16,
-    /// Server: what to demand, best first. Client: what to agree to.
+    /// Server: protocols to require, in order of preference. Client: protocols to accept.
     pub(crate) auth: &'a [AuthProtocol],
-    /// Server: passwords that may be wrong before the link ends, beyond the first.
+    /// Server: password retries before the link is closed.
     pub(crate) auth_retries: u8,
 }

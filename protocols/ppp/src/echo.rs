@@ -1,21 +1,23 @@
+//! LCP echo keepalive and round-trip measurement. RFC 1661 §5.8.
+
 use model::Tick;
 use std::time::Duration;
 
-/// How often a peer is probed that needs no probe: the time of its answer shows how its line is.
-const MEASURE_EVERY: Duration = Duration::from_secs(120);
+/// Echo interval for a peer that is sending traffic. These echoes only measure the line's round-trip time.
+const MEASUREMENT_INTERVAL: Duration = Duration::from_secs(120);
 
-/// What has become of an Echo-Request.
+/// The result of an Echo-Request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Echoed {
-    /// How long its reply took; `None` when there was none by the time of the next one.
+pub struct EchoResult {
+    /// Round-trip time; `None` if no reply arrived before the next echo was due.
     pub answered_ms: Option<u32>,
 }
 
-/// What a keepalive wants done.
+/// The keepalive action that is due.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Beat {
+pub(crate) enum KeepaliveAction {
     /// Nothing is due.
-    Quiet,
+    Wait,
     /// Send an Echo-Request with this identifier.
     Probe(u8),
     /// The peer has left too many probes unanswered.
@@ -28,32 +30,31 @@ pub(crate) struct Keepalive {
     next_at: Tick,
     unanswered: u8,
     id: u8,
-    /// When the last probe left.
+    /// Send time of the last probe.
     probed_at: Tick,
-    /// Whether its reply is still missing.
-    is_open: bool,
-    ended: Option<Echoed>,
+    /// Whether the last probe is still unanswered.
+    awaits_reply: bool,
+    result: Option<EchoResult>,
 }
 
 impl Keepalive {
-    /// The first probe leaves at `first_at`.
+    /// Creates a keepalive that sends its first probe at `first_at`.
     pub(crate) fn new(first_at: Tick, id: u8) -> Self {
         Self {
             next_at: first_at,
             unanswered: 0,
             id,
             probed_at: first_at,
-            is_open: false,
-            ended: None,
+            awaits_reply: false,
+            result: None,
         }
     }
 
-    /// A part of `interval` that differs between sessions.
+    /// Returns a fraction of `interval` that differs between sessions.
     ///
-    /// A node that takes over resumes all sessions in one instant; without this all their echoes
-    /// would leave together for ever.
+    /// A takeover resumes all sessions at once. Without this offset, their echoes would stay synchronised.
     pub(crate) fn jitter(magic: u32, interval: Duration) -> Duration {
-        // Fibonacci hashing spreads magic numbers that were counted up instead of drawn.
+        // Fibonacci hashing also spreads sequential magic numbers.
         let spread = magic.wrapping_mul(0x9e37_79b1) >> 16;
         interval.saturating_mul(spread) / (1 << 16)
     }
@@ -66,7 +67,7 @@ impl Keepalive {
         self.unanswered = 0;
     }
 
-    /// The same, and the time of the last probe is taken if the reply has its identifier.
+    /// Like [`Self::answered`], and records the round-trip time if `id` matches the last probe.
     pub(crate) fn replied(&mut self, id: u8, now: Tick) {
         self.answered();
         if id == self.id {
@@ -76,37 +77,42 @@ impl Keepalive {
     }
 
     fn end(&mut self, answered_ms: Option<u32>) {
-        if std::mem::take(&mut self.is_open) {
-            self.ended = Some(Echoed { answered_ms });
+        if std::mem::take(&mut self.awaits_reply) {
+            self.result = Some(EchoResult { answered_ms });
         }
     }
 
-    /// What has become of the last probe; once.
-    pub(crate) fn take_ended(&mut self) -> Option<Echoed> {
-        self.ended.take()
+    /// Takes the result of the last probe, once.
+    pub(crate) fn take_result(&mut self) -> Option<EchoResult> {
+        self.result.take()
     }
 
-    /// The peer has sent datagrams: it needs no probe for another interval. One that is only to measure stays due.
-    pub(crate) fn heard(&mut self, now: Tick, interval: Duration) {
+    /// Records data traffic from the peer and postpones the next probe by one interval, unless a measurement is due.
+    pub(crate) fn on_traffic(&mut self, now: Tick, interval: Duration) {
         self.unanswered = 0;
-        if now.since(self.probed_at) < MEASURE_EVERY {
+        if now.since(self.probed_at) < MEASUREMENT_INTERVAL {
             self.next_at = now + interval;
         }
     }
 
-    pub(crate) fn expire(&mut self, now: Tick, interval: Duration, unanswered_max: u8) -> Beat {
+    pub(crate) fn expire(
+        &mut self,
+        now: Tick,
+        interval: Duration,
+        unanswered_max: u8,
+    ) -> KeepaliveAction {
         if now < self.next_at {
-            return Beat::Quiet;
+            return KeepaliveAction::Wait;
         }
         self.end(None);
         if self.unanswered >= unanswered_max {
-            return Beat::Dead;
+            return KeepaliveAction::Dead;
         }
         self.unanswered += 1;
         self.id = self.id.wrapping_add(1);
-        (self.probed_at, self.is_open) = (now, true);
+        (self.probed_at, self.awaits_reply) = (now, true);
         self.next_at = now + interval;
-        Beat::Probe(self.id)
+        KeepaliveAction::Probe(self.id)
     }
 }
 
@@ -120,15 +126,15 @@ mod tests {
     fn a_silent_peer_is_dead_one_interval_after_the_last_probe() {
         let mut echo = Keepalive::new(Tick::from_ms(10_000), 0);
         for (at_ms, reply, want) in [
-            (9_999, false, Beat::Quiet),
-            (10_000, false, Beat::Probe(1)),
-            (10_000, false, Beat::Quiet),
-            (20_000, false, Beat::Probe(2)),
-            (20_020, true, Beat::Quiet),
-            (30_000, false, Beat::Probe(3)),
-            (40_000, false, Beat::Probe(4)),
-            (49_999, false, Beat::Quiet),
-            (50_000, false, Beat::Dead),
+            (9_999, false, KeepaliveAction::Wait),
+            (10_000, false, KeepaliveAction::Probe(1)),
+            (10_000, false, KeepaliveAction::Wait),
+            (20_000, false, KeepaliveAction::Probe(2)),
+            (20_020, true, KeepaliveAction::Wait),
+            (30_000, false, KeepaliveAction::Probe(3)),
+            (40_000, false, KeepaliveAction::Probe(4)),
+            (49_999, false, KeepaliveAction::Wait),
+            (50_000, false, KeepaliveAction::Dead),
         ] {
             if reply {
                 echo.answered();
@@ -148,29 +154,29 @@ mod tests {
     }
 
     #[test]
-    fn each_probe_ends_once_with_its_time_or_as_lost() {
+    fn each_probe_yields_one_result() {
         let (at, mut echo) = (Tick::from_ms, Keepalive::new(Tick::from_ms(10_000), 0));
-        assert_eq!(echo.expire(at(10_000), INTERVAL, 3), Beat::Probe(1));
-        assert_eq!(echo.take_ended(), None);
-        assert_eq!(echo.expire(at(20_000), INTERVAL, 3), Beat::Probe(2));
-        assert_eq!(echo.take_ended(), Some(Echoed { answered_ms: None }));
+        assert_eq!(echo.expire(at(10_000), INTERVAL, 3), KeepaliveAction::Probe(1));
+        assert_eq!(echo.take_result(), None);
+        assert_eq!(echo.expire(at(20_000), INTERVAL, 3), KeepaliveAction::Probe(2));
+        assert_eq!(echo.take_result(), Some(EchoResult { answered_ms: None }));
         echo.replied(1, at(20_005));
-        assert_eq!(echo.take_ended(), None, "a late reply is not this probe's");
+        assert_eq!(echo.take_result(), None, "a late reply is not this probe's");
         echo.replied(2, at(20_012));
         echo.replied(2, at(20_500));
-        assert_eq!(echo.take_ended(), Some(Echoed { answered_ms: Some(12) }));
-        assert_eq!(echo.take_ended(), None);
+        assert_eq!(echo.take_result(), Some(EchoResult { answered_ms: Some(12) }));
+        assert_eq!(echo.take_result(), None);
     }
 
     #[test]
-    fn a_busy_peer_is_probed_every_two_minutes_and_never_given_up() {
+    fn busy_peer_is_probed_every_two_minutes_and_never_times_out() {
         let mut echo = Keepalive::new(Tick::from_ms(0), 0);
         let mut is_probed = |s: &u64| {
             let now = Tick::from_ms(s * 1000);
-            echo.heard(now, INTERVAL);
-            let beat = echo.expire(now, INTERVAL, 1);
-            assert_ne!(beat, Beat::Dead, "at {s} s");
-            beat != Beat::Quiet
+            echo.on_traffic(now, INTERVAL);
+            let action = echo.expire(now, INTERVAL, 1);
+            assert_ne!(action, KeepaliveAction::Dead, "at {s} s");
+            action != KeepaliveAction::Wait
         };
         let probed: Vec<u64> = (0..400).step_by(10).filter(&mut is_probed).collect();
         assert_eq!(probed, [120, 240, 360]);

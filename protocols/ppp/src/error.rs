@@ -1,32 +1,32 @@
-/// Why a received frame was dropped.
+/// The reason a received frame was dropped.
 ///
-/// Nothing here is answered; what the protocol has an answer for is an action.
+/// Dropped frames get no reply. Errors that the protocol replies to are actions instead.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum WireError {
-    /// Too short for the field that should be there.
+    /// The input is too short for a required field.
     #[error("{what} has {have} octets, needs {need}")]
     Truncated {
         /// The field or packet.
         what: &'static str,
-        /// Octets there are.
+        /// Octets present.
         have: usize,
         /// Octets needed.
         need: usize,
     },
     /// Longer than any control frame.
-    #[error("frame has {have} octets, at most {max} are read")]
+    #[error("frame has {have} octets, at most {max} are allowed")]
     Oversize {
-        /// Octets there are.
+        /// Octets present.
         have: usize,
-        /// The bound.
+        /// Maximum length.
         max: usize,
     },
-    /// The Length field is below the header or beyond the frame. RFC 1661 §5.
+    /// The Length field is smaller than the header or larger than the frame. RFC 1661 §5.
     #[error("Length field is {length}, the packet has {have} octets")]
     Length {
         /// The field's value.
         length: u16,
-        /// Octets there are.
+        /// Octets present.
         have: usize,
     },
     /// An option's length is below 2 or beyond the packet. RFC 1661 §6.
@@ -39,7 +39,7 @@ pub enum WireError {
         /// Octets left in the packet.
         have: usize,
     },
-    /// An answer to no request of ours, or to an older one.
+    /// A reply that does not match our current request.
     #[error("protocol {protocol:#06x} code {code} identifier {id} answers no open request")]
     Stale {
         /// PPP protocol.
@@ -57,13 +57,13 @@ pub enum WireError {
         /// Packet code.
         code: u8,
     },
-    /// The protocol is not spoken in this phase. RFC 1661 §3.
-    #[error("protocol {protocol:#06x} is not spoken in this phase")]
+    /// The protocol is not allowed in this phase. RFC 1661 §3.
+    #[error("protocol {protocol:#06x} is not allowed in this phase")]
     OutOfPhase {
         /// PPP protocol.
         protocol: u16,
     },
-    /// An authentication packet that the engine does not take now.
+    /// An unexpected authentication packet.
     #[error("protocol {protocol:#06x} code {code} is not expected now")]
     Unexpected {
         /// PPP protocol.
@@ -71,19 +71,19 @@ pub enum WireError {
         /// Packet code.
         code: u8,
     },
-    /// Credentials came while others are still being checked.
+    /// Credentials arrived while an earlier check is pending.
     #[error("credentials are being checked already")]
     Busy,
-    /// The name is longer than any account's.
-    #[error("name has {have} octets, at most {max} are taken")]
+    /// The user name is too long.
+    #[error("name has {have} octets, at most {max} are allowed")]
     NameTooLong {
         /// Octets of the name.
         have: usize,
-        /// The bound.
+        /// Maximum length.
         max: usize,
     },
     /// A CHAP response that is not 16 (MD5, RFC 1994 §4.1) or 49 octets long (MS-CHAPv2, RFC 2759 §4).
-    #[error("CHAP value has {have} octets, which the agreed algorithm does not make")]
+    #[error("CHAP value has {have} octets, which is invalid for the negotiated algorithm")]
     ChapValue {
         /// The Value-Size field.
         have: usize,
@@ -121,19 +121,19 @@ impl WireError {
     }
 }
 
-/// Frames that an engine dropped.
+/// Drop statistics of an engine.
 ///
-/// One event drops one frame at most, so a driver that looks after each step misses none.
+/// An event drops at most one frame, so a driver that checks after each step sees every drop.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Dropped {
-    /// How many, wrapping.
+    /// Number of dropped frames, wrapping.
     pub count: u32,
-    /// Why the newest one was dropped.
+    /// The reason for the last drop.
     pub last: Option<WireError>,
 }
 
 impl Dropped {
-    pub(crate) fn note(&mut self, error: WireError) {
+    pub(crate) fn record(&mut self, error: WireError) {
         self.count = self.count.wrapping_add(1);
         self.last = Some(error);
     }

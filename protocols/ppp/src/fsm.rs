@@ -1,7 +1,7 @@
-//! The option negotiation automaton as a pure table. RFC 1661 §4.1.
+//! The option negotiation automaton as a pure transition table. RFC 1661 §4.1.
 //!
-//! The names of the RFC's abbreviations stand at the variants. The passive and the restart option
-//! (footnotes p and r) are not used: an engine that stopped is thrown away.
+//! Each variant documents its abbreviation in the RFC. The passive and restart options (footnotes p and r) are not
+//! implemented, since a stopped engine is discarded.
 
 /// RFC 1661 §4.2.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -27,7 +27,7 @@ impl State {
         }
     }
 
-    /// Whether the layer is open or on its way there.
+    /// Whether the layer is open or negotiating.
     pub(crate) const fn is_alive(self) -> bool {
         match self {
             Self::ReqSent | Self::AckRcvd | Self::AckSent | Self::Opened => true,
@@ -44,17 +44,17 @@ impl State {
 /// RFC 1661 §4.3.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Event {
-    /// Up: the lower layer carries packets.
+    /// Up: the lower layer is ready.
     Up,
-    /// Down: it does not any more.
+    /// Down: the lower layer is unavailable.
     Down,
-    /// Open: the administrator allows the layer.
+    /// Open: administratively enabled.
     Open,
-    /// Close: not any more.
+    /// Close: administratively disabled.
     Close,
-    /// TO+: time to send again.
+    /// TO+: timeout with retries left.
     TimeoutRetry,
-    /// TO-: time is up and so are the attempts.
+    /// TO-: timeout with no retries left.
     TimeoutFinal,
     /// RCR+.
     RequestGood,
@@ -70,9 +70,9 @@ pub(crate) enum Event {
     TerminateAck,
     /// RUC.
     UnknownCode,
-    /// RXJ+: a reject that can be lived with.
+    /// RXJ+: a permitted Code-Reject or Protocol-Reject.
     RejectHarmless,
-    /// RXJ-: a reject that ends the layer.
+    /// RXJ-: a catastrophic reject, which ends the layer.
     RejectFatal,
     /// RXR: Echo-Request, Echo-Reply, Discard-Request.
     Extended,
@@ -115,7 +115,7 @@ use State as S;
 
 type Step = (State, &'static [Act]);
 
-/// Returns the next state and what to do, in this order. Events marked "-" in the table change nothing.
+/// Returns the next state and the actions, in order. Events marked "-" in the RFC's table have no effect.
 pub(crate) fn transition(state: State, event: Event) -> Step {
     match state {
         S::Initial => initial(event),

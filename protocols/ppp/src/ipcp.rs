@@ -1,7 +1,7 @@
 //! IPCP options of both roles. RFC 1332, RFC 1877.
 
 use crate::WireError;
-use crate::automaton::{Negotiation, Next, Reply, Verdict, judge_each};
+use crate::automaton::{Negotiation, Next, Reply, Verdict, evaluate_each};
 use crate::config::Policy;
 use crate::wire::{self, ConfigOption, ConfigOptions, protocol};
 use std::net::Ipv4Addr;
@@ -10,17 +10,17 @@ const IP_ADDRESS: u8 = 3;
 const PRIMARY_DNS: u8 = 129;
 const SECONDARY_DNS: u8 = 131;
 
-/// How many DNS servers IPCP can tell. RFC 1877 §1.
+/// Number of DNS servers that IPCP can carry. RFC 1877 §1.
 const DNS_MAX: usize = 2;
 
 /// The addresses of a session.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Addresses {
-    /// Ours.
+    /// Our address.
     pub local: Ipv4Addr,
-    /// The subscriber's.
+    /// The subscriber's address.
     pub peer: Ipv4Addr,
-    /// DNS servers; the first two are told.
+    /// DNS servers; the first two are sent.
     pub dns: Vec<Ipv4Addr>,
 }
 
@@ -34,7 +34,7 @@ fn option(kind: u8, address: Ipv4Addr) -> Vec<u8> {
     out
 }
 
-/// Server side: hands out the granted addresses and nothing else.
+/// Server side: assigns only the granted addresses.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct ServerOptions {
     addresses: Option<Addresses>,
@@ -64,13 +64,13 @@ impl Negotiation for ServerOptions {
         false
     }
 
-    fn wanted(&self, out: &mut Vec<u8>) {
+    fn write_request(&self, out: &mut Vec<u8>) {
         if let Some(addresses) = self.addresses.as_ref().filter(|_| !self.address_rejected) {
             wire::put_option(out, IP_ADDRESS, &addresses.local.octets());
         }
     }
 
-    fn judge(
+    fn evaluate(
         &mut self,
         options: &[u8],
         may_nak: bool,
@@ -78,17 +78,17 @@ impl Negotiation for ServerOptions {
     ) -> Result<Reply, WireError> {
         // The engine starts IPCP only with a grant; without one there is nothing to agree on.
         let Some(addresses) = &self.addresses else { return Ok(Reply::GiveUp) };
-        let reply = judge_each(options, may_nak, |o| match (o.kind, address(o.data)) {
-            (IP_ADDRESS, Some(asked)) => {
-                if asked == addresses.peer {
+        let reply = evaluate_each(options, may_nak, |o| match (o.kind, address(o.data)) {
+            (IP_ADDRESS, Some(requested)) => {
+                if requested == addresses.peer {
                     Verdict::Ack
                 } else {
-                    Verdict::Insist(option(IP_ADDRESS, addresses.peer))
+                    Verdict::Require(option(IP_ADDRESS, addresses.peer))
                 }
             }
-            (PRIMARY_DNS | SECONDARY_DNS, Some(asked)) => {
+            (PRIMARY_DNS | SECONDARY_DNS, Some(requested)) => {
                 match addresses.dns.get(usize::from(o.kind == SECONDARY_DNS)) {
-                    Some(ours) if *ours == asked => Verdict::Ack,
+                    Some(ours) if *ours == requested => Verdict::Ack,
                     Some(ours) => Verdict::Nak(option(o.kind, *ours)),
                     None => Verdict::Reject,
                 }
@@ -97,14 +97,14 @@ impl Negotiation for ServerOptions {
             // 132, RFC 1877), unknown and malformed options.
             (_, _) => Verdict::Reject,
         })?;
-        let names_address =
+        let has_address =
             ConfigOptions::new(options).any(|o| o.is_ok_and(|o| o.kind == IP_ADDRESS));
         Ok(match reply {
             Reply::Reject(_) | Reply::GiveUp => reply,
-            Reply::Ack | Reply::Nak(_) if names_address => reply,
+            Reply::Ack | Reply::Nak(_) if has_address => reply,
             Reply::Ack | Reply::Nak(_) if !may_nak => Reply::GiveUp,
-            // A peer that asks for no address would open a link it cannot use: RFC 1661 §5.3 lets
-            // a Nak append what is missing.
+            // A peer that requests no address could not use the link. RFC 1661 §5.3 lets a Nak append the missing
+            // option.
             Reply::Ack => Reply::Nak(option(IP_ADDRESS, addresses.peer)),
             Reply::Nak(mut naks) => {
                 naks.extend(option(IP_ADDRESS, addresses.peer));
@@ -113,19 +113,19 @@ impl Negotiation for ServerOptions {
         })
     }
 
-    fn naked(&mut self, _option: ConfigOption<'_>, _p: &Policy<'_>) -> Next {
-        // Our address is not the peer's to choose; the automaton bounds how often it may try.
+    fn on_nak(&mut self, _option: ConfigOption<'_>, _p: &Policy<'_>) -> Next {
+        // The peer cannot choose our address. The automaton limits its attempts.
         Next::Retry
     }
 
-    fn rejected(&mut self, _kind: u8) -> Next {
-        // It does not care who we are. RFC 1332 §3.3 lets the option be absent.
+    fn on_reject(&mut self, _kind: u8) -> Next {
+        // The peer does not need our address. RFC 1332 §3.3 makes the option optional.
         self.address_rejected = true;
         Next::Retry
     }
 }
 
-/// Client side: takes what the server offers.
+/// Client side: accepts what the server offers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct ClientOptions {
     pub(crate) local: Ipv4Addr,
@@ -140,7 +140,7 @@ impl ClientOptions {
         Self { local: none, peer: none, dns: [Some(none); DNS_MAX] }
     }
 
-    /// The DNS servers that were told.
+    /// Returns the DNS servers received from the server.
     pub(crate) fn dns(&self) -> Vec<Ipv4Addr> {
         self.dns.into_iter().flatten().filter(|dns| !dns.is_unspecified()).collect()
     }
@@ -153,7 +153,7 @@ impl Negotiation for ClientOptions {
         false
     }
 
-    fn wanted(&self, out: &mut Vec<u8>) {
+    fn write_request(&self, out: &mut Vec<u8>) {
         wire::put_option(out, IP_ADDRESS, &self.local.octets());
         for (kind, dns) in [PRIMARY_DNS, SECONDARY_DNS].into_iter().zip(self.dns) {
             if let Some(dns) = dns {
@@ -162,14 +162,14 @@ impl Negotiation for ClientOptions {
         }
     }
 
-    fn judge(
+    fn evaluate(
         &mut self,
         options: &[u8],
         may_nak: bool,
         _p: &Policy<'_>,
     ) -> Result<Reply, WireError> {
         let mut peer = Ipv4Addr::UNSPECIFIED;
-        let reply = judge_each(options, may_nak, |o| match (o.kind, address(o.data)) {
+        let reply = evaluate_each(options, may_nak, |o| match (o.kind, address(o.data)) {
             (IP_ADDRESS, Some(theirs)) if !theirs.is_unspecified() => {
                 peer = theirs;
                 Verdict::Ack
@@ -182,7 +182,7 @@ impl Negotiation for ClientOptions {
         Ok(reply)
     }
 
-    fn naked(&mut self, o: ConfigOption<'_>, _p: &Policy<'_>) -> Next {
+    fn on_nak(&mut self, o: ConfigOption<'_>, _p: &Policy<'_>) -> Next {
         match (o.kind, address(o.data)) {
             (IP_ADDRESS, Some(offered)) => self.local = offered,
             (PRIMARY_DNS, Some(offered)) => self.dns[0] = Some(offered),
@@ -192,11 +192,11 @@ impl Negotiation for ClientOptions {
         Next::Retry
     }
 
-    fn rejected(&mut self, kind: u8) -> Next {
+    fn on_reject(&mut self, kind: u8) -> Next {
         match kind {
             PRIMARY_DNS => self.dns[0] = None,
             SECONDARY_DNS => self.dns[1] = None,
-            // Without an address there is no link.
+            // The address is mandatory.
             _ => return Next::GiveUp,
         }
         Next::Retry

@@ -1,36 +1,36 @@
 //! IPv6CP options of both roles. RFC 5072 §4.
 
 use crate::WireError;
-use crate::automaton::{Negotiation, Next, Reply, Verdict, judge_each};
+use crate::automaton::{Negotiation, Next, Reply, Verdict, evaluate_each};
 use crate::config::Policy;
 use crate::networks::InterfaceIds;
 use crate::wire::{self, ConfigOption, ConfigOptions, protocol};
 
 const INTERFACE_ID: u8 = 1;
 
-/// Each end tells its interface identifier; they must differ, and neither may be 0.
+/// Interface identifier negotiation. The two identifiers must differ, and neither may be 0.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Options {
     ids: InterfaceIds,
-    /// Whether the peer may choose our identifier: a subscriber lets it, a server has one for all.
-    yields: bool,
+    /// Whether the peer may choose our identifier. A client allows it; a server uses one for all sessions.
+    accepts_nak: bool,
 }
 
 impl Options {
     pub(crate) fn server(ids: InterfaceIds) -> Self {
-        Self { ids: InterfaceIds { local: ids.local.max(1), ..ids }, yields: false }
+        Self { ids: InterfaceIds { local: ids.local.max(1), ..ids }, accepts_nak: false }
     }
 
     pub(crate) fn client(local: u64) -> Self {
-        Self { ids: InterfaceIds { local: local.max(1), peer: 0 }, yields: true }
+        Self { ids: InterfaceIds { local: local.max(1), peer: 0 }, accepts_nak: true }
     }
 
-    /// Ours, and the peer's once it was acknowledged.
+    /// Returns our identifier and, once acknowledged, the peer's.
     pub(crate) fn ids(&self) -> InterfaceIds {
         self.ids
     }
 
-    /// What the peer may call itself.
+    /// Returns the identifier option to suggest to the peer.
     fn proposal(&self) -> Vec<u8> {
         let InterfaceIds { local, peer } = self.ids;
         let is_good = peer != 0 && peer != local;
@@ -56,51 +56,51 @@ impl Negotiation for Options {
         false
     }
 
-    fn wanted(&self, out: &mut Vec<u8>) {
+    fn write_request(&self, out: &mut Vec<u8>) {
         wire::put_option(out, INTERFACE_ID, &self.ids.local.to_be_bytes());
     }
 
-    fn judge(
+    fn evaluate(
         &mut self,
         options: &[u8],
         may_nak: bool,
         _p: &Policy<'_>,
     ) -> Result<Reply, WireError> {
         let mut peer = None;
-        let reply = judge_each(options, may_nak, |o| match interface_id(o) {
-            // A subscriber with the server's identifier takes another one when the server says so. If it
-            // refused the server's meanwhile, the two would use up each other's patience.
-            Some(id) if id != 0 && (self.yields || id != self.ids.local) => {
+        let reply = evaluate_each(options, may_nak, |o| match interface_id(o) {
+            // On a collision, the client accepts the server's identifier and changes its own when the server sends a
+            // Nak. If both sides sent Naks, they would exhaust each other's Max-Failure.
+            Some(id) if id != 0 && (self.accepts_nak || id != self.ids.local) => {
                 peer = Some(id);
                 Verdict::Ack
             }
-            Some(_) => Verdict::Insist(self.proposal()),
+            Some(_) => Verdict::Require(self.proposal()),
             // The deprecated compression (2), unknown and malformed options.
             None => Verdict::Reject,
         })?;
-        let names_id = ConfigOptions::new(options).any(|o| o.is_ok_and(|o| o.kind == INTERFACE_ID));
+        let has_id = ConfigOptions::new(options).any(|o| o.is_ok_and(|o| o.kind == INTERFACE_ID));
         Ok(match (reply, peer) {
             (Reply::Ack, Some(id)) => {
                 self.ids.peer = id;
                 Reply::Ack
             }
-            // Without an identifier the peer has no address: ask it to take one. RFC 5072 §4.1.
-            (Reply::Ack, None) if may_nak && !names_id => Reply::Nak(self.proposal()),
+            // Without an identifier the peer has no address, so suggest one. RFC 5072 §4.1.
+            (Reply::Ack, None) if may_nak && !has_id => Reply::Nak(self.proposal()),
             (Reply::Ack, None) => Reply::GiveUp,
             (other, _) => other,
         })
     }
 
-    fn naked(&mut self, o: ConfigOption<'_>, _p: &Policy<'_>) -> Next {
-        if let Some(id) = interface_id(o).filter(|id| self.yields && *id != 0) {
+    fn on_nak(&mut self, o: ConfigOption<'_>, _p: &Policy<'_>) -> Next {
+        if let Some(id) = interface_id(o).filter(|id| self.accepts_nak && *id != 0) {
             self.ids.local = id;
         }
-        // The automaton bounds how often a server is asked for what it does not give.
+        // A server keeps its identifier. The automaton limits the peer's attempts.
         Next::Retry
     }
 
-    fn rejected(&mut self, _kind: u8) -> Next {
-        // Without an identifier there is no link-local address, so nothing to route by.
+    fn on_reject(&mut self, _kind: u8) -> Next {
+        // Without an identifier there is no link-local address to route to.
         Next::GiveUp
     }
 }

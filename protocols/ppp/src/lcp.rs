@@ -1,7 +1,7 @@
 //! LCP options of both roles. RFC 1661 §6.
 
 use crate::WireError;
-use crate::automaton::{Negotiation, Next, Reply, Verdict, judge_each};
+use crate::automaton::{Negotiation, Next, Reply, Verdict, evaluate_each};
 use crate::config::{AuthProtocol, Policy};
 use crate::wire::{self, ConfigOption, MRU_MIN_OCTETS, Packet, code, protocol};
 
@@ -9,7 +9,7 @@ const MRU: u8 = 1;
 const AUTH_PROTOCOL: u8 = 3;
 const MAGIC_NUMBER: u8 = 5;
 
-/// What each end can receive unless it says otherwise. RFC 1661 §6.1.
+/// Default MRU. RFC 1661 §6.1.
 pub(crate) const MRU_DEFAULT_OCTETS: u16 = 1500;
 
 const MAGIC_OCTETS: usize = 4;
@@ -38,12 +38,12 @@ impl AuthProtocol {
     }
 }
 
-/// Who authenticates.
+/// Our role in authentication.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Auth {
-    /// We demand this of the peer, and it may demand nothing of us.
-    Demanded(AuthProtocol),
-    /// The peer may demand of us; this is what we agreed to.
+    /// Authenticator: we require this protocol and reject authenticating ourselves.
+    Required(AuthProtocol),
+    /// Peer: the protocol that we agreed to use, if any.
     Agreed(Option<AuthProtocol>),
 }
 
@@ -51,12 +51,12 @@ pub(crate) enum Auth {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct LcpOptions {
     pub(crate) auth: Auth,
-    /// The MRU that we ask for.
+    /// The MRU that we request.
     mru: u16,
     mru_rejected: bool,
     /// Our magic number, 0 after the peer rejected the option.
     pub(crate) magic: u32,
-    /// Tells our sequence of magic numbers from that of a peer with the same first one.
+    /// Makes our sequence of magic numbers diverge from that of a peer with the same first one.
     salt: u32,
     pub(crate) peer_mru: u16,
     /// 0 when the peer has none.
@@ -82,7 +82,7 @@ impl LcpOptions {
         Self { magic, peer_mru, peer_magic, ..Self::new(auth, mru, magic, 0) }
     }
 
-    /// Sets what to ask for.
+    /// Sets the options to request.
     pub(crate) fn configure(&mut self, auth: Auth, mru: u16) {
         self.auth = auth;
         self.mru = mru.max(MRU_MIN_OCTETS);
@@ -95,12 +95,12 @@ impl LcpOptions {
 
     /// Checks an Echo-Request or Echo-Reply; returns the reply to a request.
     ///
-    /// The magic number must not be ours, or the line is looped. It need not be the peer's either:
-    /// a reply under another number still shows that somebody answers.
+    /// Our own magic number indicates a looped line. Any other is accepted, even if it is not the
+    /// negotiated one, since the reply still shows that the peer is alive.
     ///
     /// # Errors
-    /// Why the packet was dropped.
-    pub(crate) fn echoed(&self, packet: Packet<'_>) -> Result<Option<Vec<u8>>, WireError> {
+    /// The reason the packet was dropped.
+    pub(crate) fn on_echo(&self, packet: Packet<'_>) -> Result<Option<Vec<u8>>, WireError> {
         let have = packet.data.len();
         let short = WireError::Truncated { what: "magic number", have, need: MAGIC_OCTETS };
         let (magic, rest) = packet.data.split_first_chunk::<MAGIC_OCTETS>().ok_or(short)?;
@@ -113,7 +113,7 @@ impl LcpOptions {
         }
         let mut data = self.magic.to_be_bytes().to_vec();
         data.extend_from_slice(rest);
-        // A test of the line may be longer than what its sender can receive.
+        // The request may be larger than its sender's MRU.
         data.truncate(usize::from(self.peer_mru) - HEADER_OCTETS);
         Ok(Some(wire::frame(protocol::LCP, code::ECHO_REPLY, packet.id, &data)))
     }
@@ -129,9 +129,9 @@ impl LcpOptions {
         if next == 0 || next == self.magic { next ^ 0x5bd1_e995 } else { next }
     }
 
-    fn judge_auth(&mut self, data: &[u8], p: &Policy<'_>) -> Verdict {
+    fn evaluate_auth(&mut self, data: &[u8], p: &Policy<'_>) -> Verdict {
         match self.auth {
-            Auth::Demanded(_) => Verdict::Reject,
+            Auth::Required(_) => Verdict::Reject,
             Auth::Agreed(_) => match AuthProtocol::from_option(data) {
                 Some(known) if p.auth.contains(&known) => {
                     self.auth = Auth::Agreed(Some(known));
@@ -145,7 +145,7 @@ impl LcpOptions {
         }
     }
 
-    fn judge_one(&mut self, o: ConfigOption<'_>, p: &Policy<'_>) -> Verdict {
+    fn evaluate_one(&mut self, o: ConfigOption<'_>, p: &Policy<'_>) -> Verdict {
         match (o.kind, o.data) {
             (MRU, &[high, low]) => {
                 let mru = u16::from_be_bytes([high, low]);
@@ -155,7 +155,7 @@ impl LcpOptions {
                 self.peer_mru = mru;
                 Verdict::Ack
             }
-            (AUTH_PROTOCOL, data) => self.judge_auth(data, p),
+            (AUTH_PROTOCOL, data) => self.evaluate_auth(data, p),
             (MAGIC_NUMBER, &[a, b, c, d]) => {
                 let magic = u32::from_be_bytes([a, b, c, d]);
                 if magic != 0 && magic != self.magic {
@@ -163,11 +163,11 @@ impl LcpOptions {
                     return Verdict::Ack;
                 }
                 let nak = option(MAGIC_NUMBER, &self.next_magic().to_be_bytes());
-                // RFC 1661 §6.4: our own number again and again means a loop, which must not open.
-                if magic == 0 { Verdict::Nak(nak) } else { Verdict::Insist(nak) }
+                // RFC 1661 §6.4: repeatedly receiving our own number means a looped line, which must not open.
+                if magic == 0 { Verdict::Nak(nak) } else { Verdict::Require(nak) }
             }
-            // RFC 2516 §7 forbids ACFC, FCS alternatives and ACCM, and advises against PFC; callback,
-            // quality reports and the rest are not spoken here. Malformed options land here too.
+            // RFC 2516 §7 forbids ACFC, FCS alternatives and ACCM, and advises against PFC. Callback, quality reports
+            // and other options are unsupported. Malformed options are rejected too.
             (_, _) => Verdict::Reject,
         }
     }
@@ -186,13 +186,13 @@ impl Negotiation for LcpOptions {
         (code::PROTOCOL_REJECT..=code::TIME_REMAINING).contains(&code)
     }
 
-    fn wanted(&self, out: &mut Vec<u8>) {
+    fn write_request(&self, out: &mut Vec<u8>) {
         match self.auth {
-            Auth::Demanded(auth) => wire::put_option(out, AUTH_PROTOCOL, auth.option()),
+            Auth::Required(auth) => wire::put_option(out, AUTH_PROTOCOL, auth.option()),
             Auth::Agreed(_) => {}
         }
-        // A server that can take 1500 says so (RFC 4638 §4): on PPPoE many expect 1492 otherwise.
-        let is_server = matches!(self.auth, Auth::Demanded(_));
+        // A server sends its MRU even if it is 1500 (RFC 4638 §4), since many PPPoE clients otherwise assume 1492.
+        let is_server = matches!(self.auth, Auth::Required(_));
         if !self.mru_rejected && (is_server || self.mru != MRU_DEFAULT_OCTETS) {
             wire::put_option(out, MRU, &self.mru.to_be_bytes());
         }
@@ -201,58 +201,64 @@ impl Negotiation for LcpOptions {
         }
     }
 
-    fn judge(&mut self, options: &[u8], may_nak: bool, p: &Policy<'_>) -> Result<Reply, WireError> {
-        // Absent options mean their defaults, also in a later request that takes one back.
+    fn evaluate(
+        &mut self,
+        options: &[u8],
+        may_nak: bool,
+        p: &Policy<'_>,
+    ) -> Result<Reply, WireError> {
+        // Absent options revert to their defaults, even if an earlier request set them.
         let mut next = Self { peer_mru: MRU_DEFAULT_OCTETS, peer_magic: 0, ..*self };
         next.auth = match self.auth {
-            Auth::Demanded(auth) => Auth::Demanded(auth),
+            Auth::Required(auth) => Auth::Required(auth),
             Auth::Agreed(_) => Auth::Agreed(None),
         };
-        let reply = judge_each(options, may_nak, |o| next.judge_one(o, p))?;
+        let reply = evaluate_each(options, may_nak, |o| next.evaluate_one(o, p))?;
         if reply == Reply::Ack {
             *self = next;
         }
         Ok(reply)
     }
 
-    fn naked(&mut self, o: ConfigOption<'_>, p: &Policy<'_>) -> Next {
+    fn on_nak(&mut self, o: ConfigOption<'_>, p: &Policy<'_>) -> Next {
         match (o.kind, o.data) {
             (MRU, &[high, low]) => {
-                let wish = u16::from_be_bytes([high, low]);
-                self.mru = wish.clamp(MRU_MIN_OCTETS, p.mru_octets.max(MRU_MIN_OCTETS));
+                let suggested = u16::from_be_bytes([high, low]);
+                self.mru = suggested.clamp(MRU_MIN_OCTETS, p.mru_octets.max(MRU_MIN_OCTETS));
                 Next::Retry
             }
             (AUTH_PROTOCOL, data) => {
-                if let Auth::Demanded(current) = self.auth {
-                    let wish = AuthProtocol::from_option(data).filter(|w| p.auth.contains(w));
-                    self.auth = Auth::Demanded(wish.unwrap_or_else(|| after(current, p.auth)));
+                if let Auth::Required(current) = self.auth {
+                    let suggested = AuthProtocol::from_option(data).filter(|w| p.auth.contains(w));
+                    self.auth =
+                        Auth::Required(suggested.unwrap_or_else(|| next_protocol(current, p.auth)));
                 }
                 Next::Retry
             }
             (MAGIC_NUMBER, _) => {
-                // RFC 1661 §6.4: a new number, not the one in the Nak, whether that is our own Nak
-                // on a looped line or not. The automaton bounds the rounds.
+                // RFC 1661 §6.4: choose a new number rather than the one in the Nak, which may be our own Nak on a
+                // looped line. The automaton limits the rounds.
                 self.magic = self.next_magic();
                 Next::Retry
             }
-            // A wish for an option that we never had: RFC 1661 §5.3 lets us ignore it.
+            // A Nak for an option that we did not request. RFC 1661 §5.3 lets us ignore it.
             (_, _) => Next::Retry,
         }
     }
 
-    fn rejected(&mut self, kind: u8) -> Next {
+    fn on_reject(&mut self, kind: u8) -> Next {
         match kind {
             MRU => self.mru_rejected = true,
             MAGIC_NUMBER => self.magic = 0,
-            // A peer that will not authenticate gets no link, and more cannot have been asked for.
+            // The only other option that we request is authentication, which is mandatory.
             _ => return Next::GiveUp,
         }
         Next::Retry
     }
 }
 
-/// The protocol to try after `current` met a Nak that names none of ours: the list's next, cyclic.
-fn after(current: AuthProtocol, list: &[AuthProtocol]) -> AuthProtocol {
+/// Returns the protocol after `current` in the list, wrapping around. Used when a Nak suggests none that we allow.
+fn next_protocol(current: AuthProtocol, list: &[AuthProtocol]) -> AuthProtocol {
     let at = list.iter().position(|known| *known == current).unwrap_or(0);
     list.iter().cycle().nth(at + 1).copied().unwrap_or(current)
 }

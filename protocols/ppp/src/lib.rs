@@ -21,7 +21,7 @@ pub mod wire;
 
 pub use auth::{Credentials, MsChapResponse};
 pub use config::{AuthProtocol, Seed, ServerConfig};
-pub use echo::Echoed;
+pub use echo::EchoResult;
 pub use error::{Dropped, WireError};
 pub use ipcp::Addresses;
 pub use networks::{InterfaceIds, Networks, OpenNetworks};

@@ -10,7 +10,7 @@ use std::net::Ipv6Addr;
 pub struct InterfaceIds {
     /// Ours, not 0. All sessions of a cluster may share one.
     pub local: u64,
-    /// The subscriber's. In a grant: what to propose to one that has none, or has ours.
+    /// The subscriber's. In a grant, the identifier to suggest if the peer's is missing or equals ours.
     pub peer: u64,
 }
 
@@ -22,9 +22,9 @@ impl InterfaceIds {
     }
 }
 
-/// The network protocols that a session may speak, with what each needs.
+/// The network protocols granted to a session, with their parameters.
 ///
-/// A resumed session gets what it was granted, with the interface identifiers of the newest
+/// To resume a session, pass its grant with the interface identifiers from the last
 /// [`Action::Networks`](crate::Action::Networks).
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Networks {
@@ -50,9 +50,9 @@ pub struct OpenNetworks {
 }
 
 impl OpenNetworks {
-    /// What is open now. A protocol that was open and negotiates anew counts as open: the subscriber
-    /// keeps its addresses meanwhile.
-    pub(crate) fn now(self, ipcp: State, ipv6cp: &Automaton<ipv6cp::Options>) -> Self {
+    /// Returns the updated state. An open protocol that is renegotiating still counts as open, since the subscriber
+    /// keeps its addresses.
+    pub(crate) fn updated(self, ipcp: State, ipv6cp: &Automaton<ipv6cp::Options>) -> Self {
         let ipv6 = if ipv6cp.state() == State::Opened {
             Some(ipv6cp.options.ids())
         } else {

@@ -1,9 +1,9 @@
-//! The access concentrator's end of one session.
+//! PPP server for one session: the access concentrator's end.
 
 use crate::auth::{Authenticator, short_text};
 use crate::automaton::{Automaton, Output};
 use crate::config::{AuthProtocol, Policy, Seed, ServerConfig};
-use crate::echo::{Beat, Echoed, Keepalive};
+use crate::echo::{EchoResult, Keepalive, KeepaliveAction};
 use crate::error::{Dropped, WireError};
 use crate::fsm::State;
 use crate::ipcp;
@@ -20,29 +20,30 @@ mod network;
 pub use event::{Action, AuthOutcome, Event, LinkParameters, SessionOutcome};
 use network::Ipv6;
 
-/// What a resumed engine tells a peer that negotiates LCP anew.
-const DIAL_AGAIN: &str = "please dial in again";
+/// Terminate-Request message of a resumed engine whose peer renegotiates LCP.
+const RECONNECT_MESSAGE: &str = "please dial in again";
 
-/// How long the peer may speak first. Linux drops what comes before pppd has read the PADS, so a request that is sent at once
-/// is mostly lost, and the login would wait for the Restart timer. Hardly a client is silent until the server speaks.
-const LISTEN: Duration = Duration::from_millis(250);
+/// Time to wait for the peer's first frame before sending ours. Linux drops frames that arrive before pppd has read the
+/// PADS, so an immediate request is usually lost and the login would wait for the Restart timer. Almost all clients
+/// send first.
+const LISTEN_TIME: Duration = Duration::from_millis(250);
 
-/// Where the link stands. RFC 1661 §3.2.
+/// The link phase. RFC 1661 §3.2.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Phase {
     /// Before `Start`.
     Idle,
-    /// The peer may speak first.
+    /// Waiting for the peer's first frame.
     Listen,
-    /// LCP negotiates.
+    /// LCP is negotiating.
     Establish,
-    /// LCP is open, the peer proves who it is.
+    /// LCP is open and authentication is in progress.
     Authenticate,
-    /// The peer is who it says; the cluster has not granted the session yet.
+    /// The peer is authenticated; the cluster has not granted the session yet.
     Authorize,
     /// IPCP or IPv6CP negotiates or is open.
     Network,
-    /// Our Terminate-Request is out.
+    /// We have sent a Terminate-Request.
     Terminate(DownReason),
     /// `Down` was emitted.
     Done,
@@ -50,37 +51,37 @@ enum Phase {
 
 /// The server's PPP engine for one PPPoE session.
 ///
-/// The order is LCP, authentication, the cluster's grant, IPCP and IPv6CP. Nothing of IPCP leaves before
-/// the grant: an acknowledged address that no majority knows of could be handed out twice. Either of the
-/// two may fail, be refused or end while the other goes on; the link ends with the last.
+/// The order is LCP, authentication, the cluster's grant, then IPCP and IPv6CP. No IPCP packet is sent before the
+/// grant, because an acknowledged address that no quorum has committed could be assigned twice. Either NCP may fail, be
+/// rejected or end while the other stays up; the link ends with the last one.
 ///
-/// A peer may negotiate LCP anew at any time: it is authenticated again, and the session and its
-/// addresses stay if the name does. An engine from [`Server::resume`] has no fresh challenge for
-/// that and closes the link instead; the peer then dials in again.
+/// A peer may renegotiate LCP at any time. It is then authenticated again, and keeps its session and addresses if the
+/// user name is the same. An engine from [`Server::resume`] has no fresh challenge, so it closes the link instead and
+/// the peer reconnects.
 #[derive(Clone, Debug)]
 pub struct Server {
     phase: Phase,
     lcp: Automaton<LcpOptions>,
     ipcp: Automaton<ipcp::ServerOptions>,
-    /// `None` where IPv6 is out of the question.
+    /// `None` if IPv6 is disabled or not granted.
     ipv6: Option<Box<Ipv6>>,
     /// `None` in a resumed engine.
     auth: Option<Authenticator>,
     keepalive: Option<Keepalive>,
-    /// What this link can carry, when that is not what the settings say.
+    /// Per-link override of the configured MRU.
     mru_octets: Option<u16>,
-    /// When to speak first in [`Phase::Listen`], then when to give up unless IPCP or IPv6CP is open.
+    /// In [`Phase::Listen`], the time to send our first frame. Afterwards, the deadline for IPCP or IPv6CP to open.
     establish_by: Option<Tick>,
-    /// Set when the peer is authenticated for the first time, and with it `RequestSession` is out.
+    /// Set when the peer is first authenticated and `RequestSession` is emitted.
     link: Option<LinkParameters>,
     /// Whether the cluster has granted the session.
     granted: bool,
     /// Whether `Up` was emitted.
     announced: bool,
-    /// Whether the peer has spoken IPCP or IPv6CP since it was authenticated, and so knows that it was.
-    peer_speaks_network: bool,
-    /// The newest IPCP Configure-Request from before the grant. The peer may start IPCP as soon as
-    /// it is authenticated and would otherwise lose a whole Restart timer; one is enough.
+    /// Whether the peer has sent IPCP or IPv6CP since authentication, which shows that it received the outcome.
+    peer_started_ncp: bool,
+    /// The newest IPCP Configure-Request received before the grant. The peer may start IPCP right after authentication,
+    /// and dropping the request would cost it a Restart period.
     early_request: Option<Box<[u8]>>,
     dropped: Dropped,
 }
@@ -91,9 +92,9 @@ impl Server {
     pub fn new(seed: Seed) -> Self {
         let [a, b, c, d, ..] = seed.challenge;
         let salt = u32::from_be_bytes([a, b, c, d]);
-        // `start` replaces the placeholders of the configuration.
-        let demand = Auth::Demanded(AuthProtocol::ChapMd5);
-        let options = LcpOptions::new(demand, crate::lcp::MRU_DEFAULT_OCTETS, seed.magic, salt);
+        // `start` replaces these placeholders with the configured values.
+        let required = Auth::Required(AuthProtocol::ChapMd5);
+        let options = LcpOptions::new(required, crate::lcp::MRU_DEFAULT_OCTETS, seed.magic, salt);
         Self {
             phase: Phase::Idle,
             lcp: Automaton::new(options),
@@ -106,25 +107,24 @@ impl Server {
             link: None,
             granted: false,
             announced: false,
-            peer_speaks_network: false,
+            peer_started_ncp: false,
             early_request: None,
             dropped: Dropped::default(),
         }
     }
 
-    /// The same engine for a link that carries up to `octets`, whatever [`ServerConfig::mru_octets`] says.
-    /// RFC 4638.
+    /// Overrides [`ServerConfig::mru_octets`] for this link. RFC 4638.
     #[must_use]
     pub fn with_mru(self, octets: u16) -> Self {
         Self { mru_octets: Some(octets), ..self }
     }
 
-    /// An engine for a session that another node brought up: LCP, and IPCP and IPv6CP where granted, are
-    /// open with the same magic numbers, MRU, addresses and interface identifiers.
+    /// Resumes a session that another node established. LCP and the granted NCPs start in the Opened state with the
+    /// same magic numbers, MRU, addresses and interface identifiers.
     ///
-    /// Should the peer not have seen one open, its Configure-Request gets the same answers again.
-    /// Echoes start at once, spread over one interval, so that a peer that died during the takeover
-    /// is found within `echo_interval * (echo_unanswered_max + 1)`.
+    /// If the peer has not finished opening an NCP, its Configure-Request gets the same replies again. Echoes start
+    /// immediately, spread over one interval, so a peer that died during the takeover is detected within `echo_interval
+    /// * (echo_unanswered_max + 1)`.
     #[must_use]
     pub fn resume(
         link: LinkParameters,
@@ -134,11 +134,12 @@ impl Server {
     ) -> Self {
         let networks = networks.into();
         let policy = &cfg.policy();
-        // The peer may still hold packets of the other node; identifiers that start at another
-        // place in each session make a mix-up unlikely.
+        // The peer may still have packets from the other node. A per-session starting identifier makes a collision
+        // unlikely.
         let [id, ..] = link.local_magic.to_le_bytes();
-        let demand = Auth::Demanded(AuthProtocol::ChapMd5);
-        let lcp = LcpOptions::agreed(demand, link.mru, link.local_magic, link.mtu, link.peer_magic);
+        let required = Auth::Required(AuthProtocol::ChapMd5);
+        let lcp =
+            LcpOptions::agreed(required, link.mru, link.local_magic, link.mtu, link.peer_magic);
         let ipv6 = networks.ipv6.map(|ids| Ipv6::opened(ids, networks.ipv4.is_some(), id, policy));
         let mut ipcp = Automaton::new(ipcp::ServerOptions::new(None));
         if let Some(addresses) = networks.ipv4 {
@@ -158,7 +159,7 @@ impl Server {
             link: Some(link),
             granted: true,
             announced: true,
-            peer_speaks_network: true,
+            peer_started_ncp: true,
             early_request: None,
             dropped: Dropped::default(),
         }
@@ -174,13 +175,13 @@ impl Server {
             Event::Start => self.start(&mut run),
             Event::Frame(frame) => {
                 if let Err(error) = self.frame(frame, &mut run) {
-                    self.dropped.note(error);
+                    self.dropped.record(error);
                 }
             }
             Event::Deadline => self.expire(&mut run),
-            Event::Heard => {
+            Event::TrafficSeen => {
                 if let Some(keepalive) = &mut self.keepalive {
-                    keepalive.heard(now, cfg.echo_interval);
+                    keepalive.on_traffic(now, cfg.echo_interval);
                 }
             }
             Event::Auth(outcome) => self.auth_decided(&outcome, &mut run),
@@ -190,7 +191,7 @@ impl Server {
         run.actions
     }
 
-    /// When `Event::Deadline` is wanted; earlier or repeated ones are harmless.
+    /// Returns when `Event::Deadline` is due. Early or repeated events are harmless.
     #[must_use]
     pub fn deadline(&self) -> Option<Tick> {
         if self.phase == Phase::Done {
@@ -209,15 +210,15 @@ impl Server {
         .min()
     }
 
-    /// Whether the next [`Event::Deadline`] would probe the peer, or give it up.
+    /// Whether the next [`Event::Deadline`] would send an echo or declare the peer dead.
     #[must_use]
     pub fn is_echo_due(&self, now: Tick) -> bool {
         self.keepalive.as_ref().is_some_and(|keepalive| keepalive.deadline() <= now)
     }
 
-    /// What has become of an echo, if the last event has ended one.
-    pub fn take_echo(&mut self) -> Option<Echoed> {
-        self.keepalive.as_mut()?.take_ended()
+    /// Takes the result of an echo, if the last event completed one.
+    pub fn take_echo(&mut self) -> Option<EchoResult> {
+        self.keepalive.as_mut()?.take_result()
     }
 
     /// Whether the subscriber may send: from `Up` until the link starts to end.
@@ -226,7 +227,7 @@ impl Server {
         self.announced && !self.is_ending()
     }
 
-    /// Frames that were dropped so far, and why the last one was.
+    /// Returns the number of dropped frames and the last reason.
     #[must_use]
     pub fn dropped(&self) -> Dropped {
         self.dropped
@@ -249,20 +250,20 @@ impl Server {
             return;
         }
         let Some(&best) = run.cfg.auth.first() else {
-            // Nobody may come in unasked.
+            // Without an authentication protocol, no peer is admitted.
             return self.finish(DownReason::NegotiationFailed, run);
         };
-        self.lcp.options.configure(Auth::Demanded(best), run.policy.mru_octets);
+        self.lcp.options.configure(Auth::Required(best), run.policy.mru_octets);
         self.ipv6 = run.cfg.ipv6.then(|| Box::new(Ipv6::new()));
         self.phase = Phase::Listen;
-        self.establish_by = Some(run.now + LISTEN);
+        self.establish_by = Some(run.now + LISTEN_TIME);
         let mut out = Vec::new();
         self.lcp.open(run.now, &run.policy, &mut out);
         self.lcp_outputs(out, None, run);
     }
 
-    /// Begins to speak, unless it has.
-    fn speak(&mut self, run: &mut Run<'_>) {
+    /// Leaves [`Phase::Listen`] and starts LCP negotiation.
+    fn start_lcp(&mut self, run: &mut Run<'_>) {
         if self.phase == Phase::Listen {
             self.phase = Phase::Establish;
             self.establish_by = Some(run.now + run.cfg.auth_timeout);
@@ -277,7 +278,7 @@ impl Server {
         if matches!(self.phase, Phase::Idle | Phase::Done) {
             return Err(WireError::NotRunning);
         }
-        self.speak(run);
+        self.start_lcp(run);
         match protocol {
             protocol::LCP => self.lcp_frame(Packet::parse(information)?, run),
             protocol::PAP | protocol::CHAP => self.auth_frame(protocol, information, run),
@@ -289,14 +290,14 @@ impl Server {
     fn lcp_frame(&mut self, packet: Packet<'_>, run: &mut Run<'_>) -> Result<(), WireError> {
         let renegotiates = matches!(packet.code, code::CONFIGURE_REQUEST | code::TERMINATE_ACK);
         if renegotiates && self.auth.is_none() && !self.is_ending() {
-            self.close(DownReason::NegotiationFailed, DIAL_AGAIN, run);
+            self.close(DownReason::NegotiationFailed, RECONNECT_MESSAGE, run);
             return Ok(());
         }
         let mut out = Vec::new();
         self.lcp.receive(packet, run.now, &run.policy, &mut out)?;
         if packet.code == code::TERMINATE_REQUEST && !self.is_ending() {
-            // Only the Ack leaves. RFC 1661 §4.4 would wait here for a Restart timer in case the
-            // Ack gets lost; the PADT that follows `Down` ends the session on its own.
+            // Send only the Ack. RFC 1661 §4.4 would wait one Restart period in case it is lost, but the PADT that
+            // follows `Down` ends the session anyway.
             for output in out {
                 if let Output::Send(frame) = output {
                     run.send(frame);
@@ -345,7 +346,7 @@ impl Server {
     }
 
     fn lcp_up(&mut self, run: &mut Run<'_>) {
-        let (Auth::Demanded(protocol), Some(auth)) = (self.lcp.options.auth, &mut self.auth) else {
+        let (Auth::Required(protocol), Some(auth)) = (self.lcp.options.auth, &mut self.auth) else {
             return;
         };
         self.phase = Phase::Authenticate;
@@ -353,14 +354,14 @@ impl Server {
         self.auth_output(output, run);
     }
 
-    /// LCP is negotiated anew, or ends.
+    /// Handles LCP going down, for renegotiation or termination.
     fn lcp_down(&mut self, run: &mut Run<'_>) {
         if self.is_ending() {
             return;
         }
         self.leave_network(run);
         if self.lcp.state() == State::Stopping {
-            // RFC 1661 §4.3 RXJ-: the peer refuses what LCP cannot do without.
+            // RFC 1661 §4.3 RXJ-: the peer rejected a code that LCP requires.
             self.establish_by = None;
             self.phase = Phase::Terminate(DownReason::NegotiationFailed);
             return;
@@ -372,7 +373,7 @@ impl Server {
     }
 
     fn leave_network(&mut self, run: &Run<'_>) {
-        // What they say on their way down is not for the peer: there is no link to say it on.
+        // Discard the NCPs' output: there is no link to send it on.
         self.ipcp.lower_down(run.now, &run.policy, &mut Vec::new());
         if let Some(ipv6) = &mut self.ipv6 {
             ipv6.lower_down(run);
@@ -381,24 +382,24 @@ impl Server {
             auth.reset();
         }
         self.keepalive = None;
-        self.peer_speaks_network = false;
+        self.peer_started_ncp = false;
         self.early_request = None;
     }
 
-    /// Codes from Protocol-Reject on, LCP being open.
+    /// Handles Protocol-Reject and higher codes while LCP is open.
     fn lcp_extended(&mut self, packet: Packet<'_>, run: &mut Run<'_>) {
         match packet.code {
             code::PROTOCOL_REJECT => self.protocol_rejected(packet, run),
-            code::ECHO_REQUEST | code::ECHO_REPLY => match self.lcp.options.echoed(packet) {
+            code::ECHO_REQUEST | code::ECHO_REPLY => match self.lcp.options.on_echo(packet) {
                 Ok(Some(reply)) => run.send(reply),
                 Ok(None) => {
                     if let Some(keepalive) = &mut self.keepalive {
                         keepalive.replied(packet.id, run.now);
                     }
                 }
-                Err(error) => self.dropped.note(error),
+                Err(error) => self.dropped.record(error),
             },
-            // Discard-Request, Identification and Time-Remaining want nothing.
+            // Discard-Request, Identification and Time-Remaining need no reply.
             _ => {}
         }
     }
@@ -406,16 +407,16 @@ impl Server {
     fn protocol_rejected(&mut self, packet: Packet<'_>, run: &mut Run<'_>) {
         let protocol = match wire::split(packet.data) {
             Ok((protocol, _)) => protocol,
-            Err(error) => return self.dropped.note(error),
+            Err(error) => return self.dropped.record(error),
         };
         match protocol {
             protocol::LCP | protocol::PAP | protocol::CHAP => {
                 self.close(DownReason::NegotiationFailed, "a needed protocol was rejected", run);
             }
             protocol::IPCP => self.ncp_rejected(protocol::IPCP, run),
-            // A resumed engine may send datagrams of a protocol that the peer has closed meanwhile.
+            // A resumed session may carry datagrams of a protocol that the peer has since closed.
             protocol::IPV6CP | protocol::IPV6 => self.ncp_rejected(protocol::IPV6CP, run),
-            // Nothing else was ever sent.
+            // We send no other protocols.
             _ => {}
         }
     }
@@ -439,7 +440,7 @@ impl Server {
             if self.phase != Phase::Listen {
                 return self.close(DownReason::NegotiationFailed, "the link took too long", run);
             }
-            self.speak(run);
+            self.start_lcp(run);
         }
         let mut out = Vec::new();
         self.lcp.expire(run.now, &run.policy, &mut out);
@@ -449,8 +450,8 @@ impl Server {
         if let Some(ours) = &mut self.ipv6 {
             ours.ncp.expire(run.now, &run.policy, &mut ipv6);
         }
-        let speaks = !ipv4.is_empty() || !ipv6.is_empty();
-        if speaks && !self.peer_speaks_network {
+        let has_ncp_output = !ipv4.is_empty() || !ipv6.is_empty();
+        if has_ncp_output && !self.peer_started_ncp {
             self.repeat_success(run);
         }
         self.ncp_outputs(protocol::IPCP, ipv4, run);
@@ -469,14 +470,14 @@ impl Server {
             return;
         }
         match keepalive.expire(run.now, run.cfg.echo_interval, run.cfg.echo_unanswered_max) {
-            Beat::Quiet => {}
-            Beat::Probe(id) => run.send(self.lcp.options.probe(id)),
-            // Nobody is there to hear a Terminate-Request.
-            Beat::Dead => self.finish(DownReason::LostCarrier, run),
+            KeepaliveAction::Wait => {}
+            KeepaliveAction::Probe(id) => run.send(self.lcp.options.probe(id)),
+            // The peer is unreachable, so skip the Terminate-Request.
+            KeepaliveAction::Dead => self.finish(DownReason::LostCarrier, run),
         }
     }
 
-    /// Ends the link in order: Terminate-Request, and `Down` once it is acknowledged or given up.
+    /// Closes the link gracefully: sends a Terminate-Request, and emits `Down` on its Ack or on timeout.
     fn close(&mut self, reason: DownReason, message: &str, run: &mut Run<'_>) {
         if self.is_ending() {
             return;
@@ -502,7 +503,7 @@ impl Server {
     }
 }
 
-/// What one step works with.
+/// The context of one step.
 struct Run<'a> {
     now: Tick,
     cfg: &'a ServerConfig,

@@ -62,19 +62,19 @@ pub mod code {
     pub const TIME_REMAINING: u8 = 13;
 }
 
-/// The longest frame that is looked at, in octets; negotiation never comes near it.
+/// Maximum control frame length in octets, far above what negotiation needs.
 pub const FRAME_MAX_OCTETS: usize = 9_216;
 
-/// The smallest MRU that a peer may ask for, in octets, and so the size that every answer keeps to.
+/// The smallest MRU that a peer may request, in octets. Our replies stay within it.
 pub(crate) const MRU_MIN_OCTETS: u16 = 128;
 
-/// The most octets of a refused packet that a reject copies: fits each MRU we agree to.
+/// Maximum octets of a rejected packet to copy into a reject, so that it fits any MRU.
 pub(crate) const REJECTED_COPY_MAX_OCTETS: usize = MRU_MIN_OCTETS as usize - 6;
 
 const PROTOCOL_OCTETS: usize = 2;
 const HEADER_OCTETS: usize = 4;
 
-/// Splits a frame into its protocol and the octets behind.
+/// Splits a frame into its protocol number and information field.
 ///
 /// # Errors
 /// [`WireError::Truncated`] without a protocol field, [`WireError::Oversize`].
@@ -90,16 +90,16 @@ pub fn split(frame: &[u8]) -> Result<(u16, &[u8]), WireError> {
     }
 }
 
-/// A control packet, padding cut off.
+/// A control packet without padding.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Packet<'a> {
-    /// What it is.
+    /// Packet code.
     pub code: u8,
     /// Matches requests and replies.
     pub id: u8,
-    /// Behind the header.
+    /// The data after the header.
     pub data: &'a [u8],
-    /// From the code to the end of the data.
+    /// The whole packet, from the code to the end of the data.
     pub whole: &'a [u8],
 }
 
@@ -150,9 +150,9 @@ pub(crate) fn protocol_reject(id: u8, protocol: u16, information: &[u8]) -> Vec<
 pub struct ConfigOption<'a> {
     /// Its type.
     pub kind: u8,
-    /// Behind type and length.
+    /// The option's value.
     pub data: &'a [u8],
-    /// With type and length.
+    /// The whole option, including type and length.
     pub whole: &'a [u8],
 }
 
@@ -202,14 +202,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn padding_behind_the_length_is_cut_off() {
+    fn padding_after_the_length_is_removed() {
         let packet = Packet::parse(&[9, 7, 0, 6, 1, 2, 0, 0]).unwrap();
         assert_eq!((packet.code, packet.id, packet.data), (9, 7, &[1, 2][..]));
         assert_eq!(packet.whole.len(), 6);
     }
 
     #[test]
-    fn a_length_below_the_header_or_beyond_the_frame_is_refused() {
+    fn invalid_length_field_is_rejected() {
         for (bytes, label) in [
             (&[1, 1, 0, 3][..], "length"),
             (&[1, 1, 0, 5], "length"),

@@ -1,4 +1,4 @@
-//! Our client against our server over a virtual link, in virtual time; a seed decides everything.
+//! Simulates our client against our server over a lossy link in virtual time. Each run is determined by its seed.
 
 #![expect(clippy::unwrap_used, reason = "a test helper may panic")]
 
@@ -12,7 +12,7 @@ use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
 use std::time::Duration;
 
-/// PCG-like; enough to draw losses from.
+/// A PCG-like PRNG for packet loss and delay.
 struct Random(u64);
 
 impl Random {
@@ -44,7 +44,7 @@ struct Link {
     now: Tick,
     random: Random,
     faults: Faults,
-    /// The first frame to the client that starts so is lost.
+    /// Drop the first frame to the client that starts with this prefix.
     loses_once: Option<[u8; 3]>,
     in_flight: BTreeMap<(Tick, u64), Delivery>,
     sent: u64,
@@ -187,7 +187,7 @@ impl Link {
         }
     }
 
-    /// Runs until `end`, or until nothing is left to happen.
+    /// Runs until `end`, or until no events remain.
     fn run_until(&mut self, end: Tick) {
         loop {
             let client_at = self.client.deadline().filter(|_| !self.client_dead);
@@ -258,7 +258,7 @@ fn a_perfect_link_comes_up_at_once_and_stays_up() {
 }
 
 #[test]
-fn a_link_that_loses_copies_and_reorders_comes_up_every_time() {
+fn link_comes_up_despite_loss_duplication_and_reordering() {
     let faults = Faults { loss_percent: 20, copy_percent: 20, delay_max_ms: 60 };
     for seed in 0..300 {
         for auth in AUTH {
@@ -280,7 +280,7 @@ fn a_link_that_loses_copies_and_reorders_comes_up_every_time() {
 }
 
 #[test]
-fn a_lost_success_does_not_strand_a_client_that_keeps_silent() {
+fn lost_success_is_resent_to_a_client_that_does_not_retransmit() {
     let mut link = Link::new(3, PERFECT, AuthProtocol::ChapMd5);
     // Such a client never repeats its response.
     link.client_cfg.restart = Duration::from_secs(3600);
@@ -311,7 +311,7 @@ fn a_wrong_password_ends_the_link_with_the_servers_text() {
 }
 
 #[test]
-fn a_refused_session_ends_the_link_and_no_ipcp_was_spoken() {
+fn refused_session_ends_the_link_without_ipcp() {
     let mut link = Link::new(5, PERFECT, AuthProtocol::ChapMd5);
     link.grants = false;
     link.start();
@@ -322,7 +322,7 @@ fn a_refused_session_ends_the_link_and_no_ipcp_was_spoken() {
 }
 
 #[test]
-fn either_end_can_hang_up() {
+fn either_end_can_disconnect() {
     let mut link = Link::new(6, PERFECT, AuthProtocol::ChapMd5);
     link.start();
     link.run_for(1);
@@ -348,7 +348,7 @@ fn a_silent_client_is_found_dead() {
     link.start();
     link.run_for(1);
     link.client_dead = true;
-    // The first echo leaves 30 s after IPCP opened, the third is the last.
+    // The first echo is sent 30 s after IPCP opens, and the third is the last.
     link.run_for(118);
     assert_eq!(link.server_downs, []);
     link.run_for(2);
@@ -376,7 +376,7 @@ fn a_client_picks_the_servers_second_choice() {
 }
 
 #[test]
-fn a_resumed_server_goes_on_where_the_other_stopped() {
+fn resumed_server_continues_the_session() {
     let mut link = Link::new(11, PERFECT, AuthProtocol::ChapMd5);
     link.start();
     link.run_for(1);
@@ -402,7 +402,7 @@ fn a_takeover_in_the_middle_of_ipcp_is_not_noticed_by_the_client() {
         let faults = Faults { loss_percent: 0, copy_percent: 10, delay_max_ms: 40 };
         let mut link = Link::new(seed, faults, AuthProtocol::ChapMd5);
         link.start();
-        // Granted, so committed; IPCP has not opened yet.
+        // Run until the session is granted but IPCP has not opened.
         while link.server_ups.is_empty() {
             let is_ipcp = |frame: &[u8]| frame[..2] == [0x80, 0x21];
             if link.to_client.iter().any(|frame| is_ipcp(frame)) {
@@ -430,7 +430,7 @@ fn dual_stack(seed: u64, faults: Faults) -> Link {
 }
 
 #[test]
-fn both_networks_come_up_on_a_bad_link_and_agree_on_identifiers_that_differ() {
+fn dual_stack_comes_up_on_a_lossy_link_with_distinct_identifiers() {
     let faults = Faults { loss_percent: 20, copy_percent: 20, delay_max_ms: 60 };
     for seed in 0..200 {
         let mut link = dual_stack(seed, faults);
@@ -449,10 +449,10 @@ fn both_networks_come_up_on_a_bad_link_and_agree_on_identifiers_that_differ() {
 }
 
 #[test]
-fn each_network_goes_on_without_the_other() {
+fn each_ncp_works_without_the_other() {
     type Change = fn(&mut Link);
     let rows: &[(&str, Change, bool, bool)] = &[
-        // who speaks what,                                     IPv4,  IPv6
+        // enabled protocols, IPv4, IPv6
         ("both", |_| {}, true, true),
         ("client IPv4", |link| link.client_cfg.ipv6 = None, true, false),
         ("client IPv6", |link| link.client_cfg.ipv4 = false, false, true),
@@ -497,6 +497,6 @@ fn a_takeover_leaves_both_networks_open() {
         assert!(link.server.is_up() && link.client.is_up(), "IPv4: {ipv4}");
         assert_eq!(link.client_open, open);
         let is_echo = |frame: &Vec<u8>| frame.starts_with(&[0xc0, 0x21]);
-        assert!(link.to_client[before..].iter().all(is_echo), "nothing is negotiated anew");
+        assert!(link.to_client[before..].iter().all(is_echo), "nothing is renegotiated");
     }
 }

@@ -1,8 +1,8 @@
-//! Replays recorded clients against our server: `tests/recorded/<case>/`.
+//! Replays the recorded clients in `tests/recorded/<case>/` against our server.
 //!
-//! `case.txt` holds settings and the random values, `NN-in.hex` a frame of the client with its time,
-//! `NN-out.txt` what our server does until and upon it (`00`: upon the start, the last one: also
-//! afterwards). `UPDATE_RECORDED=1` rewrites the outputs; review the difference.
+//! `case.txt` holds the settings and random values, and `NN-in.hex` a timestamped client frame. `NN-out.txt` holds the
+//! server's actions up to and including that frame (`00`: at the start; the last file also covers the time after it).
+//! `UPDATE_RECORDED=1` rewrites the outputs; review the diff.
 
 #![expect(clippy::unwrap_used, reason = "a test helper may panic")]
 
@@ -19,15 +19,15 @@ use std::net::Ipv4Addr;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-/// How long the server is watched after the last frame.
-const AFTERMATH: Duration = Duration::from_secs(10);
+/// Time for which the server keeps running after the last frame.
+const RUN_OUT_TIME: Duration = Duration::from_secs(10);
 
 struct Replay {
     server: Server,
     cfg: ServerConfig,
     password: String,
     now: Tick,
-    /// When an operator ends the session.
+    /// Time at which an operator ends the session.
     close_at: Option<Tick>,
     log: String,
     downs: Vec<DownReason>,
@@ -158,7 +158,7 @@ fn text(frame: &[u8]) -> String {
         ),
         protocol::PAP => ("PAP", &["Request", "Ack", "Nak"]),
         protocol::CHAP => ("CHAP", &["Challenge", "Response", "Success", "Failure"]),
-        other => panic!("the server spoke protocol {other:#06x}"),
+        other => panic!("the server sent protocol {other:#06x}"),
     };
     let code = codes[usize::from(packet.code) - 1];
     format!("{name} {code} id {} {}", packet.id, hex::encode(packet.data)).trim_end().to_owned()
@@ -191,7 +191,7 @@ fn replay(case: &Path) -> Vec<DownReason> {
         replay.wait_until(Tick::from_ms(at_ms));
         replay.step(Event::Frame(&hex::decode(frame).unwrap()));
         if n + 1 == inputs.len() {
-            replay.wait_until(replay.now + AFTERMATH);
+            replay.wait_until(replay.now + RUN_OUT_TIME);
         }
         let out = input.to_string_lossy().replace("-in.hex", "-out.txt");
         check(Path::new(&out), &std::mem::take(&mut replay.log));
@@ -201,14 +201,14 @@ fn replay(case: &Path) -> Vec<DownReason> {
 
 #[test]
 fn the_server_answers_recorded_clients_as_reviewed() {
-    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/recorded");
+    let dir = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/recorded");
     let mut cases: Vec<PathBuf> =
-        fs::read_dir(folder).unwrap().map(|entry| entry.unwrap().path()).collect();
+        fs::read_dir(dir).unwrap().map(|entry| entry.unwrap().path()).collect();
     cases.sort();
     assert!(cases.len() >= 23, "cases are missing");
     for case in cases {
         let name = case.file_name().unwrap().to_string_lossy().into_owned();
-        // Whatever the files say: a refused client ends so, one that dies so, and one that hangs up so.
+        // Check each case's down reason independently of the recorded output.
         let want = match name.as_str() {
             "echo-timeout" | "client-killed" => DownReason::LostCarrier,
             "server-terminate" => DownReason::AdminReset,

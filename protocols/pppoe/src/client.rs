@@ -1,30 +1,30 @@
-//! The host's side of discovery: finds a concentrator and opens one session.
+//! PPPoE discovery client: finds an access concentrator and opens one session.
 
 use crate::{Code, LineInfo, Packet, Tag, padt, tag};
 use model::{MacAddr, Tick};
 use std::time::Duration;
 
-/// Settings of a host.
+/// Client settings.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Config {
-    /// Service wanted; empty takes any.
+    /// Service-Name to request; empty accepts any.
     pub service: Vec<u8>,
-    /// Tells this host's packets from others of the same address; empty leaves the tag out.
+    /// Host-Uniq, which distinguishes clients that share a MAC address; empty omits the tag.
     pub host_uniq: Vec<u8>,
-    /// Only this concentrator will do.
+    /// Accept offers only from this AC-Name.
     pub ac_name: Option<String>,
-    /// PPP payload in octets to ask for, when above 1492. RFC 4638.
+    /// PPP-Max-Payload to request, if above 1492 octets. RFC 4638.
     pub max_payload: Option<u16>,
-    /// What the access node in front of the host would insert. TR-101.
+    /// Line attributes to insert, simulating an access node. TR-101.
     pub line: LineInfo,
-    /// Wait for the first answer; doubled with each repetition.
+    /// Initial retransmission timeout; doubles with each attempt.
     pub timeout: Duration,
-    /// How often PADI, and then PADR, is sent.
+    /// Maximum transmissions of PADI, and then of PADR.
     pub attempts_max: u8,
 }
 
 impl Config {
-    /// Returns the settings of an ordinary host (and the times of pppd: 5, 10 and 20 s).
+    /// Returns typical client settings, with pppd's timeouts of 5, 10 and 20 s.
     #[must_use]
     pub fn new(service: impl Into<Vec<u8>>, host_uniq: impl Into<Vec<u8>>) -> Self {
         Self {
@@ -39,7 +39,7 @@ impl Config {
     }
 }
 
-/// What happens to a host.
+/// An input to the client.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Event<'a> {
     /// Open a session.
@@ -51,36 +51,36 @@ pub enum Event<'a> {
         /// The packet.
         packet: &'a Packet<'a>,
     },
-    /// The time of [`Client::deadline`] may have come.
+    /// The timer for [`Client::deadline`] fired, possibly early.
     Deadline,
-    /// End the session, or stop looking for one.
+    /// End the session, or abort discovery.
     Close,
 }
 
-/// What a host does.
+/// An output for the client's driver.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Action {
     /// Send a frame of type [`ether::ethertype::PPPOE_DISCOVERY`].
     Send {
-        /// Where to.
+        /// Destination MAC address.
         dst: MacAddr,
         /// Discovery payload.
         payload: Vec<u8>,
     },
-    /// PPP may start.
+    /// The session is open and PPP may start.
     Opened {
-        /// The session.
+        /// Session ID.
         sid: u16,
         /// The concentrator's address.
         server: MacAddr,
     },
-    /// The session is over, by either side's wish.
+    /// Either side ended the session.
     Closed,
-    /// No session came about; [`Client::failure`] says why.
+    /// Discovery failed; see [`Client::failure`].
     Failed,
 }
 
-/// Why no session came about.
+/// The reason discovery failed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Failure {
     /// No PADO.
@@ -96,7 +96,7 @@ pub enum Failure {
     },
 }
 
-/// What a host keeps of the PADO it accepted, to answer it as often as needed.
+/// The fields of the accepted PADO that are needed to send and retransmit the PADR.
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct Offer {
     server: MacAddr,
@@ -107,13 +107,13 @@ struct Offer {
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum State {
     Idle,
-    Looking { sent: u8, until: Tick },
+    Initiating { sent: u8, until: Tick },
     Requesting { offer: Offer, sent: u8, until: Tick },
     Open { server: MacAddr, sid: u16 },
     Failed(Failure),
 }
 
-/// A host that opens one session.
+/// A PPPoE discovery client for one session.
 #[derive(Clone, Debug)]
 pub struct Client {
     cfg: Config,
@@ -132,7 +132,7 @@ impl Client {
     #[must_use]
     pub fn deadline(&self) -> Option<Tick> {
         match &self.state {
-            State::Looking { until, .. } | State::Requesting { until, .. } => Some(*until),
+            State::Initiating { until, .. } | State::Requesting { until, .. } => Some(*until),
             State::Idle | State::Open { .. } | State::Failed(_) => None,
         }
     }
@@ -142,9 +142,10 @@ impl Client {
     pub fn session(&self) -> Option<(u16, MacAddr)> {
         match &self.state {
             State::Open { server, sid } => Some((*sid, *server)),
-            State::Idle | State::Looking { .. } | State::Requesting { .. } | State::Failed(_) => {
-                None
-            }
+            State::Idle
+            | State::Initiating { .. }
+            | State::Requesting { .. }
+            | State::Failed(_) => None,
         }
     }
 
@@ -159,9 +160,10 @@ impl Client {
     pub fn failure(&self) -> Option<&Failure> {
         match &self.state {
             State::Failed(failure) => Some(failure),
-            State::Idle | State::Looking { .. } | State::Requesting { .. } | State::Open { .. } => {
-                None
-            }
+            State::Idle
+            | State::Initiating { .. }
+            | State::Requesting { .. }
+            | State::Open { .. } => None,
         }
     }
 
@@ -170,8 +172,8 @@ impl Client {
     pub fn step(&mut self, event: Event<'_>, now: Tick) -> Vec<Action> {
         let state = std::mem::replace(&mut self.state, State::Idle);
         let (state, actions) = match state {
-            State::Idle | State::Failed(_) => self.at_rest(state, &event, now),
-            State::Looking { sent, until } => self.looking(sent, until, &event, now),
+            State::Idle | State::Failed(_) => self.idle(state, &event, now),
+            State::Initiating { sent, until } => self.initiating(sent, until, &event, now),
             State::Requesting { offer, sent, until } => {
                 self.requesting(offer, sent, until, &event, now)
             }
@@ -181,25 +183,25 @@ impl Client {
         actions
     }
 
-    fn at_rest(&mut self, state: State, event: &Event<'_>, now: Tick) -> (State, Vec<Action>) {
+    fn idle(&mut self, state: State, event: &Event<'_>, now: Tick) -> (State, Vec<Action>) {
         match event {
             Event::Start => {
                 self.max_payload = None;
-                self.look(0, now)
+                self.initiate(0, now)
             }
             Event::Close => (State::Idle, vec![Action::Closed]),
             Event::Frame { .. } | Event::Deadline => (state, vec![]),
         }
     }
 
-    fn looking(
+    fn initiating(
         &mut self,
         sent: u8,
         until: Tick,
         event: &Event<'_>,
         now: Tick,
     ) -> (State, Vec<Action>) {
-        let stay = State::Looking { sent, until };
+        let stay = State::Initiating { sent, until };
         match event {
             Event::Start => (stay, vec![]),
             Event::Close => (State::Idle, vec![Action::Closed]),
@@ -207,7 +209,7 @@ impl Client {
             Event::Deadline if sent >= self.cfg.attempts_max => {
                 (State::Failed(Failure::NoOffer), vec![Action::Failed])
             }
-            Event::Deadline => self.look(sent, now),
+            Event::Deadline => self.initiate(sent, now),
             Event::Frame { from_mac, packet } => match self.accept(*from_mac, packet) {
                 Some(offer) => self.request(offer, 0, now),
                 None => (stay, vec![]),
@@ -245,7 +247,7 @@ impl Client {
 
     fn confirmed(&mut self, server: MacAddr, pads: &Packet<'_>) -> (State, Vec<Action>) {
         let error = pads.error().filter(|(kind, _)| {
-            // Only a PADS without a session id refuses; Generic-Error may accompany a good one.
+            // Generic-Error is a refusal only without a session ID; it may also accompany a successful PADS.
             pads.session_id == 0 || *kind != tag::GENERIC_ERROR
         });
         if pads.session_id == 0 || error.is_some() {
@@ -259,24 +261,24 @@ impl Client {
         (State::Open { server, sid }, vec![Action::Opened { sid, server }])
     }
 
-    /// Returns what to keep of a PADO that suits this host.
+    /// Returns the offer in a PADO if it is acceptable.
     fn accept(&self, server: MacAddr, packet: &Packet<'_>) -> Option<Offer> {
-        let service_fits = self.cfg.service.is_empty()
+        let service_matches = self.cfg.service.is_empty()
             || packet
                 .tags
                 .iter()
                 .any(|t| t.kind == tag::SERVICE_NAME && t.value == self.cfg.service);
-        let ac_fits = match &self.cfg.ac_name {
+        let ac_matches = match &self.cfg.ac_name {
             Some(name) => packet.tag(tag::AC_NAME) == Some(name.as_bytes()),
             None => true,
         };
-        let suits = packet.code == Code::Pado
+        let is_acceptable = packet.code == Code::Pado
             && !server.is_multicast()
             && packet.error().is_none()
             && self.is_mine(packet)
-            && service_fits
-            && ac_fits;
-        suits.then(|| Offer {
+            && service_matches
+            && ac_matches;
+        is_acceptable.then(|| Offer {
             server,
             cookie: packet.tag(tag::AC_COOKIE).map(<[u8]>::to_vec),
             relay_session_id: packet.tag(tag::RELAY_SESSION_ID).map(<[u8]>::to_vec),
@@ -287,9 +289,9 @@ impl Client {
         packet.tag(tag::HOST_UNIQ).unwrap_or_default() == self.cfg.host_uniq
     }
 
-    fn look(&self, sent: u8, now: Tick) -> (State, Vec<Action>) {
+    fn initiate(&self, sent: u8, now: Tick) -> (State, Vec<Action>) {
         let payload = self.packet(Code::Padi, None);
-        let state = State::Looking { sent: sent + 1, until: now + self.wait(sent) };
+        let state = State::Initiating { sent: sent + 1, until: now + self.wait(sent) };
         (state, vec![Action::Send { dst: MacAddr::BROADCAST, payload }])
     }
 
@@ -300,7 +302,7 @@ impl Client {
         (state, vec![Action::Send { dst, payload }])
     }
 
-    /// Doubles with each repetition, at most 64-fold.
+    /// Returns the retransmission timeout, which doubles up to 64 times the initial one.
     fn wait(&self, sent: u8) -> Duration {
         const DOUBLINGS_MAX: u8 = 6;
         self.cfg.timeout.saturating_mul(1 << sent.min(DOUBLINGS_MAX))
@@ -327,8 +329,8 @@ impl Client {
 fn open(server: MacAddr, sid: u16, event: &Event<'_>) -> (State, Vec<Action>) {
     match event {
         Event::Close => {
-            let farewell = Action::Send { dst: server, payload: padt(sid, None) };
-            (State::Idle, vec![farewell, Action::Closed])
+            let terminate = Action::Send { dst: server, payload: padt(sid, None) };
+            (State::Idle, vec![terminate, Action::Closed])
         }
         Event::Frame { from_mac, packet }
             if packet.code == Code::Padt && packet.session_id == sid && *from_mac == server =>

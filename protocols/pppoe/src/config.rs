@@ -12,7 +12,7 @@ const OVERHEAD_OCTETS: u16 = 8;
 /// A VLAN tag, in octets.
 const TAG_OCTETS: u16 = 4;
 
-/// The smallest MRU that carries IPv6 (RFC 8200 §5), hence useful.
+/// The minimum MRU, which IPv6 requires (RFC 8200 §5).
 const MRU_MIN: u16 = 1280;
 
 /// Settings of the access concentrator.
@@ -22,33 +22,32 @@ pub struct ServerConfig {
     pub ac_name: String,
     /// Services offered; when empty any is accepted and echoed.
     pub services: Vec<String>,
-    /// Whether a host that names no service gets one.
+    /// Whether an empty Service-Name is accepted.
     pub accept_blank: bool,
-    /// Which hosts may call.
+    /// MAC address filter for discovery.
     pub hosts: HostFilter,
-    /// Makes AC-Cookies. The same on all nodes that may own the group, so that a PADR sent after a
-    /// takeover is good.
+    /// HMAC key for AC-Cookies. All nodes that may serve the group share it, so a cookie stays valid across a takeover.
     pub cookie_key: [u8; 32],
-    /// How long a PADO may be answered.
+    /// Validity period of an AC-Cookie.
     pub cookie_lifetime: Duration,
     /// MTU of the access port in octets, without Ethernet header and VLAN tags.
     pub mtu: u16,
-    /// PADIs that may pass per second, of all hosts on a port together. 0 lets none pass.
+    /// PADI rate limit per port, in packets per second. 0 drops all.
     pub padi_per_s: u32,
-    /// PADIs that may pass at once.
+    /// PADI burst size per port.
     pub padi_burst: u32,
-    /// PADIs that may pass per second, and at once, from one VLAN; `None` leaves it to the port's limit.
+    /// PADI rate limit and burst size per VLAN; `None` applies only the port's limit.
     pub padi_per_vlan_per_s: Option<u32>,
-    /// PADIs, and as many PADRs, that may pass per second from one host. 0 lets none pass.
+    /// Rate limit per host, in packets per second, applied separately to PADI and PADR. 0 drops all.
     pub padi_per_mac_per_s: u8,
-    /// The most that may be agreed on by PPP-Max-Payload, in octets. RFC 4638.
+    /// Upper limit for PPP-Max-Payload, in octets. RFC 4638.
     pub max_payload: u16,
 }
 
 impl ServerConfig {
-    /// Returns the usual settings: any service, a 1500-octet link.
+    /// Returns the defaults: any service, and a 1500-octet link.
     ///
-    /// A cookie lives for 30 s because hosts repeat a lost PADR with the old cookie: pppd after 5 s
+    /// A cookie is valid for 30 s because clients retransmit a lost PADR with the same cookie: pppd does so after 5 s
     /// and again 10 s later.
     #[must_use]
     pub fn new(ac_name: impl Into<String>, cookie_key: [u8; 32]) -> Self {
@@ -68,15 +67,15 @@ impl ServerConfig {
         }
     }
 
-    /// Returns the PPP payload agreed on with a host that announced `peer_octets`, `None` when it
-    /// stays at the default. RFC 4638. An inner tag takes its room from the link's MTU, the outer one does not.
+    /// Returns the PPP-Max-Payload to agree with a host that requested `peer_octets`; `None` keeps the default. RFC
+    /// 4638. An inner VLAN tag counts against the link MTU; the outer one does not.
     pub(crate) fn agreed_max_payload(&self, peer_octets: Option<u16>, vlans: Vlans) -> Option<u16> {
         let tag = if vlans.inner == 0 { 0 } else { TAG_OCTETS };
         let ours = self.mtu.saturating_sub(OVERHEAD_OCTETS + tag).min(self.max_payload);
         peer_octets.map(|theirs| theirs.min(ours)).filter(|octets| *octets > MRU_DEFAULT)
     }
 
-    /// Whether `service` is offered; a blank name asks for any.
+    /// Whether `service` is offered. An empty name requests any service.
     pub(crate) fn offers(&self, service: &[u8]) -> bool {
         if service.is_empty() {
             return self.accept_blank;
@@ -128,7 +127,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_mru_above_1492_needs_the_link_and_the_peers_word() {
+    fn mru_above_1492_needs_a_larger_link_and_ppp_max_payload() {
         for (link, peer, want) in [
             (1500, None, Ok(1492)),
             (1500, Some(1500), Ok(1492)),

@@ -1,3 +1,5 @@
+//! Stateless AC-Cookies: a timestamp and an HMAC over the host's attachment.
+
 use crate::ServerConfig;
 use hmac::{Hmac, Mac};
 use model::{Attachment, UnixMs};
@@ -8,25 +10,25 @@ use std::time::Duration;
 pub(crate) const COOKIE_OCTETS: usize = 24;
 const TIME_OCTETS: usize = 8;
 
-/// How far the wall clocks of two owners of a group may differ: a cookie of the old owner may look
-/// older than it is, or come from the future.
+/// Allowed wall-clock skew between nodes. After a failover, the previous node's cookies may appear older than they are,
+/// or dated in the future.
 const CLOCK_SKEW_MAX: Duration = Duration::from_secs(2);
 
-/// Keeps these HMACs apart from any other use of the key.
+/// Domain separation from other uses of the key.
 const DOMAIN: &[u8] = b"pppoe ac-cookie v1";
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum CookieCheck {
-    Good,
-    /// Ours, made for this attachment, but too long ago.
+    Valid,
+    /// Valid for this attachment, but outside its validity period.
     Stale,
     Forged,
 }
 
-/// Returns the AC-Cookie of a PADO. RFC 2516 §5.2, appendix A.
+/// Returns the AC-Cookie for a PADO. RFC 2516 §5.2, appendix A.
 ///
-/// It binds the answer to the attachment, so that only a host that receives frames sent to its
-/// address can open a session, and needs no memory here.
+/// It binds the PADR to the attachment without keeping state, so only a host that receives frames at its claimed
+/// address can open a session.
 pub(crate) fn make(cfg: &ServerConfig, from: Attachment, wall: UnixMs) -> [u8; COOKIE_OCTETS] {
     let mut cookie = [0; COOKIE_OCTETS];
     let time = wall.0.to_be_bytes();
@@ -36,12 +38,12 @@ pub(crate) fn make(cfg: &ServerConfig, from: Attachment, wall: UnixMs) -> [u8; C
     cookie
 }
 
-/// Returns when a cookie was made, by its own words.
-pub(crate) fn made_at(cookie: &[u8]) -> Option<UnixMs> {
+/// Returns a cookie's timestamp without verifying it.
+pub(crate) fn issued_at(cookie: &[u8]) -> Option<UnixMs> {
     cookie.first_chunk::<TIME_OCTETS>().map(|time| UnixMs(u64::from_be_bytes(*time)))
 }
 
-/// Says whether `cookie` was made for `from` and when, in constant time over its secret part.
+/// Verifies that `cookie` was issued for `from` and has not expired. The HMAC is compared in constant time.
 pub(crate) fn check(
     cfg: &ServerConfig,
     from: Attachment,
@@ -57,7 +59,7 @@ pub(crate) fn check(
     let early = Duration::from_millis(made.saturating_sub(wall.0));
     let age = Duration::from_millis(wall.0.saturating_sub(made));
     if early <= CLOCK_SKEW_MAX && age <= cfg.cookie_lifetime.saturating_add(CLOCK_SKEW_MAX) {
-        CookieCheck::Good
+        CookieCheck::Valid
     } else {
         CookieCheck::Stale
     }

@@ -1,24 +1,24 @@
-/// Why octets are not a PPPoE packet.
+/// The input is not a valid PPPoE packet.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum WireError {
-    /// The input ends before the header or the length it announces.
+    /// The input is shorter than its header or LENGTH field requires.
     #[error("packet has {have} octets, needs {need}")]
     Truncated {
         /// Octets present.
         have: usize,
-        /// Octets that header and LENGTH ask for.
+        /// Octets required.
         need: usize,
     },
     /// VER and TYPE are not both 1.
-    #[error("version/type is {0:#04x}, RFC 2516 §4 says 0x11")]
+    #[error("version/type is {0:#04x}, must be 0x11 (RFC 2516 §4)")]
     VersionType(u8),
-    /// A code that this stage does not have.
+    /// A code that is invalid in this stage.
     #[error("code {0:#04x} is unknown in this stage")]
     Code(u8),
     /// A tag runs past the end of the packet.
     #[error("tag {kind:#06x} needs {need} octets, {have} are left")]
     TagTruncated {
-        /// `TAG_TYPE`, 0 when not even that was there.
+        /// `TAG_TYPE`; 0 if the tag header is truncated.
         kind: u16,
         /// Octets left after the tag header.
         have: usize,
@@ -44,20 +44,20 @@ impl WireError {
     }
 }
 
-/// Why the server did not answer a well-formed discovery packet.
+/// The reason the server dropped a well-formed discovery packet.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum DropReason {
     /// A packet that only a server sends.
-    #[error("code is for hosts")]
+    #[error("code is only valid from a server")]
     NotForServer,
     /// PADR or PADT to a group address, or PADI to a multicast address. RFC 2516 §5.
-    #[error("destination address does not fit the code")]
+    #[error("destination address is invalid for the code")]
     Destination,
     /// The source is a group address.
     #[error("source is a group address")]
     GroupSource,
     /// PADI or PADR with a session id, PADT without one. RFC 2516 §5.
-    #[error("session id {0:#06x} does not fit the code")]
+    #[error("session id {0:#06x} is invalid for the code")]
     SessionId(u16),
     /// PADI or PADR without Service-Name. RFC 2516 §5.1, §5.3.
     #[error("no Service-Name tag")]
@@ -65,8 +65,8 @@ pub enum DropReason {
     /// PADI for a service that is not offered here; another concentrator may have it.
     #[error("service is not offered")]
     UnknownService,
-    /// The host's address is not one that may call.
-    #[error("host may not call")]
+    /// The MAC filter denies the host.
+    #[error("host is denied by the MAC filter")]
     HostFilter,
     /// PADIs of all hosts on the port exceed the limit.
     #[error("PADI rate of the port exceeded")]
@@ -83,8 +83,8 @@ pub enum DropReason {
     /// PADR with a cookie that was not made for this attachment.
     #[error("AC-Cookie is not ours")]
     BadCookie,
-    /// The tags to be echoed leave no room in a frame.
-    #[error("answer would have {0} octets")]
+    /// The tags to echo would not fit in a frame.
+    #[error("reply would have {0} octets")]
     AnswerTooLong(usize),
 }
 

@@ -1,21 +1,21 @@
 use model::MacAddr;
 use std::collections::BTreeSet;
 
-/// Which hosts may call, by MAC address or the beginning of one.
+/// Allow and deny lists of MAC addresses or MAC prefixes for PPPoE discovery.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct HostFilter {
-    /// Only these; empty lets all.
+    /// Allowed prefixes; empty allows all.
     pub allow: BTreeSet<Vec<u8>>,
-    /// None of these, whatever `allow` says.
+    /// Denied prefixes; they override `allow`.
     pub deny: BTreeSet<Vec<u8>>,
 }
 
 impl HostFilter {
     pub(crate) fn admits(&self, host: MacAddr) -> bool {
-        // Few lookups however long the lists are.
-        let holds =
+        // At most six lookups per list, whatever its size.
+        let matches =
             |list: &BTreeSet<Vec<u8>>| (1..=host.0.len()).any(|n| list.contains(&host.0[..n]));
-        !holds(&self.deny) && (self.allow.is_empty() || holds(&self.allow))
+        !matches(&self.deny) && (self.allow.is_empty() || matches(&self.allow))
     }
 }
 
@@ -24,7 +24,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_longer_or_shorter_beginning_counts_and_a_denial_before_all() {
+    fn prefixes_of_any_length_match_and_deny_wins() {
         let list = |all: &[&[u8]]| all.iter().map(|octets| octets.to_vec()).collect();
         let filter = HostFilter {
             allow: list(&[&[0, 0x1b, 0x21], &[2, 0, 0, 0, 0, 1]]),

@@ -1,8 +1,8 @@
 //! PPPoE discovery and session framing (RFC 2516, RFC 4638, TR-101), sans-IO.
 //!
-//! [`Server`] is the access concentrator and [`client::Client`] the host. The server keeps no state
-//! for a subscriber before its PADR has proven, by the AC-Cookie, that it receives what is sent to
-//! its address; all it remembers until then are rate limits of fixed size.
+//! [`Server`] is the access concentrator and [`client::Client`] the host. The server keeps no per-subscriber state
+//! until a PADR proves, with its AC-Cookie, that the host receives frames at its address. Before that it keeps only
+//! fixed-size rate limiters.
 
 pub mod client;
 mod config;

@@ -1,18 +1,17 @@
-//! Rate limits of fixed memory.
+//! Fixed-memory rate limiters for discovery packets.
 
 use model::{Attachment, PortId, Tick};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// Ports with a limit of their own; ports above share one.
+/// Number of ports with their own bucket. Further ports share one.
 const PORTS_MAX: usize = 64;
 
-/// Hosts remembered by [`HostLimit`]: `SETS` times `WAYS`, about 100 kB.
+/// Capacity of [`HostLimit`]: `SETS` times `WAYS` hosts, about 100 kB.
 const SETS: usize = 1024;
 const WAYS: usize = 4;
 
-/// A token bucket kept as one point in time (generic cell rate algorithm): when the bucket will be
-/// full again.
+/// A token bucket stored as the time at which it will be full again (generic cell rate algorithm).
 #[derive(Clone, Copy, Debug, Default)]
 struct Bucket {
     full_at: Tick,
@@ -34,7 +33,7 @@ impl Bucket {
     }
 }
 
-/// Limits all hosts of a port together.
+/// Per-port rate limiter.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct PortLimit {
     ports: BTreeMap<PortId, Bucket>,
@@ -53,11 +52,11 @@ impl PortLimit {
     }
 }
 
-/// Limits each host, as long as it is remembered.
+/// Per-host rate limiter with a fixed-size table.
 ///
-/// The table is set-associative: a host displaces the one of its set whose bucket is the fullest.
-/// Someone who sends from many addresses can thus make the table forget; the limit of the port
-/// still holds then. The hash has no key, for a collision gains nothing more than that.
+/// The table is set-associative: a new host evicts the entry of its set with the fullest bucket. A sender with many
+/// addresses can thus flush the table, but the port limit still applies. The hash is unkeyed, since collisions achieve
+/// no more than that.
 #[derive(Clone, Debug)]
 pub(crate) struct HostLimit {
     slots: Vec<[Option<(Attachment, Bucket)>; WAYS]>,
@@ -68,16 +67,16 @@ impl HostLimit {
         Self { slots: vec![[None; WAYS]; SETS] }
     }
 
-    /// Takes a token of the host; one with an address of zeros stands for its whole line.
+    /// Takes one token for a host. An all-zero MAC address stands for the whole access line.
     pub(crate) fn take(&mut self, host: Attachment, now: Tick, per_s: u32) -> bool {
         let set = &mut self.slots[set_of(host)];
-        let way = set.iter().position(|slot| slot.is_some_and(|(known, _)| known == host));
+        let way = set.iter().position(|slot| slot.is_some_and(|(entry, _)| entry == host));
         // An empty slot sorts before any bucket.
         let way =
             way.or_else(|| (0..WAYS).min_by_key(|way| set[*way].map(|(_, bucket)| bucket.full_at)));
         let Some(slot) = way.and_then(|way| set.get_mut(way)) else { return true };
         let mut bucket = match slot {
-            Some((known, bucket)) if *known == host => *bucket,
+            Some((entry, bucket)) if *entry == host => *bucket,
             Some(_) | None => Bucket::default(),
         };
         let passes = bucket.take(now, per_s, per_s);
@@ -120,7 +119,7 @@ mod tests {
             (1100, true), // 10 per second
             (1100, false),
             (1200, true),
-            (9000, true), // rest does not pile up beyond the burst
+            (9000, true), // idle time does not accumulate beyond the burst
             (9000, true),
             (9000, true),
             (9000, false),

@@ -1,9 +1,11 @@
+//! PPPoE discovery server (access concentrator). RFC 2516 §5.
+
 use crate::cookie::{self, CookieCheck};
 use crate::limit::{HostLimit, PortLimit};
 use crate::{Code, DropReason, Packet, ServerConfig, Tag, tag};
 use model::{Attachment, MacAddr, Tick, UnixMs, Vlans};
 
-/// What the driver has to do with a discovery packet.
+/// The driver's action for a discovery packet.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Action {
     /// Send a frame of type [`ether::ethertype::PPPOE_DISCOVERY`].
@@ -13,35 +15,35 @@ pub enum Action {
         /// Discovery payload.
         payload: Vec<u8>,
     },
-    /// The host asks for a session and receives what is sent to its address.
+    /// A host requests a session, and its cookie is valid.
     ///
-    /// A host whose PADS got lost asks again: when the attachment has a half-open session, answer
-    /// with the same session id. [`pads`] or [`pads_refused`] makes the answer.
+    /// A host whose PADS was lost retransmits its PADR: if the attachment has a half-open session, reply with the same
+    /// session ID. Build the reply with [`pads`] or [`pads_refused`].
     Open {
         /// The host.
         from: Attachment,
-        /// What it asked for.
+        /// The request.
         request: Padr,
     },
-    /// A PADT arrived. Anyone can send one: check that the session belongs to the attachment.
+    /// A PADT was received. It is unauthenticated, so check that the session belongs to the attachment.
     Close {
-        /// Where it came from.
+        /// The sender.
         from: Attachment,
-        /// The session that it names, never 0.
+        /// Session ID; never 0.
         sid: u16,
     },
-    /// Nothing, except to count it.
+    /// Count a dropped packet.
     Drop(DropReason),
 }
 
-/// A PADR with a good cookie.
+/// A PADR with a valid cookie.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Padr {
-    /// Service-Name, empty when any will do.
+    /// Service-Name; empty means any.
     pub service: Vec<u8>,
     /// Host-Uniq, to be echoed.
     pub host_uniq: Option<Vec<u8>>,
-    /// The relay's token, to be echoed.
+    /// Relay-Session-Id, to be echoed.
     pub relay_session_id: Option<Vec<u8>>,
     /// Agreed PPP payload in octets, when both sides can carry more than 1492. RFC 4638.
     pub max_payload: Option<u16>,
@@ -53,7 +55,7 @@ pub struct Padr {
     pub line_up_kbps: Option<u32>,
     /// TR-101 actual data rate downstream, in kbit/s.
     pub line_down_kbps: Option<u32>,
-    /// When the PADO was made that this answers, as its cookie says: copies of one PADR have the same.
+    /// Timestamp of the PADO, from the cookie. Retransmissions of a PADR share it.
     pub offered_at: UnixMs,
 }
 
@@ -69,19 +71,19 @@ impl Padr {
             remote_id: line.remote_id,
             line_up_kbps: line.up_kbps,
             line_down_kbps: line.down_kbps,
-            offered_at: packet.tag(tag::AC_COOKIE).and_then(cookie::made_at).unwrap_or_default(),
+            offered_at: packet.tag(tag::AC_COOKIE).and_then(cookie::issued_at).unwrap_or_default(),
         }
     }
 }
 
-/// Why a session is refused, as a PADS can tell it. RFC 2516 appendix A.
+/// The error tag of a PADS that refuses a session. RFC 2516 appendix A.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum PadsError {
     /// The service is not offered.
     ServiceNameError,
     /// The concentrator lacks resources or failed.
     AcSystemError,
-    /// Anything else that trying again will not change.
+    /// Any other unrecoverable error.
     GenericError,
 }
 
@@ -95,9 +97,9 @@ impl PadsError {
     }
 }
 
-/// The discovery side of an access concentrator.
+/// The discovery server of an access concentrator.
 ///
-/// Its memory is of fixed size and may be lost at any time, as in a failover, without harm.
+/// Its state has a fixed size and can safely be lost at any time, as in a failover.
 #[derive(Clone, Debug)]
 pub struct Server {
     ports: PortLimit,
@@ -114,7 +116,7 @@ impl Default for Server {
 }
 
 impl Server {
-    /// Returns a server that has heard of no one.
+    /// Creates a server with empty rate limiters.
     #[must_use]
     pub fn new() -> Self {
         Self {
@@ -126,16 +128,16 @@ impl Server {
         }
     }
 
-    /// Consumes one discovery packet that arrived `from` a host, addressed `to` us or to all.
+    /// Handles one discovery packet from a host, sent to our MAC address or to broadcast. Always returns exactly one
+    /// action.
     ///
-    /// `wall` is the cluster's replicated time: it dates the cookies, which the next owner of the group
-    /// must accept. The answer always has exactly one action.
+    /// `wall` is the cluster's replicated time. It dates the cookies, which the group's next active node must accept.
     ///
-    /// - A PADI for a service that is not offered gets no answer (RFC 2516 §5.2).
-    /// - A PADR without a cookie, or with one that is not ours, gets no answer: its source address
-    ///   may be forged, and the answer would go to someone else.
-    /// - A PADR with an own but outdated cookie gets a PADS with AC-System-Error, so that the host
-    ///   starts again with a PADI instead of repeating the PADR.
+    /// - A PADI for a service that is not offered is dropped (RFC 2516 §5.2).
+    /// - A PADR with a missing or invalid cookie is dropped: its source may be spoofed, and a reply would go to another
+    ///   host.
+    /// - A PADR with an expired cookie gets a PADS with AC-System-Error, so that the host restarts with a PADI instead
+    ///   of retransmitting.
     /// - A PADR for an unknown service gets a PADS with Service-Name-Error (RFC 2516 §5.4).
     #[must_use]
     pub fn on_frame(
@@ -147,10 +149,10 @@ impl Server {
         wall: UnixMs,
         cfg: &ServerConfig,
     ) -> Vec<Action> {
-        let calls = matches!(packet.code, Code::Padi | Code::Padr);
+        let is_setup = matches!(packet.code, Code::Padi | Code::Padr);
         let handled = if from.mac.is_multicast() {
             Err(DropReason::GroupSource)
-        } else if calls && !cfg.hosts.admits(from.mac) {
+        } else if is_setup && !cfg.hosts.admits(from.mac) {
             Err(DropReason::HostFilter)
         } else {
             match packet.code {
@@ -182,7 +184,7 @@ impl Server {
         if !cfg.offers(service) {
             return Err(DropReason::UnknownService);
         }
-        // The host first: one that floods must not use up the share of the others.
+        // Check the host first, so that a flooding host cannot use up the shared limits.
         if !self.padi_hosts.take(from, now, cfg.padi_per_mac_per_s.into()) {
             return Err(DropReason::HostRate);
         }
@@ -212,7 +214,7 @@ impl Server {
         if !self.padr_hosts.take(from, now, cfg.padi_per_mac_per_s.into()) {
             return Err(DropReason::HostRate);
         }
-        // A line's PADOs may have been collected for a while.
+        // Limit PADRs too: hosts on a line could collect PADOs and then answer them all at once.
         take_vlan(&mut self.padr_vlans, from, now, cfg)?;
         let cookie = packet.tag(tag::AC_COOKIE).ok_or(DropReason::NoCookie)?;
         let request = Padr::read(packet, from, service, cfg);
@@ -222,15 +224,15 @@ impl Server {
                 let text = "AC-Cookie is outdated";
                 reply(from, pads_refused(cfg, &request, PadsError::AcSystemError, text), cfg)
             }
-            CookieCheck::Good if cfg.offers(service) => {
-                // PADS is made later from this request: what could not be sent then is refused now.
-                let answer_octets = pads(cfg, &request, u16::MAX).len();
-                if answer_octets > usize::from(cfg.mtu) {
-                    return Err(DropReason::AnswerTooLong(answer_octets));
+            CookieCheck::Valid if cfg.offers(service) => {
+                // The PADS is built later from this request, so check now that it will fit.
+                let pads_octets = pads(cfg, &request, u16::MAX).len();
+                if pads_octets > usize::from(cfg.mtu) {
+                    return Err(DropReason::AnswerTooLong(pads_octets));
                 }
                 Ok(Action::Open { from, request })
             }
-            CookieCheck::Good => {
+            CookieCheck::Valid => {
                 let text = "service is not offered";
                 reply(from, pads_refused(cfg, &request, PadsError::ServiceNameError, text), cfg)
             }
@@ -268,7 +270,7 @@ fn reply(to: Attachment, payload: Vec<u8>, cfg: &ServerConfig) -> Result<Action,
     Ok(Action::Reply { to, payload })
 }
 
-/// RFC 2516 §5.2: the service asked for; the other services too when any will do.
+/// Builds a PADO with the requested service, and all services if any was requested. RFC 2516 §5.2.
 fn pado(
     cfg: &ServerConfig,
     padi: &Packet<'_>,

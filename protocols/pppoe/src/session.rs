@@ -31,7 +31,7 @@ pub fn parse_session(payload: &[u8]) -> Result<(u16, &[u8]), WireError> {
 
 /// Returns the payload of a frame of type [`ether::ethertype::PPPOE_SESSION`].
 ///
-/// A PPP frame longer than LENGTH can tell cannot be sent and is cut there.
+/// A PPP frame too long for the LENGTH field is truncated.
 #[must_use]
 pub fn emit_session(sid: u16, ppp: &[u8]) -> Vec<u8> {
     let ppp_octets = u16::try_from(ppp.len()).unwrap_or(u16::MAX);

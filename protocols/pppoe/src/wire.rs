@@ -4,7 +4,7 @@ use std::borrow::Cow;
 /// Octets of the PPPoE header, in both stages.
 pub const HEADER_OCTETS: usize = 6;
 
-/// Tags that a packet may carry; real ones stay below ten.
+/// Maximum tags per packet. Real packets have fewer than ten.
 pub const TAGS_MAX: usize = 32;
 
 /// Longest discovery payload of an untagged 1500-octet link, PPPoE header included.
@@ -20,7 +20,7 @@ pub const VENDOR_ADSL_FORUM: u32 = 0x0000_0de9;
 pub mod tag {
     /// Ends the list.
     pub const END_OF_LIST: u16 = 0x0000;
-    /// The service asked for or offered; empty means any.
+    /// The requested or offered service; empty means any.
     pub const SERVICE_NAME: u16 = 0x0101;
     /// The concentrator's name.
     pub const AC_NAME: u16 = 0x0102;
@@ -42,7 +42,7 @@ pub mod tag {
     pub const GENERIC_ERROR: u16 = 0x0203;
 }
 
-/// What a discovery packet is. RFC 2516 §5.
+/// The type of a discovery packet. RFC 2516 §5.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Code {
     /// Initiation: a host looks for concentrators.
@@ -85,7 +85,7 @@ impl Code {
 /// A type-length-value element of a discovery packet.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Tag<'a> {
-    /// One of [`tag`], or a number that nobody here knows.
+    /// One of [`tag`], or an unknown type.
     pub kind: u16,
     /// The value.
     pub value: &'a [u8],
@@ -109,7 +109,7 @@ impl<'a> Tag<'a> {
 /// ```
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Packet<'a> {
-    /// What it is.
+    /// Packet type.
     pub code: Code,
     /// `SESSION_ID`, 0 before there is a session.
     pub session_id: u16,
@@ -151,7 +151,7 @@ impl<'a> Packet<'a> {
 
     /// Returns the payload of a frame of type [`ether::ethertype::PPPOE_DISCOVERY`].
     ///
-    /// A tag that LENGTH or `TAG_LENGTH` cannot tell is left out.
+    /// A tag that would overflow LENGTH or `TAG_LENGTH` is omitted.
     #[must_use]
     pub fn emit(&self) -> Vec<u8> {
         let mut out = vec![VERSION_TYPE, self.code.octet()];
@@ -195,7 +195,7 @@ impl<'a> Packet<'a> {
         Some(u16::from_be_bytes(value)).filter(|octets| *octets >= crate::config::MRU_DEFAULT)
     }
 
-    /// Returns what the access node says about the line in its TR-101 tag.
+    /// Returns the line attributes from the access node's TR-101 tag.
     #[must_use]
     pub fn line_info(&self) -> LineInfo {
         self.tags
@@ -222,7 +222,7 @@ pub(crate) fn parse_header(payload: &[u8]) -> Result<(u8, u16, &[u8]), WireError
     Ok((h[1], u16::from_be_bytes([h[2], h[3]]), rest))
 }
 
-/// What an access node (DSLAM, OLT) inserts about a subscriber's line. TR-101 §3.9.
+/// The access line attributes that an access node (DSLAM, OLT) inserts. TR-101 §3.9.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct LineInfo {
     /// Agent Circuit ID: access node, slot and port.
@@ -241,8 +241,7 @@ impl LineInfo {
     const ACTUAL_UP: u8 = 0x81;
     const ACTUAL_DOWN: u8 = 0x82;
 
-    /// Reads the sub-options; stops where they stop making sense and keeps what came before, for a
-    /// line without a name is better than a subscriber without service.
+    /// Parses the sub-options up to the first malformed one, so that a faulty tag does not deny the subscriber service.
     fn parse(mut rest: &[u8]) -> Self {
         let mut info = Self::default();
         while let Some((&[kind, length], after)) = rest.split_first_chunk::<2>() {
@@ -260,8 +259,8 @@ impl LineInfo {
         info
     }
 
-    /// Returns the value of the Vendor-Specific tag that says this, `None` when there is nothing to
-    /// say. An id is cut at 63 octets, the limit of TR-101 §3.9.
+    /// Encodes the value of the Vendor-Specific tag; `None` if no attribute is set. IDs are truncated to 63 octets, the
+    /// limit of TR-101 §3.9.
     #[must_use]
     pub fn emit(&self) -> Option<Vec<u8>> {
         const ID_OCTETS_MAX: usize = 63;

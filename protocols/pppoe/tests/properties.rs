@@ -8,7 +8,7 @@ use pppoe::{
 use proptest::prelude::*;
 
 #[test]
-fn malformed_packets_are_refused_by_name() {
+fn malformed_packets_are_rejected_with_details() {
     let many = [0x01, 0x03, 0, 0].repeat(TAGS_MAX + 1);
     let mut too_many = vec![0x11, 0x09, 0, 0, 0, u8::try_from(many.len()).unwrap()];
     too_many.extend_from_slice(&many);
@@ -31,7 +31,7 @@ fn malformed_packets_are_refused_by_name() {
 }
 
 #[test]
-fn what_follows_the_end_of_the_list_is_ignored() {
+fn data_after_end_of_list_is_ignored() {
     let octets = [0x11, 0x09, 0, 0, 0, 9, 1, 1, 0, 0, 0, 0, 0, 0, 0xff];
     let packet = Packet::parse(&octets).unwrap();
     assert_eq!(packet.tags, [Tag::new(tag::SERVICE_NAME, &[])]);
@@ -45,7 +45,7 @@ fn a_session_packet_is_cut_to_its_length() {
 }
 
 #[test]
-fn a_tag_that_no_length_can_tell_is_left_out() {
+fn oversized_tags_are_omitted() {
     let (huge, half) = (vec![1; 70_000], vec![2; 40_000]);
     let tags = vec![Tag::new(1, &huge), Tag::new(2, &half), Tag::new(3, &half), Tag::new(4, b"x")];
     let octets = Packet { code: Code::Padi, session_id: 0, tags }.emit();
@@ -57,7 +57,7 @@ fn any_code() -> impl Strategy<Value = Code> {
     prop::sample::select(vec![Code::Padi, Code::Pado, Code::Padr, Code::Pads, Code::Padt])
 }
 
-/// Tags that a packet can carry and whose kinds are likely to matter.
+/// Generates valid tags, biased towards known types.
 fn any_tags() -> impl Strategy<Value = Vec<(u16, Vec<u8>)>> {
     let known =
         vec![0x0101, 0x0102, 0x0103, 0x0104, 0x0105, 0x0110, 0x0120, 0x0201, 0x0202, 0x0203];
@@ -78,7 +78,7 @@ proptest! {
     }
 
     #[test]
-    fn a_packet_is_read_as_it_was_written(
+    fn packets_round_trip(
         code in any_code(),
         session_id: u16,
         tags in any_tags(),
@@ -92,7 +92,7 @@ proptest! {
     }
 
     #[test]
-    fn a_ppp_frame_is_read_as_it_was_written(
+    fn ppp_frames_round_trip(
         sid: u16,
         ppp in prop::collection::vec(any::<u8>(), 0..1500),
     ) {
@@ -101,7 +101,7 @@ proptest! {
     }
 
     #[test]
-    fn a_line_is_read_as_it_was_written(
+    fn line_attributes_round_trip(
         circuit in prop::option::of(prop::collection::vec(any::<u8>(), 0..=63)),
         remote in prop::option::of(prop::collection::vec(any::<u8>(), 0..=63)),
         up: Option<u32>,
@@ -116,7 +116,7 @@ proptest! {
     }
 
     #[test]
-    fn the_server_does_exactly_one_thing_and_sends_no_more_than_the_link_carries(
+    fn server_returns_one_action_and_replies_fit_the_mtu(
         code in any_code(),
         session_id: u16,
         tags in any_tags(),
@@ -134,7 +134,7 @@ proptest! {
         if let pppoe::Action::Reply { payload, .. } = &actions[0] {
             prop_assert!(payload.len() <= 1500);
         }
-        // Nobody guesses a cookie.
+        // A random cookie is never valid.
         let opened = matches!(actions[0], pppoe::Action::Open { .. });
         prop_assert!(!opened);
     }

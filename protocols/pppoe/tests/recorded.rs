@@ -1,4 +1,4 @@
-//! Real exchanges: read, written again, and replayed to the server.
+//! Captured PPPoE exchanges: parsed, re-encoded and replayed to the server.
 
 #![expect(clippy::unwrap_used, reason = "the helpers of this test are tests, too")]
 
@@ -41,7 +41,7 @@ fn read_line(line: &str) -> (Tick, Vec<u8>) {
 }
 
 #[test]
-fn every_recorded_packet_is_read_and_written_again_octet_for_octet() {
+fn recorded_packets_re_encode_exactly() {
     let (mut discovery, mut session) = (0, 0);
     for (name, frames) in cases() {
         for (row, (_, octets)) in frames.iter().enumerate() {
@@ -79,8 +79,8 @@ fn tags_and_padding_are_where_the_capture_says() {
     }
 }
 
-/// Replays the host's discovery packets of one file to our server, configured as theirs was, and
-/// compares each answer with the recorded one. Returns what our server did.
+/// Replays the host's discovery packets of one file to our server, configured like the recorded one, and compares each
+/// reply. Returns a summary of our server's actions.
 fn replay(name: &str, frames: &[(Tick, Vec<u8>)]) -> Vec<&'static str> {
     let rp_pppoe = name == "rp-pppoe-server";
     let mut cfg = ServerConfig::new(if rp_pppoe { "rpserver" } else { "bng1" }, [9; 32]);
@@ -89,7 +89,7 @@ fn replay(name: &str, frames: &[(Tick, Vec<u8>)]) -> Vec<&'static str> {
         cfg.services = vec!["internet".into()];
     }
     let mut server = Server::new();
-    let mut did = vec![];
+    let mut outcomes = vec![];
     let mut cookie = vec![];
     for (row, (at, octets)) in frames.iter().enumerate() {
         let frame = Frame::parse(octets).unwrap();
@@ -113,7 +113,7 @@ fn replay(name: &str, frames: &[(Tick, Vec<u8>)]) -> Vec<&'static str> {
                     compare(name, &ours, &theirs.unwrap());
                 }
                 cookie = ours.tag(tag::AC_COOKIE).unwrap().to_vec();
-                did.push("pado");
+                outcomes.push("pado");
             }
             Action::Open { request, .. } => {
                 let theirs = theirs.unwrap();
@@ -121,21 +121,21 @@ fn replay(name: &str, frames: &[(Tick, Vec<u8>)]) -> Vec<&'static str> {
                 if !rp_pppoe {
                     compare(name, &Packet::parse(&octets).unwrap(), &theirs);
                 }
-                did.push("open");
+                outcomes.push("open");
             }
             Action::Close { sid, .. } => {
                 assert_ne!(*sid, 0);
-                did.push("close");
+                outcomes.push("close");
             }
-            Action::Drop(reason) => did.push(reason.label()),
+            Action::Drop(reason) => outcomes.push(reason.label()),
         }
     }
-    did
+    outcomes
 }
 
-/// The next packet of the server that answers one of the host's.
-fn recorded_answer(frames: &[(Tick, Vec<u8>)], asked: Code) -> Option<Packet<'_>> {
-    let want = if asked == Code::Padi { Code::Pado } else { Code::Pads };
+/// Returns the recorded server's next reply to a request.
+fn recorded_answer(frames: &[(Tick, Vec<u8>)], request: Code) -> Option<Packet<'_>> {
+    let want = if request == Code::Padi { Code::Pado } else { Code::Pads };
     frames
         .iter()
         .filter_map(|(_, octets)| {
@@ -146,7 +146,7 @@ fn recorded_answer(frames: &[(Tick, Vec<u8>)], asked: Code) -> Option<Packet<'_>
         .find(|packet| packet.code == want)
 }
 
-/// Equal but for the value of the cookie.
+/// Asserts that two packets are equal, ignoring the cookie value.
 fn compare(name: &str, ours: &Packet<'_>, theirs: &Packet<'_>) {
     fn blank<'a>(packet: &Packet<'a>) -> Vec<Tag<'a>> {
         let value = |t: &Tag<'a>| if t.kind == tag::AC_COOKIE { &[] } else { t.value };
@@ -162,7 +162,7 @@ fn compare(name: &str, ours: &Packet<'_>, theirs: &Packet<'_>) {
 #[test]
 fn our_server_answers_as_accel_ppp_did() {
     for (name, frames) in cases() {
-        let did = replay(&name, &frames);
+        let outcomes = replay(&name, &frames);
         let want: &[&str] = match name.as_str() {
             "service-name-unknown" => &[DropReason::UnknownService.label(); 3],
             "client-restart-no-padt" => &["pado", "open", "pado", "open"],
@@ -172,12 +172,12 @@ fn our_server_answers_as_accel_ppp_did() {
             }
             _ => &["pado", "open"],
         };
-        assert_eq!(did, want, "{name}");
+        assert_eq!(outcomes, want, "{name}");
     }
 }
 
 #[test]
-fn the_line_of_a_tr_101_tag_is_understood() {
+fn tr_101_line_attributes_are_parsed() {
     let name = "bngblaster-tr101-line-attributes";
     let (_, frames) = cases().into_iter().find(|(case, _)| case == name).unwrap();
     let frame = Frame::parse(&frames[0].1).unwrap();

@@ -1,38 +1,38 @@
 use std::time::Duration;
 
-/// A datagram is not a lease message.
+/// A datagram is not a valid lease message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum WireError {
-    /// Shorter than its kind and counts say.
+    /// The message is shorter than its kind and counts require.
     #[error("message has {have} octets, needs {need}")]
     Truncated {
         /// Octets received.
         have: usize,
-        /// Octets the message needs at least.
+        /// Minimum length in octets.
         need: usize,
     },
-    /// Another protocol version.
+    /// Unsupported protocol version.
     #[error("lease protocol version is {0}, not {expected}", expected = crate::WIRE_VERSION)]
     Version(u8),
-    /// A message kind that this version does not have.
+    /// Unknown message kind.
     #[error("message kind {0} is unknown")]
     Kind(u8),
-    /// An answer or outcome that this version does not have.
+    /// Unknown answer or outcome code.
     #[error("answer {0} is unknown")]
     Answer(u8),
     /// More groups than one message may carry.
     #[error("message carries {0} groups, at most {max} are allowed", max = crate::GRANTS_MAX)]
     TooManyGrants(u8),
-    /// A promise longer than any lease.
-    #[error("promise has {0:?} left, no lease is that long")]
+    /// The remaining time of a promise exceeds the maximum lease.
+    #[error("promise has {0:?} left, more than the maximum lease")]
     LeftTooLong(Duration),
-    /// Octets after the end of the message.
+    /// Trailing octets after the message.
     #[error("{0} octets follow the message")]
     Trailing(usize),
 }
 
 impl WireError {
-    /// The name of the drop counter; never renamed.
+    /// Returns the stable name of the drop counter.
     #[must_use]
     pub fn label(&self) -> &'static str {
         match self {
@@ -47,45 +47,45 @@ impl WireError {
     }
 }
 
-/// Lease timing that would be unsafe or could not stay open.
+/// The lease timing is unsafe, or cannot keep a fence open.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum TimingError {
-    /// Renewals would follow each other without a pause.
+    /// The renewal interval is too short.
     #[error("renew interval is {renew:?}, at least {min:?} is needed")]
     RenewTooShort {
         /// Configured interval.
         renew: Duration,
-        /// Smallest allowed.
+        /// Minimum interval.
         min: Duration,
     },
-    /// A lease beyond what messages can express.
+    /// The lease is too long for the wire format.
     #[error("lease is {lease:?}, at most {max:?} is allowed")]
     LeaseTooLong {
         /// Configured lease.
         lease: Duration,
-        /// Longest allowed.
+        /// Maximum lease.
         max: Duration,
     },
-    /// No sane clock drifts like this.
+    /// The drift bound is implausibly large.
     #[error("clock drift bound is {ppm} ppm, at most {max} is allowed")]
     DriftTooLarge {
         /// Configured bound.
         ppm: u32,
-        /// Largest allowed.
+        /// Maximum bound.
         max: u32,
     },
-    /// Clocks within their bound could keep two fences open.
+    /// Clock drift within the bound could leave two fences open at once.
     #[error("margin is {margin:?}, clock drift alone needs {needed:?}")]
     MarginTooSmall {
         /// Configured margin.
         margin: Duration,
-        /// What the drift bound needs.
+        /// Minimum margin for the drift bound.
         needed: Duration,
     },
-    /// Two lost renewals in a row would shut the fence.
-    #[error("lease less margin is {open:?}, at least {needed:?} is needed, three renewals")]
+    /// Two consecutive lost renewals would close the fence.
+    #[error("lease minus margin is {open:?}, must be at least {needed:?} (three renew intervals)")]
     LeaseTooShort {
-        /// How long one acknowledged renewal keeps the fence open.
+        /// Time for which one acknowledged renewal keeps the fence open.
         open: Duration,
         /// Three renew intervals.
         needed: Duration,
@@ -93,7 +93,7 @@ pub enum TimingError {
 }
 
 impl TimingError {
-    /// The stable name of the fault.
+    /// Returns the stable name of the error.
     #[must_use]
     pub fn label(&self) -> &'static str {
         match self {

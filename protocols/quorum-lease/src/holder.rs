@@ -4,41 +4,41 @@ use crate::wire::{Answer, GRANTS_MAX, Message};
 use model::{Epoch, GroupId, NodeId, Tick};
 use std::collections::{BTreeMap, VecDeque};
 
-/// Renewals whose send time is remembered, over all groups; beyond, the oldest is forgotten.
+/// Maximum number of renewals whose send time is tracked, across all groups. The oldest is evicted first.
 pub const SENT_MAX: usize = 4_096;
 
-/// For how many times [`Timing::quarantine`] after `acquire` a group without a quorum is renewed
-/// eagerly. A quorum that is alive agrees within one or two; without one there is no hurry.
+/// A group without a quorum is renewed eagerly for this many [`Timing::quarantine`] periods after `acquire`. A live
+/// quorum agrees within one or two; after that, fast retries do not help.
 const EAGER_QUARANTINES: u32 = 3;
 
-/// A group due within a quarter of the interval goes along in a renewal that leaves anyway.
+/// A group that is due within a quarter of the interval is batched into an outgoing renewal.
 const EARLY_DIVISOR: u32 = 4;
 
-/// What an acknowledgement changed.
+/// A state change caused by an acknowledgement.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Event {
-    /// The fence moved forward; after a shut fence this means: open it.
+    /// The fence deadline advanced. If the fence was closed, open it.
     Deadline {
         /// The group.
         group: GroupId,
         /// The epoch at which this node owns it.
         epoch: Epoch,
-        /// The fence: from here on the node forwards and answers nothing.
+        /// The fence deadline: from this time on, the node must not forward or reply.
         until: Tick,
     },
-    /// No quorum will agree to this epoch again. Renewing has ended, the fence runs out.
+    /// No quorum will accept this epoch again. Renewals have stopped and the fence will expire.
     Lost {
         /// The group.
         group: GroupId,
-        /// Why.
+        /// The reason.
         reason: LostReason,
     },
 }
 
-/// Why a group was lost.
+/// The reason a group was lost.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum LostReason {
-    /// So many voters have seen a newer epoch that the others are no quorum.
+    /// So many voters have seen a newer epoch that the rest cannot form a quorum.
     Superseded {
         /// The highest epoch they have seen.
         seen: Epoch,
@@ -49,9 +49,9 @@ pub enum LostReason {
 struct Held {
     epoch: Epoch,
     acquired_at: Tick,
-    /// For each voter, when the newest renewal left that it agreed to.
+    /// Send time of the newest renewal that each voter granted.
     acked: BTreeMap<NodeId, Tick>,
-    /// Voters that refuse this epoch for ever, with the epoch they have seen.
+    /// Voters that permanently reject this epoch, with the epoch that each has seen.
     refused: BTreeMap<NodeId, Epoch>,
     lost: bool,
     deadline: Option<Tick>,
@@ -64,31 +64,30 @@ impl Held {
     }
 }
 
-/// The owner's side on one node, for all of its groups.
+/// The lease holder of one node, for all groups that it owns.
 ///
-/// `now` must come from the boot clock, which the kernel's fence uses and which runs on while the
-/// process restarts: renewals are numbered by it, so that an answer to an earlier process is never
-/// taken for an answer to this one.
+/// `now` must come from the boot clock, which the kernel's fence uses and which keeps running across process restarts.
+/// Sequence numbers derive from it, so a reply to an earlier process is never mistaken for a reply to this one.
 ///
-/// The driver asks [`Holder::next_wakeup`] from the start, also before any group is acquired:
-/// the time since which a membership is known begins with the first call that carries a `now`.
+/// The driver must poll [`Holder::next_wakeup`] from the start, even before any group is acquired: a membership's
+/// settling time starts with the first call that passes `now`.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Holder {
     me: NodeId,
     timing: Timing,
     membership: Membership,
-    /// When a shut fence may open under this membership; `None` until the next `now`.
+    /// Earliest time at which a closed fence may open under this membership; `None` until the next `now`.
     settled_at: Option<Tick>,
     held: BTreeMap<GroupId, Held>,
-    /// The newest epoch of each group that was released or abandoned: never renewed again.
+    /// The newest released or abandoned epoch of each group. It is never renewed again.
     ended: BTreeMap<GroupId, Epoch>,
-    /// Number and send time of renewals that can still matter, in order.
+    /// Sequence number and send time of unexpired renewals, in order.
     sent: VecDeque<(u64, Tick)>,
     last_seq: u64,
 }
 
 impl Holder {
-    /// A holder that owns nothing. `membership` is the newest *committed* one.
+    /// Creates a holder that owns no group. `membership` is the newest *committed* one.
     #[must_use]
     pub fn new(me: NodeId, timing: Timing, membership: Membership) -> Self {
         Self {
@@ -103,21 +102,20 @@ impl Holder {
         }
     }
 
-    /// This node.
+    /// Returns this node's ID.
     #[must_use]
     pub fn me(&self) -> NodeId {
         self.me
     }
 
-    /// The membership that acknowledgements are counted in; its nodes are sent the renewals.
+    /// Returns the membership whose nodes receive renewals and whose acknowledgements count.
     #[must_use]
     pub fn membership(&self) -> &Membership {
         &self.membership
     }
 
-    /// Takes over the newest *committed* membership. An open fence goes on; a shut one opens only
-    /// [`Timing::quarantine`] later, since an owner may still act on a membership that had no
-    /// voter in common with this one.
+    /// Sets the newest *committed* membership. An open fence stays open. A closed one opens only after
+    /// [`Timing::quarantine`], since another owner may still act on a membership that shares no voter with this one.
     pub fn set_membership(&mut self, membership: Membership) {
         if membership == self.membership {
             return;
@@ -125,7 +123,7 @@ impl Holder {
         let older = membership.log_index < self.membership.log_index;
         for held in self.held.values_mut() {
             if older {
-                // Some acknowledgements may come from voters that know more than this membership.
+                // Some acknowledgements may come from voters that know a newer membership than this one.
                 held.acked.clear();
             }
             held.acked.retain(|&node, _| membership.contains(node));
@@ -135,12 +133,12 @@ impl Holder {
         self.settled_at = None;
     }
 
-    /// Starts renewing a group whose `Acquire` by this node was applied; `false` if that epoch or
-    /// a newer one was given up before.
+    /// Starts renewing a group after this node's `Acquire` was applied. Returns `false` if that epoch or a newer one
+    /// was already given up.
     ///
-    /// An open fence of this node at an older epoch stays open: promises are made to nodes.
+    /// If this node's fence is open at an older epoch, it stays open: promises are made to nodes, not to epochs.
     pub fn acquire(&mut self, group: GroupId, epoch: Epoch, now: Tick) -> bool {
-        self.note(now);
+        self.start_settling(now);
         if self.ended.get(&group).is_some_and(|&ended| epoch <= ended) {
             return false;
         }
@@ -163,17 +161,17 @@ impl Holder {
         true
     }
 
-    /// Gives a group up and returns what to send to all voters; `None` if it is not held.
+    /// Releases a group and returns the message to send to all voters; `None` if the group is not held.
     ///
-    /// The caller must have shut the fence *before*, and its last frame must have left.
+    /// The caller must close the fence *first*, and its last frame must have been transmitted.
     pub fn release(&mut self, group: GroupId, now: Tick) -> Option<Message> {
-        self.note(now);
+        self.start_settling(now);
         let held = self.held.remove(&group)?;
         self.end(group, held.epoch);
         Some(Message::Release { seq: self.next_seq(now), group, epoch: held.epoch })
     }
 
-    /// Forgets a group that a newer `Acquire` gave to another node. The voters' promises run out.
+    /// Drops a group that a newer `Acquire` gave to another node. The voters' promises are left to expire.
     pub fn abandon(&mut self, group: GroupId) {
         if let Some(held) = self.held.remove(&group) {
             self.end(group, held.epoch);
@@ -189,7 +187,7 @@ impl Holder {
     ///
     /// `now` counts as their send time and must be read before they are sent, never after.
     pub fn step(&mut self, now: Tick) -> Vec<Message> {
-        self.note(now);
+        self.start_settling(now);
         while self.sent.front().is_some_and(|&(_, at)| at + self.timing.lease <= now) {
             self.sent.pop_front();
         }
@@ -215,22 +213,26 @@ impl Holder {
                 if self.sent.len() >= SENT_MAX {
                     self.sent.pop_front();
                 }
+                debug_assert!(
+                    self.sent.back().is_none_or(|&(last, _)| last <= seq),
+                    "`sent` must stay sorted for `on_ack`"
+                );
                 self.sent.push_back((seq, now));
                 Message::Renew { seq, grants: grants.to_vec() }
             })
             .collect()
     }
 
-    /// Counts a voter's acknowledgement. Late, repeated and foreign ones change nothing.
+    /// Processes a voter's acknowledgement. Late, duplicate and unrelated ones have no effect.
     pub fn on_ack(&mut self, from: NodeId, msg: &Message, now: Tick) -> Vec<Event> {
-        self.note(now);
+        self.start_settling(now);
         let Message::RenewAck { seq, membership_index, results } = msg else { return Vec::new() };
         let Ok(i) = self.sent.binary_search_by_key(seq, |&(seq, _)| seq) else { return Vec::new() };
         let (_, sent_at) = self.sent[i];
         if !self.membership.contains(from) {
             return Vec::new();
         }
-        // A voter that knows a newer membership may belong to a majority that ours does not meet.
+        // A voter that knows a newer membership may be part of a majority that is disjoint from ours.
         let counts = *membership_index <= self.membership.log_index;
         let settled = self.settled_at.is_some_and(|at| at <= now);
         let mut events = Vec::new();
@@ -268,11 +270,12 @@ impl Holder {
         events
     }
 
-    /// Overhears what a node asks of this node's voter, before the voter does. Returns the groups whose next owner asks for them: the caller
-    /// releases these first, so that the voter agrees at once.
+    /// Inspects a message for this node's voter before the voter handles it. Returns the held groups that another node
+    /// is renewing at a newer epoch. The caller releases these first, so that the voter grants the renewal immediately.
     ///
-    /// A release makes the renewal of a group due that waits for it. So a planned move waits for datagrams only, and for no timer.
-    pub fn overhear(&mut self, from: NodeId, msg: &Message, now: Tick) -> Vec<GroupId> {
+    /// A `Release` makes the renewal of a group that waits for it due now. A planned switchover therefore waits only
+    /// for datagrams, never for a timer.
+    pub fn snoop(&mut self, from: NodeId, msg: &Message, now: Tick) -> Vec<GroupId> {
         match msg {
             Message::Renew { grants, .. } if from != self.me => {
                 let is_newer = |(group, epoch): &&(GroupId, Epoch)| {
@@ -296,7 +299,7 @@ impl Holder {
         Vec::new()
     }
 
-    /// The group's fence: `None` or past means shut.
+    /// Returns the group's fence deadline. `None` or a past time means that the fence is closed.
     #[must_use]
     pub fn deadline(&self, group: GroupId) -> Option<Tick> {
         self.held.get(&group)?.deadline
@@ -308,15 +311,15 @@ impl Holder {
         self.held.get(&group).map(|held| held.epoch)
     }
 
-    /// From when on a shut fence may open; `None` until the first call that carries a `now`.
+    /// Returns the earliest time at which a closed fence may open; `None` until the first call that passes `now`.
     ///
-    /// A node that would own a group earlier could not serve it, so it is no good candidate yet.
+    /// Before then the node could not serve a group, so it is not yet a good candidate.
     #[must_use]
     pub fn settled_at(&self) -> Option<Tick> {
         self.settled_at
     }
 
-    /// When [`Holder::step`] has something to do, at once for a time that is past.
+    /// Returns when [`Holder::step`] is next due. A past time means immediately.
     #[must_use]
     pub fn next_wakeup(&self) -> Option<Tick> {
         if self.settled_at.is_none() {
@@ -325,7 +328,7 @@ impl Holder {
         self.held.values().filter(|held| !held.lost).map(|held| held.due).min()
     }
 
-    fn note(&mut self, now: Tick) {
+    fn start_settling(&mut self, now: Tick) {
         self.settled_at.get_or_insert(now + self.timing.quarantine());
     }
 
@@ -335,8 +338,8 @@ impl Holder {
     }
 }
 
-/// The send time of the newest renewal that a quorum agreed to, or a newer one of it, plus how long
-/// that keeps the fence open. Why this is safe: [`Timing`].
+/// Computes the fence deadline: the latest send time such that a quorum has granted that renewal or a newer one, plus
+/// [`Timing::open_for`]. See [`Timing`] for the safety argument.
 fn deadline(
     membership: &Membership,
     timing: &Timing,

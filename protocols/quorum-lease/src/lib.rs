@@ -1,32 +1,35 @@
-//! Quorum leases: until when the owner of a redundancy group may forward and answer for it.
+//! Quorum leases: time-bounded permission for the owner of a redundancy group to serve it. They prevent split brain.
 //!
-//! Raft orders *who* owns a group (node and epoch); this protocol says *until when* it may act. It
-//! does not pass through the Raft leader, so neither a dead leader nor a slow election interrupts a
-//! healthy owner. Three engines without I/O, clock or randomness:
+//! Raft decides *who* owns a group (node and epoch); this protocol decides *until when* the owner may act. It bypasses
+//! the Raft leader, so neither a dead leader nor a slow election interrupts a healthy owner. There are three engines,
+//! all without I/O, clock or randomness:
 //!
 //! - [`Voter`], on every Raft member: promises a group to one node at a time, for [`Timing::lease`].
-//! - [`Holder`], on every data node: renews the groups that it owns and computes the fence.
-//! - [`Sealer`], on the Raft leader: makes a quorum refuse an old epoch, and waits for it to lapse.
+//! - [`Holder`], on every data node: renews the groups that it owns and computes the fence deadline.
+//! - [`Sealer`], on the Raft leader: makes a quorum reject an old epoch, and waits for its promises to expire.
 //!
-//! # Why two fences are never open at once
+//! # Safety: two fences are never open at once
 //!
-//! 1. *No voter has two live promises.* It refuses every other node while one runs; it drops one
-//!    only for a [`Message::Release`] that its holder sent after its last renewal, and that holder
-//!    had shut its fence before. A restarted voter promises nothing until all it may have
-//!    forgotten has lapsed ([`Timing::quarantine`]).
-//! 2. *An open fence lies within a majority's live promises.* It is counted from before the
-//!    renewals left, and is shorter than the promise by more than clocks may differ ([`Timing`]).
-//! 3. *Two majorities share a voter* if they belong to the same membership or to neighbours in the
-//!    log, since one of two neighbours is joint. Memberships further apart: let `T` be the time at
-//!    which the successor of the older one was committed. From then on a majority of the older one
-//!    knows of the successor and says so, and no holder that lacks it may count them; so what was
-//!    counted before ends by `T + L`. And a holder learns the newer one only after `T`, and opens
-//!    no shut fence within `L(1+d)` of learning a membership. (One that is open may go on: were
-//!    another fence open too, it would have been so at `T`, when both needed the same majority.)
+//! 1. *No voter has two live promises.* While one is live, the voter rejects every other node. It drops a promise early
+//!    only for a [`Message::Release`] that the holder sent after its last renewal, and the holder closed its fence
+//!    before sending it. A restarted voter makes no promise until any that it may have forgotten has expired
+//!    ([`Timing::quarantine`]).
+//! 2. *An open fence lies within a majority's live promises.* It is measured from before the renewals were sent, and is
+//!    shorter than the promise by more than the clocks can drift ([`Timing`]).
+//! 3. *Two majorities share a voter* if they belong to the same membership or to memberships adjacent in the Raft log,
+//!    since one of two adjacent memberships is joint. For memberships further apart, let `T` be the time at which the
+//!    successor of the older one was committed. From `T` on, a majority of the older one knows of the successor and
+//!    reports it, and no holder that lacks the successor may count those voters; so whatever was counted before expires
+//!    by `T + L`. A holder learns the newer membership only after `T`, and opens no closed fence within `L(1+d)` of
+//!    learning a membership. (An open fence may stay open: if another fence were open too, it would have been open at
+//!    `T`, when both needed the same majority.)
 //!
-//! The third point asks of the driver: a [`Holder`] is given *committed* memberships, a [`Voter`]
-//! the index of the newest one *in its log*, committed or not, before it hears the leader's
-//! acknowledgement of it; and the leader leaves `L(1+d)` between two changes of the voters.
+//! The third point requires the following of the driver:
+//!
+//! - A [`Holder`] is given only *committed* memberships.
+//! - A [`Voter`] is given the index of the newest membership *in its Raft log*, committed or not, before this node's
+//!   acknowledgement of that entry can reach the leader.
+//! - The leader waits `L(1+d)` between two changes of the voters.
 
 mod config;
 mod error;

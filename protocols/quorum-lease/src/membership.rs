@@ -1,23 +1,23 @@
 use model::NodeId;
 use std::collections::BTreeSet;
 
-/// The Raft voters as one log entry gives them.
+/// The Raft voters defined by one log entry.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Membership {
     /// Index of the entry.
     pub log_index: u64,
-    /// One set, or two while joint: then a quorum is a majority of each.
+    /// One set, or two during joint consensus, when a quorum needs a majority of each.
     pub voters: Vec<Vec<NodeId>>,
 }
 
 impl Membership {
-    /// A membership of one set.
+    /// Creates a non-joint membership.
     #[must_use]
     pub fn uniform(log_index: u64, voters: impl IntoIterator<Item = NodeId>) -> Self {
         Self { log_index, voters: vec![voters.into_iter().collect()] }
     }
 
-    /// Whether the nodes that `agrees` accepts are a quorum. Without voters nothing is.
+    /// Whether the nodes for which `agrees` is true form a quorum. Always false without voters.
     #[must_use]
     pub fn has_quorum(&self, agrees: impl Fn(NodeId) -> bool) -> bool {
         self.quorum_best(|node| agrees(node).then_some(())).is_some()
@@ -29,13 +29,13 @@ impl Membership {
         self.voters.iter().flatten().any(|&v| v == node)
     }
 
-    /// All voters, each once, in order.
+    /// Returns the distinct voters in order.
     #[must_use]
     pub fn nodes(&self) -> BTreeSet<NodeId> {
         self.voters.iter().flatten().copied().collect()
     }
 
-    /// The greatest value that a quorum reaches: each of its nodes has this value or a greater one.
+    /// Returns the greatest value such that all nodes of some quorum have at least that value.
     pub(crate) fn quorum_best<T: Ord>(&self, value: impl Fn(NodeId) -> Option<T>) -> Option<T> {
         let best_of_set = |set: &Vec<NodeId>| {
             let distinct: BTreeSet<NodeId> = set.iter().copied().collect();
@@ -67,7 +67,7 @@ mod tests {
             ("one of three", &[&[1, 2, 3]], &[2], false),
             ("half of four", &[&[1, 2, 3, 4]], &[1, 2], false),
             ("one of one", &[&[1]], &[1], true),
-            ("a stranger does not count", &[&[1, 2, 3]], &[1, 9], false),
+            ("a non-member does not count", &[&[1, 2, 3]], &[1, 9], false),
             ("a node named twice counts once", &[&[1, 1, 2]], &[1], false),
             ("joint, both majorities", &[&[1, 2, 3], &[3, 4, 5]], &[1, 3, 4], true),
             ("joint, only the old majority", &[&[1, 2, 3], &[3, 4, 5]], &[1, 2, 3], false),

@@ -5,27 +5,27 @@ use model::{Epoch, GroupId, NodeId, Tick};
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
-/// How far a takeover is.
+/// The progress of a takeover.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum SealState {
     /// No quorum has sealed yet.
     Waiting,
-    /// A quorum has sealed and its promises are over: propose `Acquire` at the epoch.
+    /// A quorum has sealed and its promises have expired: propose `Acquire` at the epoch.
     Ready,
-    /// A quorum has sealed; its promises are over at this time.
+    /// A quorum has sealed; its promises expire at this time.
     WaitUntil(Tick),
-    /// A voter has seen this epoch: start again above it.
+    /// A voter has already seen this epoch: retry with a higher one.
     Superseded {
         /// The highest epoch that a voter reported.
         seen: Epoch,
     },
 }
 
-/// The Raft leader's work to take one group from a silent owner.
+/// Revokes one group from an unresponsive owner. Runs on the Raft leader.
 ///
-/// It repeats its request for as long as the leader keeps it: eagerly for a quarantine, then at the
-/// pace of renewals. Nothing of it is needed for safety, which rests on the voters' promises; it
-/// makes a takeover prompt and keeps the old owner from coming back in between.
+/// It retransmits its request until it is dropped: eagerly for one quarantine, then at the renewal interval. Safety
+/// does not depend on it, only on the voters' promises. It speeds up a takeover and keeps the old owner from returning
+/// in the meantime.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Sealer {
     group: GroupId,
@@ -36,15 +36,15 @@ pub struct Sealer {
     first_seq: u64,
     sent: u64,
     due: Tick,
-    /// For each voter that sealed, when its promise is over, on our clock.
+    /// Expiry time, on our clock, of the promise of each voter that has sealed.
     free_at: BTreeMap<NodeId, Tick>,
     seen: Option<Epoch>,
 }
 
 impl Sealer {
-    /// Begins to seal `group` for an owner at `epoch`, which must be above all that is known.
+    /// Starts sealing `group` for a new owner at `epoch`, which must exceed every known epoch.
     ///
-    /// `seq` is where its request numbers begin: different for each sealer of a node.
+    /// `seq` is the first sequence number. It must differ between the sealers of a node.
     #[must_use]
     pub fn new(
         group: GroupId,
@@ -80,7 +80,7 @@ impl Sealer {
         vec![Message::Seal { seq, group: self.group, epoch: self.epoch }]
     }
 
-    /// Counts a voter's answer. Answers to other requests change nothing.
+    /// Processes a voter's reply. Replies to other requests have no effect.
     pub fn on_ack(&mut self, from: NodeId, msg: &Message, now: Tick) -> SealState {
         if let Message::SealAck { seq, group, epoch, outcome } = msg
             && (*group, *epoch) == (self.group, self.epoch)
@@ -90,9 +90,9 @@ impl Sealer {
             match *outcome {
                 SealOutcome::Sealed { left } => {
                     // The voter's clock may be the slower one.
-                    let free_at = now + self.timing.stretched(left);
-                    let known = self.free_at.entry(from).or_insert(free_at);
-                    *known = free_at.min(*known);
+                    let free_at = now + self.timing.with_drift(left);
+                    let earliest = self.free_at.entry(from).or_insert(free_at);
+                    *earliest = free_at.min(*earliest);
                 }
                 SealOutcome::Refused { seen } => self.seen = self.seen.max(Some(seen)),
             }
@@ -100,7 +100,7 @@ impl Sealer {
         self.state(now)
     }
 
-    /// How far the takeover is.
+    /// Returns the progress of the takeover.
     #[must_use]
     pub fn state(&self, now: Tick) -> SealState {
         match (self.free_at(), self.seen) {
@@ -111,9 +111,9 @@ impl Sealer {
         }
     }
 
-    /// When the first quorum of sealed voters is free.
+    /// Returns the earliest time at which the promises of a sealed quorum have expired.
     ///
-    /// A fence of the old owner needs a quorum too, so one of these, and is shut by then.
+    /// The old owner's fence also needs a quorum, which includes one of these voters, so it is closed by then.
     fn free_at(&self) -> Option<Tick> {
         let free_at = |node| self.free_at.get(&node).map(|&at| Reverse(at));
         self.membership.quorum_best(free_at).map(|Reverse(at)| at)
@@ -126,19 +126,19 @@ impl Sealer {
         self.membership.nodes().into_iter().filter(|node| !sealed(node)).collect()
     }
 
-    /// The group that is sealed.
+    /// Returns the group being sealed.
     #[must_use]
     pub fn group(&self) -> GroupId {
         self.group
     }
 
-    /// The epoch of its next owner.
+    /// Returns the epoch of the next owner.
     #[must_use]
     pub fn epoch(&self) -> Epoch {
         self.epoch
     }
 
-    /// When [`Sealer::step`] or [`Sealer::state`] has news, besides answers.
+    /// Returns when [`Sealer::step`] is next due or [`Sealer::state`] changes by timeout.
     #[must_use]
     pub fn next_wakeup(&self) -> Option<Tick> {
         let resend = (!self.unanswered().is_empty()).then_some(self.due);

@@ -4,28 +4,28 @@ use model::{Epoch, GroupId, NodeId, Tick};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// Groups a voter keeps state for. A virtual MAC has one octet for the group, so there are fewer.
+/// Maximum number of groups that a voter tracks. A cluster has fewer, since the VRID is one octet.
 pub const GROUPS_MAX: usize = 1_024;
 
-/// A voter's word that nobody but `holder` gets its vote for a group before `expires_at`.
+/// A voter's promise to vote only for `holder` in a group until `expires_at`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Promise {
-    /// The node that asked.
+    /// The node that holds the promise.
     pub holder: NodeId,
-    /// The newest epoch at which it asked.
+    /// The newest epoch that the holder requested.
     pub epoch: Epoch,
-    /// When the promise ends, on the voter's clock.
+    /// Expiry time on the voter's clock.
     pub expires_at: Tick,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 struct Slot {
-    /// Renewals below are refused.
+    /// Renewals below this epoch are rejected.
     highest: Epoch,
-    /// The highest epoch at which a node asked for the group.
+    /// The highest epoch seen in a renewal.
     renewed: Option<Epoch>,
     promise: Option<Promise>,
-    /// Number of the newest renewal that made or extended the promise.
+    /// Sequence number of the newest renewal that made or extended the promise.
     promise_seq: u64,
 }
 
@@ -34,12 +34,12 @@ impl Slot {
         self.promise.filter(|p| now < p.expires_at)
     }
 
-    fn see(&mut self, epoch: Epoch) {
+    fn observe_epoch(&mut self, epoch: Epoch) {
         self.highest = self.highest.max(epoch);
     }
 }
 
-/// The vote of one node. All its state is volatile, which is why it starts in quarantine.
+/// The voter of one node. Its state is volatile, so it starts in quarantine.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Voter {
     timing: Timing,
@@ -50,7 +50,7 @@ pub struct Voter {
 }
 
 impl Voter {
-    /// A voter whose process started at `now`; it promises nothing for [`Timing::quarantine`].
+    /// Creates a voter whose process started at `now`. It makes no promise for [`Timing::quarantine`].
     #[must_use]
     pub fn new(now: Tick, timing: Timing) -> Self {
         Self {
@@ -62,15 +62,15 @@ impl Voter {
         }
     }
 
-    /// Tells the log index of the newest membership in this node's Raft log, committed or not.
+    /// Sets the index of the newest membership in this node's Raft log, committed or not.
     ///
-    /// To be called before this node's acknowledgement of the entry can reach the leader, and
-    /// before the quarantine ends. It may go down, when Raft truncates an uncommitted entry.
+    /// Call this before this node's acknowledgement of the entry can reach the leader, and before the quarantine ends.
+    /// The index may decrease when Raft truncates an uncommitted entry.
     pub fn set_membership_index(&mut self, log_index: u64) {
         self.membership_index = log_index;
     }
 
-    /// Handles a message of `from` and returns the reply to send back.
+    /// Handles a message from `from` and returns the reply.
     ///
     /// Replies meant for a holder or sealer are ignored.
     pub fn on_message(&mut self, from: NodeId, msg: &Message, now: Tick) -> Option<Message> {
@@ -95,7 +95,7 @@ impl Voter {
         }
     }
 
-    /// No answer at all is no promise: what a group past [`GROUPS_MAX`] gets.
+    /// Handles one grant. Returns `None`, which promises nothing, for a group beyond [`GROUPS_MAX`].
     fn renew(
         &mut self,
         from: NodeId,
@@ -110,8 +110,8 @@ impl Voter {
         if epoch < slot.highest {
             return Some(Answer::EpochTooLow { seen: slot.highest });
         }
-        // Noted even if refused below: this epoch was committed, so older ones are over.
-        slot.see(epoch);
+        // Recorded even if rejected below: this epoch was committed, so older ones have ended.
+        slot.observe_epoch(epoch);
         slot.renewed = slot.renewed.max(Some(epoch));
         if quarantined {
             return Some(Answer::Quarantined);
@@ -120,20 +120,24 @@ impl Voter {
         if live.is_some_and(|p| p.holder != from) {
             return Some(Answer::HeldByOther);
         }
-        // Of two renewals that overtook each other, the one sent later is what a release must top.
+        // Renewals may be reordered; a release must be newer than the latest one sent.
         slot.promise_seq = if live.is_some() { slot.promise_seq.max(seq) } else { seq };
+        debug_assert!(
+            live.is_none_or(|p| p.epoch <= epoch),
+            "a live promise's epoch never decreases"
+        );
         slot.promise = Some(Promise { holder: from, epoch, expires_at });
         Some(Answer::Promised)
     }
 
-    /// Quarantine knows no time left to report, so it gives no answer; the epoch is noted anyway.
+    /// Handles a seal. In quarantine the remaining time is unknown, so the epoch is recorded but no reply is sent.
     fn seal(&mut self, group: GroupId, epoch: Epoch, now: Tick) -> Option<SealOutcome> {
         let quarantined = now < self.quarantined_until;
         let slot = self.slot(group, now)?;
         if epoch < slot.highest || slot.renewed.is_some_and(|renewed| epoch <= renewed) {
             return Some(SealOutcome::Refused { seen: slot.highest });
         }
-        slot.see(epoch);
+        slot.observe_epoch(epoch);
         if quarantined {
             return None;
         }
@@ -143,56 +147,57 @@ impl Voter {
 
     fn release(&mut self, from: NodeId, seq: u64, group: GroupId, epoch: Epoch, now: Tick) {
         let Some(slot) = self.slot(group, now) else { return };
-        // A renewal that the release overtook must not revive the promise: its epoch is over.
-        slot.see(Epoch(epoch.0.saturating_add(1)));
+        // End the epoch, so that a delayed renewal cannot revive the promise.
+        slot.observe_epoch(Epoch(epoch.0.saturating_add(1)));
         let promise_seq = slot.promise_seq;
         if let Some(promise) = &mut slot.promise
             && promise.holder == from
             && promise.epoch <= epoch
-            // Else an earlier process of the holder sent it, and the present one renewed since.
+            // Otherwise an earlier process of the holder sent it, and the current one has renewed since.
             && promise_seq < seq
         {
             promise.expires_at = promise.expires_at.min(now);
         }
     }
 
-    /// The group's state. When all are taken, the one whose promise lapsed first gives way: it
-    /// loses its epoch, as in a restart, which costs order but no safety.
+    /// Returns the group's state. If the table is full, evicts the group whose promise expired first. That group loses
+    /// its epoch, as in a restart, which affects ordering but not safety.
     fn slot(&mut self, group: GroupId, now: Tick) -> Option<&mut Slot> {
         if !self.slots.contains_key(&group) && self.slots.len() >= GROUPS_MAX {
-            let lapsed = |(g, s): (&GroupId, &Slot)| match s.live(now) {
+            let expired = |(g, s): (&GroupId, &Slot)| match s.live(now) {
                 Some(_) => None,
                 None => Some((s.promise.map_or(Tick::ZERO, |p| p.expires_at), *g)),
             };
-            let (_, oldest) = self.slots.iter().filter_map(lapsed).min()?;
+            let (_, oldest) = self.slots.iter().filter_map(expired).min()?;
             self.slots.remove(&oldest);
         }
+        debug_assert!(self.slots.len() <= GROUPS_MAX, "the group table is bounded");
         Some(self.slots.entry(group).or_default())
     }
 
-    /// The newest promise for the group, also when it has ended; `None` if none was ever made.
+    /// Returns the group's newest promise, even if expired; `None` if none was ever made.
     ///
-    /// A release ends it at once.
+    /// A release expires it immediately.
     #[must_use]
     pub fn promise(&self, group: GroupId) -> Option<Promise> {
         self.slots.get(&group)?.promise
     }
 
-    /// Whether nobody renewed the group for a whole lease, as far as this voter can know: what the
-    /// Raft leader calls suspicion. A voter that never promised it first listens for a lease.
+    /// Whether this voter has seen no renewal of the group for a whole lease; the Raft leader uses this as its failure
+    /// detector. A voter that never promised the group first waits one lease after its quarantine.
     #[must_use]
     pub fn suspects(&self, group: GroupId, now: Tick) -> bool {
-        let heard_until = self.quarantined_until + self.timing.lease;
-        self.promise(group).map_or(heard_until, |p| p.expires_at) <= now
+        let grace_until = self.quarantined_until + self.timing.lease;
+        self.promise(group).map_or(grace_until, |p| p.expires_at) <= now
     }
 
-    /// When the first promise may be made.
+    /// Returns the earliest time for a promise.
     #[must_use]
     pub fn quarantined_until(&self) -> Tick {
         self.quarantined_until
     }
 
-    /// When the process started.
+    /// Returns the process start time.
     #[must_use]
     pub fn started_at(&self) -> Tick {
         self.started_at

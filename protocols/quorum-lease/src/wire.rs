@@ -1,4 +1,4 @@
-//! Messages and their octets.
+//! Wire format of lease messages.
 //!
 //! All numbers are big-endian. A message fits a QUIC datagram of 1,200 octets.
 //!
@@ -18,57 +18,57 @@ use crate::error::WireError;
 use model::{Epoch, GroupId};
 use std::time::Duration;
 
-/// The protocol version that this crate speaks.
+/// The protocol version that this crate implements.
 pub const WIRE_VERSION: u8 = 1;
 
-/// Groups in one message; an acknowledgement of as many still fits a datagram of 1,200 octets.
+/// Maximum groups per message, so that the acknowledgement fits a datagram of 1,200 octets.
 pub const GRANTS_MAX: usize = 48;
 
-/// One datagram between the engines.
+/// A lease protocol message; one per datagram.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Message {
-    /// Holder to all voters: promise me these groups.
+    /// Holder to all voters: requests promises for these groups.
     Renew {
-        /// Number of this renewal, growing for as long as the node's boot clock runs.
+        /// Sequence number; increases for as long as the node's boot clock runs.
         seq: u64,
         /// Groups and the epochs at which the sender owns them, at most [`GRANTS_MAX`].
         grants: Vec<(GroupId, Epoch)>,
     },
     /// Voter to holder.
     RenewAck {
-        /// The renewal that is answered.
+        /// Sequence number of the renewal.
         seq: u64,
         /// Log index of the newest membership the voter has seen.
         membership_index: u64,
         /// One answer for each grant.
         results: Vec<(GroupId, Epoch, Answer)>,
     },
-    /// Leader to all voters: refuse renewals below this epoch from now on.
+    /// Leader to all voters: reject renewals below this epoch from now on.
     Seal {
-        /// Number of this request.
+        /// Sequence number.
         seq: u64,
-        /// The group to be given away.
+        /// The group being taken over.
         group: GroupId,
         /// The epoch its next owner will have.
         epoch: Epoch,
     },
     /// Voter to leader.
     SealAck {
-        /// The request that is answered.
+        /// Sequence number of the request.
         seq: u64,
         /// Its group.
         group: GroupId,
         /// Its epoch.
         epoch: Epoch,
-        /// What the voter did.
+        /// The result.
         outcome: SealOutcome,
     },
-    /// Holder to all voters: my fence is shut, drop your promise.
+    /// Holder to all voters: the fence is closed, so the promise can be dropped.
     Release {
-        /// From the numbers of [`Message::Renew`], so that a late release cannot end a promise
-        /// that a later renewal asked for.
+        /// Shares the sequence of [`Message::Renew`], so that a delayed release cannot end a promise made for a later
+        /// renewal.
         seq: u64,
-        /// The group given up.
+        /// The released group.
         group: GroupId,
         /// The epoch that ends.
         epoch: Epoch,
@@ -80,12 +80,12 @@ pub enum Message {
 pub enum Answer {
     /// Promised for a lease, from when the voter received the renewal.
     Promised,
-    /// The epoch is over.
+    /// The epoch has ended.
     EpochTooLow {
         /// The lowest epoch the voter would accept.
         seen: Epoch,
     },
-    /// Promised to another node, and not over.
+    /// Another node holds an unexpired promise.
     HeldByOther,
     /// The voter started too recently to promise anything.
     Quarantined,
@@ -121,10 +121,10 @@ const SEALED: u8 = 1;
 const REFUSED: u8 = 2;
 
 impl Message {
-    /// The octets of the message.
+    /// Encodes the message.
     ///
-    /// Grants and results past [`GRANTS_MAX`] are left out, which the other side takes as neither
-    /// asked nor promised; the engines make no such message.
+    /// Grants and results beyond [`GRANTS_MAX`] are omitted, so the peer treats them as neither requested nor promised.
+    /// The engines never build such a message.
     #[must_use]
     pub fn encode(&self) -> Vec<u8> {
         let mut out = vec![WIRE_VERSION];
@@ -167,10 +167,10 @@ impl Message {
         out
     }
 
-    /// Reads one message, which must fill `octets`.
+    /// Decodes one message, which must fill `octets`.
     ///
     /// # Errors
-    /// [`WireError`] for everything that [`Message::encode`] of this version does not write.
+    /// [`WireError`] for anything that this version's [`Message::encode`] cannot produce.
     pub fn decode(octets: &[u8]) -> Result<Self, WireError> {
         let mut r = Reader { octets, at: 0 };
         let version = r.u8()?;
@@ -254,7 +254,7 @@ fn put_outcome(out: &mut Vec<u8>, outcome: SealOutcome) {
     match outcome {
         SealOutcome::Sealed { left } => {
             out.push(SEALED);
-            // Rounded up: the leader must not believe in less than there is.
+            // Round up: the leader must never underestimate the remaining time.
             let us = left.min(LEASE_MAX).as_nanos().div_ceil(1_000);
             out.extend(u32::try_from(us).unwrap_or(u32::MAX).to_be_bytes());
         }

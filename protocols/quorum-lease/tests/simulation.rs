@@ -1,7 +1,7 @@
-//! Random clusters of lease engines: no two fences are ever open, and each planted bug is found.
+//! Randomised cluster simulation: two fences are never open at once, and each injected bug is detected.
 //!
-//! One seed decides everything. A failure prints it; `TANDEM_SEED=<seed>` runs that seed alone, and
-//! `TANDEM_SEEDS=<count>` that many.
+//! A run is determined by its seed, which a failure prints. `TANDEM_SEED=<seed>` runs that seed alone, and
+//! `TANDEM_SEEDS=<count>` sets the number of seeds.
 
 #[path = "../../../chaos-tests/src/sim/clock.rs"]
 pub mod clock;
@@ -27,21 +27,21 @@ use std::time::Duration;
 /// Simulated time under chaos per seed.
 const CHAOS_MS: u64 = 10_000;
 
-/// Seeds of the usual run.
+/// Default number of seeds.
 const SEEDS: u64 = 100;
 
-/// Leases within which a healed cluster has an owner for each group.
+/// Lease periods within which a healed cluster must have an owner for each group.
 const HEAL_LEASES: u64 = 4;
 
 /// Simulated time for which the owner of a healed cluster is watched.
 const STEADY_MS: u64 = 500;
 
-/// Seeds within which each planted bug must show.
+/// Seeds within which each injected bug must be detected.
 const FIND_SEEDS: u64 = 150;
 
 const GROUP: GroupId = GroupId(1);
 
-/// Margin as small as the rules allow, so that the simulation has none to spare.
+/// The smallest valid margin, so that the simulation has no slack.
 const TIGHT: Timing = Timing { margin: Duration::from_millis(4), ..Timing::DEFAULT };
 
 fn setup(seed: u64, bug: Bug) -> Setup {
@@ -85,7 +85,7 @@ fn number_from_env(name: &str) -> Option<u64> {
     Some(std::env::var(name).ok()?.parse().expect("a number"))
 }
 
-/// The seeds of one half, of two: odd or even.
+/// Returns the even (`half` = 0) or odd (`half` = 1) seeds.
 fn seeds(half: u64) -> Vec<u64> {
     if let Some(seed) = number_from_env("TANDEM_SEED") {
         return vec![seed];
@@ -94,14 +94,14 @@ fn seeds(half: u64) -> Vec<u64> {
     (1..=count).filter(|seed| seed % 2 == half).collect()
 }
 
-/// Safety under chaos; then, when all faults have ended, an owner that acts without a gap.
-fn survives(seed: u64) -> u64 {
+/// Checks safety under faults, then uninterrupted ownership after healing. Returns the number of takeovers.
+fn check_seed(seed: u64) -> u64 {
     let mut world = chaos(seed, Bug::None);
     assert_eq!(world.fences.violation, None, "{}", replay(seed));
     let takeovers = world.fences.takeovers;
     world.heal();
-    // What is under way still does harm for a while. Then: the quarantine of restarted voters, a
-    // lease until one of them suspects, another for the promises that are left, and some messages.
+    // Wait for delayed messages, then the quarantine of restarted voters, one lease until a voter suspects the owner,
+    // another for the remaining promises, and a few round trips.
     let healed = world.in_ms(SLOW_MAX_US / 1_000 + HEAL_LEASES * lease_ms());
     world.run_until(healed);
     for _ in 0..STEADY_MS {
@@ -115,71 +115,71 @@ fn survives(seed: u64) -> u64 {
     takeovers
 }
 
-fn survive(half: u64) {
+fn check_seeds(half: u64) {
     let seeds = seeds(half);
-    let takeovers: u64 = seeds.iter().map(|&seed| survives(seed)).sum();
+    let takeovers: u64 = seeds.iter().map(|&seed| check_seed(seed)).sum();
     println!("{takeovers} takeovers in {} seeds", seeds.len());
     let enough = 10 * u64::try_from(seeds.len()).expect("a number of seeds");
-    assert!(seeds.len() == 1 || takeovers >= enough, "{takeovers} takeovers prove little");
+    assert!(seeds.len() == 1 || takeovers >= enough, "{takeovers} takeovers are too few");
 }
 
-// In halves, for two cores.
+// Split in two to use two cores.
 #[test]
 fn no_two_fences_are_open_and_an_owner_acts_once_healed_in_odd_seeds() {
-    survive(1);
+    check_seeds(1);
 }
 
 #[test]
 fn no_two_fences_are_open_and_an_owner_acts_once_healed_in_even_seeds() {
-    survive(0);
+    check_seeds(0);
 }
 
-/// The simulation counts as working because it finds what is known to be wrong.
-fn finds(bug: Bug) {
+/// Validates the simulation by checking that it detects a known bug.
+fn assert_detected(bug: Bug) {
     let seen = |seed| Some((seed, chaos(seed, bug).fences.violation?));
     let found = (1..=FIND_SEEDS).find_map(seen);
     println!("{bug:?}: {found:?}");
-    assert!(found.is_some(), "{bug:?} stays hidden for {FIND_SEEDS} seeds");
+    assert!(found.is_some(), "{bug:?} was not detected in {FIND_SEEDS} seeds");
 }
 
 #[test]
 fn a_voter_that_promises_to_a_second_node_early_is_found() {
-    finds(Bug::PromisesTwice);
+    assert_detected(Bug::PromisesTwice);
 }
 
 #[test]
 fn a_restarted_voter_that_answers_at_once_is_found() {
-    finds(Bug::AnswersAtOnce);
+    assert_detected(Bug::AnswersAtOnce);
 }
 
 #[test]
 fn an_owner_that_counts_from_receipt_is_found() {
-    finds(Bug::CountsFromReceipt);
+    assert_detected(Bug::CountsFromReceipt);
 }
 
 #[test]
 fn an_owner_that_leaves_clock_drift_no_margin_is_found() {
-    finds(Bug::NoMargin);
+    assert_detected(Bug::NoMargin);
 }
 
 #[test]
 fn a_voter_that_hides_newer_memberships_is_found() {
-    finds(Bug::HidesMembership);
+    assert_detected(Bug::HidesMembership);
 }
 
 #[test]
 fn a_holder_that_does_not_let_a_membership_settle_is_found() {
-    finds(Bug::OpensUnsettled);
+    assert_detected(Bug::OpensUnsettled);
 }
 
-/// Three nodes, no faults, 1 ms from node to node, one group with an owner.
+/// Builds three fault-free nodes with 1 ms latency and one group that has an owner.
 fn quiet(seed: u64) -> (World, NodeId) {
     let (faults, delay_us) = (Faults::default(), (1_000, 1_000));
     let setup =
         Setup { voters: 3, spares: 0, groups: 1, faults, delay_us, ..setup(seed, Bug::None) };
     let mut world = World::new(setup);
     world.run_until(world.in_ms(5 * lease_ms()));
-    let owner = world.acting_owner(GROUP).expect("the leader gave the group to someone");
+    let owner = world.acting_owner(GROUP).expect("the leader assigned the group");
     (world, owner)
 }
 
@@ -188,7 +188,7 @@ fn until_other_acts(world: &mut World, old: NodeId) -> Duration {
     let began = world.now;
     while world.acting_owner(GROUP).is_none_or(|node| node == old) {
         world.run_until(world.now.plus_us(20));
-        assert!(world.now < began.plus_us(10_000_000), "nobody acts; seed {}", world.setup.seed);
+        assert!(world.now < began.plus_us(10_000_000), "no active node; seed {}", world.setup.seed);
     }
     Duration::from_nanos(world.now.0 - began.0)
 }
@@ -200,25 +200,25 @@ fn a_planned_switch_takes_two_message_rounds() {
         let target = NodeId(old.0 % 3 + 1);
         world.switch(GROUP, target);
         let took = until_other_acts(&mut world, old);
-        // The entry reaches the nodes, the release the voters; in vain asked before, the target
-        // asks again within an eager pause, which is one more round.
-        let most = Duration::from_millis(1 + 2 + 2) + TIGHT.eager();
-        assert!(took <= most, "seed {seed}: {took:?}");
+        // The entry reaches the nodes and the release reaches the voters. The target's first request was rejected, and
+        // it retries within one eager interval, which adds a round.
+        let limit = Duration::from_millis(1 + 2 + 2) + TIGHT.eager();
+        assert!(took <= limit, "seed {seed}: {took:?}");
         assert_eq!(world.acting_owner(GROUP), Some(target));
         assert_eq!(world.fences.violation, None);
     }
 }
 
-/// Its log may be late, as when a connection broke; the voters tell it with the next renewal.
+/// The owner's Raft log may lag, for example after a broken connection. The voters inform it on its next renewal.
 #[test]
-fn an_owner_that_hears_late_of_a_switch_holds_nobody_up_for_a_lease() {
+fn lagging_owner_does_not_delay_a_switchover_by_a_lease() {
     for seed in 1..=20 {
         let (mut world, old) = quiet(seed);
         world.cut_off_from_log(old, 5 * lease_ms());
         world.switch(GROUP, NodeId(old.0 % 3 + 1));
         let took = until_other_acts(&mut world, old);
-        let most = TIGHT.renew + Duration::from_millis(1 + 2 + 2) + TIGHT.eager() * 2;
-        assert!(took <= most, "seed {seed}: {took:?}");
+        let limit = TIGHT.renew + Duration::from_millis(1 + 2 + 2) + TIGHT.eager() * 2;
+        assert!(took <= limit, "seed {seed}: {took:?}");
         assert_eq!(world.fences.violation, None);
     }
 }
@@ -229,13 +229,13 @@ fn after_a_power_loss_another_node_acts_in_little_more_than_a_lease() {
     for seed in 1..=20 {
         let (mut world, old) = quiet(seed);
         if old == NodeId(1) {
-            continue; // The leader too; then Raft has to elect first.
+            continue; // The owner is also the leader, so Raft would need an election first.
         }
         world.power_off(old);
         longest = longest.max(until_other_acts(&mut world, old));
         assert_eq!(world.fences.violation, None);
     }
     println!("longest takeover {longest:?}");
-    let most = TIGHT.quarantine() + TIGHT.renew + Duration::from_millis(25);
-    assert!(Duration::ZERO < longest && longest <= most, "{longest:?}");
+    let limit = TIGHT.quarantine() + TIGHT.renew + Duration::from_millis(25);
+    assert!(Duration::ZERO < longest && longest <= limit, "{longest:?}");
 }

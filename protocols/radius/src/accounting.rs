@@ -1,3 +1,5 @@
+//! Accounting records. RFC 2866, RFC 2869.
+
 use crate::attributes::Attributes;
 use crate::dictionary::attr;
 use crate::request::Request;
@@ -5,40 +7,40 @@ use crate::session::{Addresses, Identity, Nas};
 use model::{DownReason, UnixMs};
 use std::time::Duration;
 
-/// What a session has carried since it began, on all of its owners together.
+/// Traffic counters of a session, summed across failovers.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Usage {
-    /// Octets from the subscriber; sent in two attributes, the upper one counting 4 GiB.
+    /// Octets from the subscriber, sent as Acct-Input-Octets and Acct-Input-Gigawords.
     pub input_octets: u64,
     /// Octets to the subscriber.
     pub output_octets: u64,
-    /// Packets from the subscriber. RADIUS has 32 bits for them, and the count stays at the last.
+    /// Packets from the subscriber. The attribute has 32 bits, so the count saturates.
     pub input_packets: u64,
     /// Packets to the subscriber.
     pub output_packets: u64,
 }
 
-/// Why a session ended. RFC 2866 §5.10.
+/// Acct-Terminate-Cause. RFC 2866 §5.10.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(u8)]
 pub enum TerminateCause {
-    /// The subscriber hung up.
+    /// The subscriber disconnected.
     UserRequest = 1,
-    /// The subscriber is not there any more.
+    /// The subscriber stopped responding.
     LostCarrier = 2,
-    /// Nothing was sent for the Idle-Timeout.
+    /// Idle-Timeout expired.
     IdleTimeout = 4,
-    /// The Session-Timeout has passed.
+    /// Session-Timeout expired.
     SessionTimeout = 5,
     /// An operator or a Disconnect-Request ended it.
     AdminReset = 6,
-    /// The gateway ended it, and nothing was wrong.
+    /// The NAS ended the session for a reason other than an error.
     NasRequest = 10,
-    /// The gateway started anew without its sessions.
+    /// The NAS restarted and lost its sessions.
     NasReboot = 11,
-    /// The gateway cannot give what the session needs.
+    /// The NAS cannot provide the requested service.
     ServiceUnavailable = 15,
-    /// What the subscriber sent makes no session.
+    /// The subscriber's input was in error.
     UserError = 17,
 }
 
@@ -46,7 +48,7 @@ impl From<DownReason> for TerminateCause {
     fn from(reason: DownReason) -> Self {
         match reason {
             DownReason::UserRequest => Self::UserRequest,
-            // A lease runs out when its client has stopped to renew it.
+            // A lease expires when its client has stopped renewing it.
             DownReason::LostCarrier | DownReason::Expired => Self::LostCarrier,
             DownReason::AdminReset => Self::AdminReset,
             DownReason::Declined => Self::UserError,
@@ -58,14 +60,14 @@ impl From<DownReason> for TerminateCause {
     }
 }
 
-/// What a record tells: Acct-Status-Type with what belongs to it.
+/// Acct-Status-Type, with the data that belongs to it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Status {
     /// The session began.
     Start,
-    /// The session goes on.
+    /// Interim-Update of a running session.
     Interim(Usage),
-    /// The session is over.
+    /// The session ended.
     Stop(Usage, TerminateCause),
 }
 
@@ -82,23 +84,22 @@ impl Status {
 /// One accounting record of a session. RFC 2866 §4.1.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Record {
-    /// The session; the same values in each of its records.
+    /// The session's identity, equal in all of its records.
     pub identity: Identity,
-    /// Every Class of the Access-Accept, octet by octet.
+    /// Every Class attribute of the Access-Accept, unmodified.
     pub class: Vec<Vec<u8>>,
-    /// What it has been given.
+    /// The session's addresses and prefixes.
     pub addresses: Addresses,
-    /// When the session began.
+    /// Start time of the session.
     pub started_at: UnixMs,
-    /// When the thing happened that is told: Event-Timestamp. It stays when the record is sent
-    /// later, or by another node.
+    /// Event-Timestamp. It does not change if the record is sent later or by another node.
     pub at: UnixMs,
-    /// What happened.
+    /// The record type and its counters.
     pub status: Status,
 }
 
 impl Record {
-    /// The request that delivers it. `now` is the time on the clock that stamped `at`.
+    /// Builds the Accounting-Request. `now` must come from the clock that stamped `at`.
     #[must_use]
     pub fn request(&self, now: UnixMs) -> Request {
         let mut attributes = Attributes::default();
@@ -134,12 +135,18 @@ impl Record {
     }
 }
 
-/// Tells a server that a gateway starts or ends without any session: Accounting-On, Accounting-Off.
+/// Builds an Accounting-On or Accounting-Off request.
 ///
-/// The server closes all sessions of this NAS. So it is right for a cluster whose store is new, and
-/// wrong for a node that starts while others serve.
+/// The server closes all sessions of this NAS. Send it for a cluster with a new store, never for a node that starts
+/// while others are serving.
 #[must_use]
-pub fn gateway(nas: &Nas, is_on: bool, boot_id: &str, at: UnixMs, now: UnixMs) -> Request {
+pub fn accounting_on_off(
+    nas: &Nas,
+    is_on: bool,
+    boot_id: &str,
+    at: UnixMs,
+    now: UnixMs,
+) -> Request {
     let mut attributes = Attributes::default();
     let status: u32 = if is_on { 7 } else { 8 };
     attributes.push(attr::ACCT_STATUS_TYPE, &status);
@@ -163,7 +170,7 @@ fn saturate(value: u64) -> u32 {
     u32::try_from(value).unwrap_or(u32::MAX)
 }
 
-/// Upper and lower half.
+/// Splits a counter into its upper and lower 32 bits.
 fn split(octets: u64) -> (u32, u32) {
     let [a, b, c, d, rest @ ..] = octets.to_be_bytes();
     (u32::from_be_bytes([a, b, c, d]), u32::from_be_bytes(rest))

@@ -1,3 +1,5 @@
+//! Interpretation of responses: Access-Accept attributes, rejects, and accounting and CoA results.
+
 use crate::attributes::{AttributeId, Attributes, Reader};
 use crate::coa::ErrorCause;
 use crate::dictionary::attr;
@@ -12,9 +14,10 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 /// Smallest and largest Framed-MTU. RFC 2865 §5.12.
 const MTU_RANGE: (u32, u32) = (64, 65_535);
 
-/// Attributes of an Access-Accept that ask for nothing beyond what every session has, or belong to the protocol.
-const IDLE: &[AttributeId] = &[
-    // Old profiles ask for it by habit; every link goes without.
+/// Access-Accept attributes that are ignored without a report: they request default behaviour or belong to the
+/// protocol.
+const IGNORED: &[AttributeId] = &[
+    // Common in legacy profiles; links never use compression.
     attr::FRAMED_COMPRESSION,
     attr::SERVICE_TYPE,
     attr::FRAMED_PROTOCOL,
@@ -29,30 +32,29 @@ const IDLE: &[AttributeId] = &[
     attr::MS_MPPE_RECV_KEY,
 ];
 
-/// The meaning of an answer.
+/// An interpreted response.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Answer {
-    /// The subscriber may come in.
+    /// Access-Accept.
     Accept(Box<Accept>),
-    /// The subscriber may not. An Access-Challenge counts as one, since PPP cannot pass it on
-    /// (RFC 2865 §4.4).
+    /// Access-Reject. An Access-Challenge counts as one, since PPP cannot relay it (RFC 2865 §4.4).
     Reject(Reject),
-    /// The accounting record is stored.
+    /// Accounting-Response: the record is stored.
     Recorded,
-    /// A gateway has done what a CoA- or Disconnect-Request asked for.
+    /// CoA-ACK or Disconnect-ACK.
     Done,
-    /// A gateway has not.
+    /// CoA-NAK or Disconnect-NAK.
     Refused(Option<ErrorCause>),
 }
 
-/// Which IPv4 address a session gets.
+/// The IPv4 address assignment from Framed-IP-Address.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum FramedIp {
-    /// The gateway chooses, from Framed-Pool if there is one. Also said by 255.255.255.254, and by
-    /// 255.255.255.255, which leaves the choice to the subscriber, as far as it is free.
+    /// The NAS selects the address, from Framed-Pool if present. Also signalled by 255.255.255.254, and by
+    /// 255.255.255.255, which lets the subscriber choose a free one.
     #[default]
     Any,
-    /// This one.
+    /// A fixed address.
     Fixed(Ipv4Addr),
 }
 
@@ -67,10 +69,10 @@ pub struct Route {
     pub metric: Option<u32>,
 }
 
-/// What an Access-Accept gives. `None` and empty: the server leaves it to the gateway.
+/// The attributes of an Access-Accept. `None` or an empty list leaves the choice to the NAS.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Accept {
-    /// User-Name to use in accounting instead of what the subscriber gave. RFC 2865 §5.1.
+    /// User-Name to use in accounting instead of the login name. RFC 2865 §5.1.
     pub username: Option<String>,
     /// Framed-IP-Address.
     pub address: FramedIp,
@@ -96,31 +98,31 @@ pub struct Accept {
     pub dns_v6: Vec<Ipv6Addr>,
     /// Framed-MTU in octets.
     pub mtu: Option<u32>,
-    /// Rates, times, filters and Class.
+    /// Rates, timeouts, filters and Class.
     pub limits: Limits,
     /// Reply-Message, for the subscriber.
     pub message: String,
-    /// MS-CHAP2-Success without its identifier: what goes into the CHAP Success. RFC 2548 §2.3.3.
+    /// MS-CHAP2-Success without its identifier: the message of the CHAP Success. RFC 2548 §2.3.3.
     pub ms_chap2_success: Option<String>,
-    /// Attributes that were left out of account. An operator wants to see them; whether a session
-    /// without them is of use is the caller's decision.
+    /// Attributes that were ignored, for display to the operator. The caller decides whether to admit the session
+    /// without them.
     pub problems: Vec<Problem>,
 }
 
-/// What an Access-Reject says.
+/// The attributes of an Access-Reject.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Reject {
     /// Reply-Message, for the subscriber.
     pub message: String,
-    /// MS-CHAP-Error without its identifier: what goes into the CHAP Failure. RFC 2548 §2.1.5.
+    /// MS-CHAP-Error without its identifier: the message of the CHAP Failure. RFC 2548 §2.1.5.
     pub ms_chap_error: Option<String>,
-    /// The server did accept, but for this Service-Type, such as 6 for an administrator, and no
-    /// subscriber's line. RFC 2865 §5.6 makes it a reject.
+    /// Set if the server accepted with a Service-Type other than Framed, such as 6 (Administrative). RFC 2865 §5.6
+    /// treats that as a reject.
     pub other_service: Option<u32>,
 }
 
 impl Answer {
-    /// The meaning of a checked packet, `None` when it is no answer to `request`.
+    /// Interprets a verified packet; `None` if its code is not a response to `request`.
     pub(crate) fn read(request: Code, packet: &Packet) -> Option<Self> {
         let attributes = &packet.attributes;
         match (request, packet.code) {
@@ -177,16 +179,15 @@ impl Accept {
             ms_chap2_success: r.one_with(attr::MS_CHAP2_SUCCESS, after_id),
             problems: vec![],
         };
-        // A subscriber has one address, whether its server says so or not.
-        let is_one = |id, octets: &[u8]| id == attr::FRAMED_IP_NETMASK && octets == [255; 4];
-        r.report_rest(|id, octets| IDLE.contains(&id) || is_one(id, octets));
+        // A /32 netmask is the default, so it is not reported.
+        let is_host_mask = |id, octets: &[u8]| id == attr::FRAMED_IP_NETMASK && octets == [255; 4];
+        r.report_unread(|id, octets| IGNORED.contains(&id) || is_host_mask(id, octets));
         Self { problems: reader.problems, ..accept }
     }
 }
 
 impl Reject {
-    /// Reads the attributes of an Access-Reject. What cannot be read is left out: there is nothing
-    /// else to decide.
+    /// Parses the attributes of an Access-Reject. Invalid ones are skipped, since they cannot change the result.
     fn read(attributes: &Attributes) -> Self {
         let mut reader = Reader::new(attributes);
         Self {
@@ -197,7 +198,7 @@ impl Reject {
     }
 }
 
-/// RFC 2865 §5.8. Addresses that no host can have are refused.
+/// RFC 2865 §5.8. Rejects addresses that are not valid for a host.
 fn framed_ip(address: Ipv4Addr) -> Result<FramedIp, BadValue> {
     match address.octets() {
         [255, 255, 255, 254 | 255] => Ok(FramedIp::Any),
@@ -206,7 +207,7 @@ fn framed_ip(address: Ipv4Addr) -> Result<FramedIp, BadValue> {
     }
 }
 
-/// A network without its length, which then follows from the class of its address. RFC 2865 §5.22.
+/// Appends the classful prefix length to a network that has none. RFC 2865 §5.22.
 fn with_length(word: &str) -> Option<Cow<'_, str>> {
     if word.contains('/') {
         return Some(word.into());
@@ -232,7 +233,7 @@ fn route(text: String) -> Result<Route, BadValue> {
     parse().ok_or(BadValue::Syntax(text))
 }
 
-/// The text behind the identifier that MS-CHAP attributes begin with.
+/// Returns the text after the leading identifier of an MS-CHAP attribute.
 fn after_id(mut octets: Vec<u8>) -> Result<String, BadValue> {
     if octets.is_empty() {
         return Err(BadValue::Length(0));

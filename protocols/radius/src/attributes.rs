@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use std::fmt;
 use std::net::{Ipv4Addr, Ipv6Addr};
 
-/// What an attribute is: its number, and whose numbers these are.
+/// Identifies an attribute by vendor and type.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct AttributeId {
     /// Private enterprise number of the vendor, 0 for the attributes of the RFCs.
@@ -15,7 +15,7 @@ pub struct AttributeId {
 }
 
 impl fmt::Display for AttributeId {
-    /// The name, or `Attr-26.VENDOR.NUMBER` when it has none here.
+    /// Formats the dictionary name, or `Attr-26.VENDOR.NUMBER` for an unknown attribute.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match (definition(*self), self.vendor) {
             (Some(row), _) => f.write_str(row.name),
@@ -30,10 +30,10 @@ pub trait Value: Sized {
     /// Reads the octets of one attribute.
     ///
     /// # Errors
-    /// [`BadValue`] when they are no value of this type.
+    /// [`BadValue`] if they are not a valid value of this type.
     fn read(octets: &[u8]) -> Result<Self, BadValue>;
 
-    /// The octets of one attribute.
+    /// Encodes the value.
     fn write(&self) -> Vec<u8>;
 }
 
@@ -82,7 +82,7 @@ impl Value for Ipv6Addr {
 }
 
 impl Value for Ipv6Net {
-    /// RFC 3162 §2.3: a reserved octet, the length in bits, and as many octets as it takes.
+    /// RFC 3162 §2.3: a reserved octet, the prefix length, and the significant octets of the prefix.
     fn read(octets: &[u8]) -> Result<Self, BadValue> {
         let bad = BadValue::Length(octets.len());
         let [_, bits, prefix @ ..] = octets else { return Err(bad) };
@@ -97,7 +97,7 @@ impl Value for Ipv6Net {
             .ok_or(BadValue::Prefix(*bits))
     }
 
-    /// All 16 octets of the address, as the servers do it.
+    /// Writes all 16 octets of the address, as common servers do.
     fn write(&self) -> Vec<u8> {
         [&[0, self.prefix_len()][..], &self.address().octets()].concat()
     }
@@ -127,12 +127,12 @@ impl Value for Vec<u8> {
     }
 }
 
-/// Attributes in wire order. Those of vendors stand beside the others, not inside attribute 26.
+/// Attributes in wire order. Vendor-specific attributes are flattened out of attribute 26.
 #[derive(Clone, Default, PartialEq, Eq)]
 pub struct Attributes(Vec<(AttributeId, Vec<u8>)>);
 
 impl Attributes {
-    /// Adds an attribute at the end. One without octets is left out, as RFC 2865 §5 wants it.
+    /// Appends an attribute. An empty value is omitted, as RFC 2865 §5 requires.
     pub fn push(&mut self, id: AttributeId, value: &impl Value) {
         let octets = value.write();
         if !octets.is_empty() {
@@ -147,7 +147,7 @@ impl Attributes {
         }
     }
 
-    /// Adds what was read, even when it is empty.
+    /// Appends a raw value, even if it is empty.
     pub(crate) fn push_raw(&mut self, id: AttributeId, octets: &[u8]) {
         self.0.push((id, octets.to_vec()));
     }
@@ -175,17 +175,17 @@ impl Attributes {
 }
 
 impl fmt::Debug for Attributes {
-    /// Names and readable values; proofs of a password are hidden.
+    /// Formats names and decoded values, hiding passwords and password hashes.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let rows = self.iter().map(|(id, octets)| format!("{id} = {}", describe(id, octets)));
         f.debug_list().entries(rows).finish()
     }
 }
 
-/// Reads typed values and keeps a list of what it could not use.
+/// Reads typed values and records the attributes that it could not use.
 pub(crate) struct Reader<'a> {
     attributes: &'a Attributes,
-    /// Those that somebody has asked for.
+    /// Attributes that have been read.
     read: BTreeSet<AttributeId>,
     pub(crate) problems: Vec<Problem>,
 }
@@ -195,7 +195,7 @@ impl<'a> Reader<'a> {
         Self { attributes, read: BTreeSet::new(), problems: vec![] }
     }
 
-    /// Notes what is wrong with an attribute that is there.
+    /// Records a problem with an attribute.
     pub(crate) fn report(&mut self, attribute: AttributeId, why: BadValue) {
         let octets = self.attributes.get(attribute).unwrap_or_default();
         self.report_value(attribute, octets, why);
@@ -205,22 +205,22 @@ impl<'a> Reader<'a> {
         self.problems.push(Problem { attribute, value: describe(attribute, octets), why });
     }
 
-    /// Notes every attribute that nobody has asked for, but for those that `is_idle` knows.
-    pub(crate) fn report_rest(&mut self, is_idle: impl Fn(AttributeId, &[u8]) -> bool) {
+    /// Reports every unread attribute, except those for which `is_ignored` is true.
+    pub(crate) fn report_unread(&mut self, is_ignored: impl Fn(AttributeId, &[u8]) -> bool) {
         let attributes = self.attributes;
-        for (id, octets) in attributes.iter().filter(|(id, octets)| !is_idle(*id, octets)) {
+        for (id, octets) in attributes.iter().filter(|(id, octets)| !is_ignored(*id, octets)) {
             if self.read.insert(id) {
                 self.report_value(id, octets, BadValue::NoEffect);
             }
         }
     }
 
-    /// All good values of an attribute that may be repeated.
+    /// Returns all valid values of a repeatable attribute.
     pub(crate) fn all<T: Value>(&mut self, id: AttributeId) -> Vec<T> {
         self.all_with(id, Ok)
     }
 
-    /// The same for values with a form of their own.
+    /// Like [`Self::all`], with a conversion.
     pub(crate) fn all_with<T: Value, U>(
         &mut self,
         id: AttributeId,
@@ -228,22 +228,22 @@ impl<'a> Reader<'a> {
     ) -> Vec<U> {
         let attributes = self.attributes;
         self.read.insert(id);
-        let mut good = vec![];
+        let mut valid = vec![];
         for octets in attributes.all(id) {
             match T::read(octets).and_then(&convert) {
-                Ok(value) => good.push(value),
+                Ok(value) => valid.push(value),
                 Err(why) => self.report_value(id, octets, why),
             }
         }
-        good
+        valid
     }
 
-    /// The value of an attribute that may be there once.
+    /// Returns the value of an attribute that may appear only once.
     pub(crate) fn one<T: Value>(&mut self, id: AttributeId) -> Option<T> {
         self.one_with(id, Ok)
     }
 
-    /// The same for a value with a form of its own.
+    /// Like [`Self::one`], with a conversion.
     pub(crate) fn one_with<T: Value, U>(
         &mut self,
         id: AttributeId,
@@ -264,11 +264,11 @@ impl<'a> Reader<'a> {
         }
     }
 
-    /// A number that has to lie between two others.
+    /// Returns an integer that must be within `min..=max`.
     pub(crate) fn number(&mut self, id: AttributeId, min: u32, max: u32) -> Option<u32> {
         self.one_with(id, |value| {
-            let good = (min..=max).contains(&value);
-            if good { Ok(value) } else { Err(BadValue::Range { value, min, max }) }
+            let valid = (min..=max).contains(&value);
+            if valid { Ok(value) } else { Err(BadValue::Range { value, min, max }) }
         })
     }
 }

@@ -1,14 +1,13 @@
-//! What proves that the other side knows the shared secret.
+//! Request and Response Authenticators, Message-Authenticator and password hiding.
 //!
-//! Four computations over a packet whose authenticator field and Message-Authenticator are filled
-//! with something else for the time being:
+//! Each digest is computed with placeholders in the authenticator field and the Message-Authenticator:
 //!
 //! | packet | Message-Authenticator (HMAC-MD5) over | authenticator field |
 //! |---|---|---|
 //! | Access-Request, Status-Server | the packet | random |
-//! | Accounting-Request | not sent: RFC 2869 §5.14 would need the field on the right first | MD5 over zeros and secret |
+//! | Accounting-Request | not sent: RFC 2869 §5.14 would need the authenticator field first | MD5 over zeros and secret |
 //! | CoA-, Disconnect-Request | the packet with zeros in the field (RFC 5176 §3.6) | MD5 over zeros and secret |
-//! | answers | the packet with the request's authenticator in the field | MD5 over the same and secret |
+//! | responses | the packet with the request's authenticator in the field | MD5 over the same and secret |
 
 use crate::attributes::{AttributeId, Attributes};
 use crate::dictionary::attr;
@@ -21,37 +20,37 @@ use model::{Secret, SecretOctets};
 
 const ZEROS: Authenticator = [0; 16];
 
-/// Where the value of the Message-Authenticator lies in what is written here: always first, so that
-/// nothing that an attacker chooses stands before it.
-const OURS_AT: usize = HEADER_OCTETS + 2;
+/// Offset of the Message-Authenticator value in packets that we send. It is always the first attribute, so no
+/// attacker-controlled data precedes it.
+const MESSAGE_AUTHENTICATOR_AT: usize = HEADER_OCTETS + 2;
 
-/// HMAC-MD5 of the parts, one after the other.
+/// Returns the HMAC-MD5 of the concatenated parts.
 pub(crate) fn hmac_md5(key: &[u8], parts: &[&[u8]]) -> CtOutput<Hmac<Md5>> {
     let mut hmac = Hmac::<Md5>::new_from_slice(key).expect("HMAC takes a key of any length");
     parts.iter().for_each(|part| hmac.update(part));
     hmac.finalize()
 }
 
-/// MD5 of the parts; to be compared in constant time.
+/// Returns the MD5 of the concatenated parts, in a type that compares in constant time.
 fn md5(parts: &[&[u8]]) -> CtOutput<Md5> {
     let mut md5 = Md5::new();
     parts.iter().for_each(|part| md5.update(part));
     CtOutput::new(md5.finalize())
 }
 
-/// How the authenticator field of a packet comes about.
+/// The source of a packet's authenticator field.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Field {
     Random,
-    /// MD5 over the packet with this in its place, and the secret.
+    /// MD5 over the packet, with the seed in this field, followed by the secret.
     Digest,
 }
 
-/// Writes a signed request and returns it with its authenticator, which the answer must fit.
+/// Encodes and signs a request. Also returns its authenticator, for verifying the response.
 ///
-/// `random` must not be guessed or used again: it hides the password and ties the answer to the
-/// request. Accounting, CoA and Disconnect do not use it.
-pub(crate) fn seal_request(
+/// `random` must be unpredictable and unique: it hides the password and binds the response to the request. Accounting,
+/// CoA and Disconnect requests do not use it.
+pub(crate) fn sign_request(
     code: Code,
     id: u8,
     random: &Authenticator,
@@ -60,21 +59,21 @@ pub(crate) fn seal_request(
 ) -> Result<(Vec<u8>, Authenticator), EncodeError> {
     let is_random = matches!(code, Code::AccessRequest | Code::StatusServer);
     let (field, seed) = if is_random { (Field::Random, random) } else { (Field::Digest, &ZEROS) };
-    seal(code, id, seed, field, attributes, secret)
+    sign(code, id, seed, field, attributes, secret)
 }
 
-/// Writes a signed answer to the request with this identifier and authenticator.
-pub(crate) fn seal_answer(
+/// Encodes and signs the response to the request with this identifier and authenticator.
+pub(crate) fn sign_response(
     code: Code,
     id: u8,
     request: &Authenticator,
     attributes: &Attributes,
     secret: &Secret,
 ) -> Result<Vec<u8>, EncodeError> {
-    seal(code, id, request, Field::Digest, attributes, secret).map(|(octets, _)| octets)
+    sign(code, id, request, Field::Digest, attributes, secret).map(|(octets, _)| octets)
 }
 
-fn seal(
+fn sign(
     code: Code,
     id: u8,
     seed: &Authenticator,
@@ -94,7 +93,7 @@ fn seal(
     let secret = secret.expose().as_bytes();
     if !is_accounting {
         let proof = hmac_md5(secret, &[&octets]).into_bytes();
-        octets[OURS_AT..OURS_AT + 16].copy_from_slice(&proof);
+        octets[MESSAGE_AUTHENTICATOR_AT..MESSAGE_AUTHENTICATOR_AT + 16].copy_from_slice(&proof);
     }
     let mut authenticator = *seed;
     if field == Field::Digest {
@@ -104,41 +103,45 @@ fn seal(
     Ok((octets, authenticator))
 }
 
-/// Checks a request, as a server does. `datagram` has been decoded before.
+/// Verifies a request on the server side. `datagram` must already have been decoded successfully.
 ///
 /// # Errors
-/// [`DropReason`] when the sender did not know the secret, or an Access-Request or Status-Server
-/// has no Message-Authenticator (without which nothing in it proves anything).
-pub(crate) fn check_request(
+/// [`DropReason`] if the sender used the wrong secret, or if an Access-Request or Status-Server lacks a
+/// Message-Authenticator, without which it is unauthenticated.
+pub(crate) fn verify_request(
     datagram: &[u8],
     code: Code,
     secret: &Secret,
 ) -> Result<(), DropReason> {
     let octets = trim(datagram)?;
     if matches!(code, Code::AccessRequest | Code::StatusServer) {
-        return check_message(octets, &octets[4..HEADER_OCTETS], secret, true);
+        return check_message_authenticator(octets, &octets[4..HEADER_OCTETS], secret, true);
     }
-    check_field(octets, &ZEROS, secret)?;
-    check_message(octets, &ZEROS, secret, false)
+    check_authenticator(octets, &ZEROS, secret)?;
+    check_message_authenticator(octets, &ZEROS, secret, false)
 }
 
-/// Checks an answer against the authenticator of its request. `datagram` has been decoded before.
+/// Verifies a response against its request's authenticator. `datagram` must already have been decoded successfully.
 ///
 /// # Errors
-/// [`DropReason`] when the sender did not know the secret, or when `must` is set and there is no
-/// Message-Authenticator.
-pub(crate) fn check_answer(
+/// [`DropReason`] if the sender used the wrong secret, or if `require_ma` is set and the Message-Authenticator is
+/// missing.
+pub(crate) fn verify_response(
     datagram: &[u8],
     request: &Authenticator,
     secret: &Secret,
-    must: bool,
+    require_ma: bool,
 ) -> Result<(), DropReason> {
     let octets = trim(datagram)?;
-    check_field(octets, request, secret)?;
-    check_message(octets, request, secret, must)
+    check_authenticator(octets, request, secret)?;
+    check_message_authenticator(octets, request, secret, require_ma)
 }
 
-fn check_field(octets: &[u8], seed: &Authenticator, secret: &Secret) -> Result<(), DropReason> {
+fn check_authenticator(
+    octets: &[u8],
+    seed: &Authenticator,
+    secret: &Secret,
+) -> Result<(), DropReason> {
     let secret = secret.expose().as_bytes();
     let want = md5(&[&octets[..4], seed, &octets[HEADER_OCTETS..], secret]);
     let mut have = ZEROS;
@@ -146,11 +149,11 @@ fn check_field(octets: &[u8], seed: &Authenticator, secret: &Secret) -> Result<(
     if want == CtOutput::new(have.into()) { Ok(()) } else { Err(DropReason::Forged) }
 }
 
-fn check_message(
+fn check_message_authenticator(
     octets: &[u8],
     seed: &[u8],
     secret: &Secret,
-    must: bool,
+    require_ma: bool,
 ) -> Result<(), DropReason> {
     let mut found = None;
     let mut rest = &octets[HEADER_OCTETS..];
@@ -158,7 +161,7 @@ fn check_message(
         let (number, value, after) = split_attribute(rest)?;
         if (AttributeId { vendor: 0, number }) == attr::MESSAGE_AUTHENTICATOR {
             let end = octets.len() - after.len();
-            // Two of them would leave open which one counts.
+            // A second Message-Authenticator would be ambiguous.
             if found.replace((end - value.len(), end)).is_some() {
                 return Err(DropReason::BadMessageAuthenticator);
             }
@@ -166,7 +169,7 @@ fn check_message(
         rest = after;
     }
     let Some((from, to)) = found else {
-        return if must { Err(DropReason::NoMessageAuthenticator) } else { Ok(()) };
+        return if require_ma { Err(DropReason::NoMessageAuthenticator) } else { Ok(()) };
     };
     let have = <Authenticator>::try_from(&octets[from..to])
         .map_err(|_| DropReason::BadMessageAuthenticator)?;
@@ -190,15 +193,15 @@ pub(crate) fn hide_password(
         return Err(EncodeError::PasswordTooLong(octets.len()));
     }
     octets.resize(octets.len().next_multiple_of(16).max(16), 0);
-    let mut before = *request;
+    let mut previous = *request;
     for block in octets.as_chunks_mut::<16>().0 {
-        mask(block, &before, secret);
-        before = *block;
+        mask(block, &previous, secret);
+        previous = *block;
     }
     Ok(octets)
 }
 
-/// The inverse of [`hide_password`]; the padding goes. `None` when it has no whole blocks.
+/// Reverses [`hide_password`] and strips the padding; `None` if the length is invalid.
 pub(crate) fn reveal_password(
     hidden: &[u8],
     request: &Authenticator,
@@ -209,25 +212,25 @@ pub(crate) fn reveal_password(
         return None;
     }
     let mut octets = Vec::with_capacity(hidden.len());
-    let mut before = request;
+    let mut previous = request;
     for block in blocks {
         let mut plain = *block;
-        mask(&mut plain, before, secret);
+        mask(&mut plain, previous, secret);
         octets.extend(plain);
-        before = block;
+        previous = block;
     }
     let end = octets.iter().rposition(|octet| *octet != 0).map_or(0, |last| last + 1);
     octets.truncate(end);
     Some(octets)
 }
 
-fn mask(block: &mut Authenticator, before: &Authenticator, secret: &Secret) {
-    let key = md5(&[secret.expose().as_bytes(), before]).into_bytes();
+fn mask(block: &mut Authenticator, previous: &Authenticator, secret: &Secret) {
+    let key = md5(&[secret.expose().as_bytes(), previous]).into_bytes();
     block.iter_mut().zip(key).for_each(|(octet, k)| *octet ^= k);
 }
 
-/// Whether the CHAP-Password (identifier and response) proves the password. RFC 2865 §5.3.
-pub(crate) fn is_chap_proof(value: &[u8], challenge: &[u8], password: &str) -> bool {
+/// Whether a CHAP-Password (identifier and response) matches the password. RFC 2865 §5.3.
+pub(crate) fn verify_chap(value: &[u8], challenge: &[u8], password: &str) -> bool {
     let Some((id, response)) = value.split_first() else { return false };
     let Ok(response) = <Authenticator>::try_from(response) else { return false };
     md5(&[&[*id], password.as_bytes(), challenge]) == CtOutput::new(response.into())

@@ -1,4 +1,4 @@
-//! The gateway as a server: changes and ends of sessions that others ask for. RFC 5176.
+//! Dynamic authorisation server: CoA and Disconnect-Request. RFC 5176.
 
 use crate::attributes::{AttributeId, Attributes, Reader};
 use crate::dictionary::attr;
@@ -12,49 +12,49 @@ use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::time::Duration;
 
-/// Requests that are remembered, so that a repetition gets the same answer and is not done twice.
-pub const REMEMBERED_MAX: usize = 16_384;
-/// How long a request without a time counts as a repetition of the same one. RFC 5080 §2.2.2.
-const REPEATED_FOR: Duration = Duration::from_secs(30);
+/// Size of the duplicate cache, which gives a retransmitted request the same response without executing it again.
+pub const CACHE_MAX: usize = 16_384;
+/// Duplicate detection window for requests without an Event-Timestamp. RFC 5080 §2.2.2.
+const DUPLICATE_WINDOW: Duration = Duration::from_secs(30);
 
-/// Requests that are being carried out at a time.
-pub const WORKING_MAX: usize = 1024;
+/// Maximum number of requests in progress.
+pub const IN_PROGRESS_MAX: usize = 1024;
 
-/// Who may send requests.
+/// A dynamic authorisation client that may send requests.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Sender {
-    /// From where, on any port.
+    /// Source address; any port is accepted.
     pub address: IpAddr,
-    /// Shared with this sender.
+    /// Shared secret.
     pub secret: Secret,
 }
 
 /// Settings of the [`Server`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Config {
-    /// Who may send requests.
+    /// The permitted clients.
     pub senders: Vec<Sender>,
-    /// What the gateway calls itself; requests for another one are refused.
+    /// Our NAS identity. Requests for another NAS are rejected.
     pub nas: Nas,
-    /// How far an Event-Timestamp may be away from our clock, and how long requests are remembered.
+    /// Maximum clock skew of an Event-Timestamp, and the lifetime of the duplicate cache.
     pub window: Duration,
-    /// Refuses requests without Event-Timestamp. Without one, a recorded request is good again when
-    /// `window` has passed, so set it wherever the senders can. `radclient` sends one on request only.
+    /// Drop requests without an Event-Timestamp. Such requests can be replayed once their cache entry expires, so
+    /// enable this wherever the clients support it. `radclient` sends the attribute only if configured to.
     pub needs_timestamp: bool,
 }
 
 impl Config {
-    /// The window of RFC 5176 §6.3, Event-Timestamp as the senders like.
+    /// Returns the defaults: the window of RFC 5176 §6.3, with Event-Timestamp optional.
     #[must_use]
     pub fn new(nas: Nas, senders: Vec<Sender>) -> Self {
         Self { senders, nas, window: Duration::from_secs(300), needs_timestamp: false }
     }
 }
 
-/// Which session is meant: all that is given must fit. RFC 5176 §3.
+/// Session identification attributes. All that are present must match. RFC 5176 §3.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Selector {
-    /// Acct-Session-Id: names one session.
+    /// Acct-Session-Id, which identifies a single session.
     pub session_id: Option<String>,
     /// User-Name.
     pub username: Option<Vec<u8>>,
@@ -70,7 +70,7 @@ pub struct Selector {
     pub port_id: Option<String>,
     /// Calling-Station-Id.
     pub calling_station: Option<String>,
-    /// Called-Station-Id, which is the same for many.
+    /// Called-Station-Id, which many sessions share.
     pub called_station: Option<String>,
 }
 
@@ -89,14 +89,14 @@ impl Selector {
         }
     }
 
-    /// Whether nothing but the called station is given, so that any session might be meant.
-    fn is_vague(&self) -> bool {
+    /// Whether at most Called-Station-Id is present, which could match any session.
+    fn is_ambiguous(&self) -> bool {
         *self == Self { called_station: self.called_station.clone(), ..Self::default() }
     }
 
-    /// Whether this session is meant.
+    /// Whether the selector matches a session.
     #[must_use]
-    pub fn fits(&self, identity: &Identity, addresses: &Addresses) -> bool {
+    pub fn matches(&self, identity: &Identity, addresses: &Addresses) -> bool {
         fn same<T: PartialEq>(wanted: Option<&T>, have: Option<&T>) -> bool {
             wanted.is_none() || wanted == have
         }
@@ -115,32 +115,32 @@ impl Selector {
     }
 }
 
-/// Whether both are the same, or one hardware address in two spellings.
+/// Whether two station IDs are equal, or are the same MAC address in different notations.
 fn is_same_station(a: &str, b: &str) -> bool {
     let mac = |text: &str| text.parse::<MacAddr>().ok();
     a == b || mac(a).is_some_and(|a| Some(a) == mac(b))
 }
 
-/// What is asked for.
+/// The requested operation.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Command {
     /// End the session.
     Disconnect(Selector),
-    /// Change what is given, and leave the rest of the session as it is.
+    /// Change the given attributes and keep the others.
     Change(Selector, Box<Limits>),
 }
 
-/// Why a request was not carried out. RFC 5176 §3.5.
+/// Error-Cause: the reason a request was rejected. RFC 5176 §3.5.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(u16)]
 pub enum ErrorCause {
-    /// An attribute that the gateway cannot act on.
+    /// An unsupported attribute.
     UnsupportedAttribute = 401,
-    /// No attribute says which session is meant.
+    /// A required attribute, such as session identification, is missing.
     MissingAttribute = 402,
-    /// Meant for another gateway.
+    /// The request is for another NAS.
     NasIdentificationMismatch = 403,
-    /// The request makes no sense for this session.
+    /// The request is invalid for this session.
     InvalidRequest = 404,
     /// A Service-Type other than Framed.
     UnsupportedService = 405,
@@ -148,13 +148,13 @@ pub enum ErrorCause {
     InvalidAttributeValue = 407,
     /// The configuration forbids it.
     AdministrativelyProhibited = 501,
-    /// No session fits.
+    /// No session matches.
     SessionContextNotFound = 503,
     /// The session cannot be ended.
     SessionContextNotRemovable = 504,
-    /// This node cannot do it now: it does not own the session's group, or has no quorum.
+    /// This node cannot execute the request now: it is not active for the session's group, or has no quorum.
     ResourcesUnavailable = 506,
-    /// Several sessions fit, and one is needed.
+    /// More than one session matches.
     MultipleSessionSelectionUnsupported = 508,
 }
 
@@ -178,68 +178,68 @@ impl ErrorCause {
     }
 }
 
-/// Ties an outcome to its command.
+/// Correlates an outcome with its command.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Token(pub u64);
 
-/// What the server wants done.
+/// An output for the server's driver.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Action {
-    /// Carry out the command, then call [`Server::on_outcome`].
+    /// Execute the command, then call [`Server::on_outcome`].
     Perform {
-        /// Goes back with the outcome.
+        /// Token to pass back with the outcome.
         token: Token,
-        /// What to do.
+        /// The command.
         command: Command,
     },
     /// Send a datagram.
     Reply {
-        /// To this address.
+        /// Destination.
         to: SocketAddr,
         /// The payload.
         payload: Vec<u8>,
     },
-    /// The datagram gets no answer; to be counted.
+    /// Count a dropped datagram.
     Drop(DropReason),
 }
 
 #[derive(Clone, Debug)]
-enum Progress {
-    Working {
+enum State {
+    InProgress {
         request: Received,
         from: SocketAddr,
         secret: Secret,
     },
-    /// What was sent, and is sent again when the same request comes again.
+    /// The cached response, resent for duplicates.
     Answered(Result<Vec<u8>, EncodeError>),
 }
 
 #[derive(Clone, Debug)]
-struct Known {
+struct CacheEntry {
     key: (SocketAddr, Authenticator),
     seen_at: Tick,
-    progress: Progress,
+    state: State,
 }
 
-/// Receives requests and answers them when they are carried out.
+/// Receives CoA and Disconnect requests and responds once they have been executed.
 #[derive(Clone, Debug, Default)]
 pub struct Server {
-    /// By age, since tokens count up.
-    known: BTreeMap<Token, Known>,
-    /// The authenticator is a digest of the whole request with the secret: a repetition has the same.
+    /// The duplicate cache, ordered by age since tokens increase.
+    cache: BTreeMap<Token, CacheEntry>,
+    /// Index by source and authenticator. The authenticator is a digest of the whole request, so duplicates share it.
     by_request: BTreeMap<(SocketAddr, Authenticator), Token>,
-    working: usize,
+    in_progress: usize,
     received: u64,
 }
 
 impl Server {
-    /// A server that has received nothing yet.
+    /// Creates a server with an empty cache.
     #[must_use]
     pub fn new() -> Self {
         Self::default()
     }
 
-    /// Consumes a datagram. `wall` is the time that Event-Timestamps are compared with.
+    /// Handles a datagram. Event-Timestamps are compared with `wall`.
     #[must_use]
     pub fn on_datagram(
         &mut self,
@@ -260,7 +260,7 @@ impl Server {
         wall: UnixMs,
         cfg: &Config,
     ) -> Result<Action, DropReason> {
-        self.forget_old(now, cfg);
+        self.evict(now, cfg);
         let sender = cfg.senders.iter().find(|sender| sender.address == from.ip());
         let secret = &sender.ok_or(DropReason::UnknownSource(from))?.secret;
         let request = Received::open(octets, secret)?;
@@ -269,42 +269,41 @@ impl Server {
             return Err(DropReason::UnexpectedCode(*code));
         }
         let key = (from, *authenticator);
-        // Without a time in it, the same request may be meant again soon: the identifier is one octet.
-        let is_dated = Reader::new(attributes).one::<u32>(attr::EVENT_TIMESTAMP).is_some();
-        let is_same = |known: &&Known| is_dated || now.since(known.seen_at) <= REPEATED_FOR;
-        let known = self.by_request.get(&key).and_then(|token| self.known.get(token));
-        if let Some(known) = known.filter(is_same) {
-            return match &known.progress {
-                Progress::Working { .. } => Err(DropReason::InProgress),
-                Progress::Answered(sealed) => {
-                    Ok(Action::Reply { to: from, payload: sealed.clone()? })
-                }
+        // The identifier has only eight bits, so without a timestamp an identical request may soon be a new one.
+        let has_timestamp = Reader::new(attributes).one::<u32>(attr::EVENT_TIMESTAMP).is_some();
+        let is_same =
+            |entry: &&CacheEntry| has_timestamp || now.since(entry.seen_at) <= DUPLICATE_WINDOW;
+        let entry = self.by_request.get(&key).and_then(|token| self.cache.get(token));
+        if let Some(entry) = entry.filter(is_same) {
+            return match &entry.state {
+                State::InProgress { .. } => Err(DropReason::InProgress),
+                State::Answered(signed) => Ok(Action::Reply { to: from, payload: signed.clone()? }),
             };
         }
         check_time(attributes, wall, cfg)?;
-        if self.working >= WORKING_MAX {
+        if self.in_progress >= IN_PROGRESS_MAX {
             return Err(DropReason::Busy);
         }
         let command = read_command(*code, attributes, &cfg.nas);
         self.received += 1;
         let token = Token(self.received);
-        let progress = Progress::Working { request, from, secret: secret.clone() };
-        self.working += 1;
+        let state = State::InProgress { request, from, secret: secret.clone() };
+        self.in_progress += 1;
         self.by_request.insert(key, token);
-        self.known.insert(token, Known { key, seen_at: now, progress });
+        self.cache.insert(token, CacheEntry { key, seen_at: now, state });
+        debug_assert!(self.in_progress <= self.cache.len(), "requests in progress are cached");
         match command {
             Ok(command) => Ok(Action::Perform { token, command }),
             Err(cause) => self.answer(token, Err(cause)),
         }
     }
 
-    /// Takes the outcome of a command and returns its answer: nothing when it comes so late that the
-    /// request is forgotten.
+    /// Handles the outcome of a command and returns the response; `None` if the request is no longer in progress.
     #[must_use]
     pub fn on_outcome(&mut self, token: Token, outcome: Result<(), ErrorCause>) -> Option<Action> {
-        let is_working =
-            self.known.get(&token).is_some_and(|k| matches!(k.progress, Progress::Working { .. }));
-        is_working.then(|| self.answer(token, outcome).unwrap_or_else(Action::Drop))
+        let is_in_progress =
+            self.cache.get(&token).is_some_and(|k| matches!(k.state, State::InProgress { .. }));
+        is_in_progress.then(|| self.answer(token, outcome).unwrap_or_else(Action::Drop))
     }
 
     fn answer(
@@ -312,8 +311,8 @@ impl Server {
         token: Token,
         outcome: Result<(), ErrorCause>,
     ) -> Result<Action, DropReason> {
-        let known = self.known.get_mut(&token).ok_or(DropReason::Busy)?;
-        let Progress::Working { request, from, secret } = &known.progress else {
+        let entry = self.cache.get_mut(&token).ok_or(DropReason::Busy)?;
+        let State::InProgress { request, from, secret } = &entry.state else {
             return Err(DropReason::InProgress);
         };
         let is_disconnect = request.packet.code == Code::DisconnectRequest;
@@ -326,24 +325,23 @@ impl Server {
                 if is_disconnect { Code::DisconnectNak } else { Code::CoaNak }
             }
         };
-        let (to, sealed) = (*from, request.answer(code, &attributes, secret));
-        self.working -= 1;
-        known.progress = Progress::Answered(sealed.clone());
-        Ok(Action::Reply { to, payload: sealed? })
+        let (to, signed) = (*from, request.answer(code, &attributes, secret));
+        self.in_progress -= 1;
+        entry.state = State::Answered(signed.clone());
+        Ok(Action::Reply { to, payload: signed? })
     }
 
-    /// Forgets what is older than the window, and the oldest when there are too many.
-    fn forget_old(&mut self, now: Tick, cfg: &Config) {
-        while let Some(oldest) = self.known.first_entry()
-            && (now.since(oldest.get().seen_at) > cfg.window
-                || self.by_request.len() >= REMEMBERED_MAX)
+    /// Evicts cache entries older than the window, and the oldest if the cache is full.
+    fn evict(&mut self, now: Tick, cfg: &Config) {
+        while let Some(oldest) = self.cache.first_entry()
+            && (now.since(oldest.get().seen_at) > cfg.window || self.by_request.len() >= CACHE_MAX)
         {
-            let (token, known) = oldest.remove_entry();
-            if self.by_request.get(&known.key) == Some(&token) {
-                self.by_request.remove(&known.key);
+            let (token, entry) = oldest.remove_entry();
+            if self.by_request.get(&entry.key) == Some(&token) {
+                self.by_request.remove(&entry.key);
             }
-            if matches!(known.progress, Progress::Working { .. }) {
-                self.working -= 1;
+            if matches!(entry.state, State::InProgress { .. }) {
+                self.in_progress -= 1;
             }
         }
     }
@@ -355,13 +353,13 @@ fn check_time(attributes: &Attributes, wall: UnixMs, cfg: &Config) -> Result<(),
         None if cfg.needs_timestamp => Err(DropReason::NoTimestamp),
         None => Ok(()),
         Some(at) => {
-            let away_s = wall.as_secs().abs_diff(at.into());
-            if away_s > cfg.window.as_secs() { Err(DropReason::Stale(away_s)) } else { Ok(()) }
+            let skew_s = wall.as_secs().abs_diff(at.into());
+            if skew_s > cfg.window.as_secs() { Err(DropReason::Stale(skew_s)) } else { Ok(()) }
         }
     }
 }
 
-/// Attributes that say which session or gateway is meant, or belong to the protocol.
+/// Attributes that identify the session or NAS, or belong to the protocol.
 const COMMON: &[AttributeId] = &[
     attr::ACCT_SESSION_ID,
     attr::USER_NAME,
@@ -382,8 +380,8 @@ const COMMON: &[AttributeId] = &[
     attr::REPLY_MESSAGE,
 ];
 
-/// Attributes that tell more of the session that is to end. RFC 5176 §3.6.
-const TELLING: &[AttributeId] = &[
+/// Informational attributes allowed in a Disconnect-Request. RFC 5176 §3.6.
+const INFORMATIONAL: &[AttributeId] = &[
     attr::CLASS,
     attr::ACCT_TERMINATE_CAUSE,
     attr::ACCT_MULTI_SESSION_ID,
@@ -395,7 +393,7 @@ const TELLING: &[AttributeId] = &[
     attr::ADSL_AGENT_REMOTE_ID,
 ];
 
-/// Attributes that a CoA-Request may change, and the service that all sessions have.
+/// Attributes that a CoA-Request may change, plus Service-Type and Framed-Protocol.
 const CHANGEABLE: &[AttributeId] = &[
     attr::TANDEM_RATE_DOWN,
     attr::TANDEM_RATE_UP,
@@ -411,10 +409,10 @@ const CHANGEABLE: &[AttributeId] = &[
     attr::FRAMED_PROTOCOL,
 ];
 
-/// The command, or why it is refused: a request is carried out as a whole or not at all (§2.2).
+/// Parses the command. A request is executed completely or not at all (§2.2).
 fn read_command(code: Code, attributes: &Attributes, nas: &Nas) -> Result<Command, ErrorCause> {
     let is_disconnect = code == Code::DisconnectRequest;
-    let others = if is_disconnect { TELLING } else { CHANGEABLE };
+    let others = if is_disconnect { INFORMATIONAL } else { CHANGEABLE };
     let is_known = |id| COMMON.contains(&id) || others.contains(&id);
     let mut reader = Reader::new(attributes);
     let service = reader.one::<u32>(attr::SERVICE_TYPE).unwrap_or(SERVICE_FRAMED);
@@ -425,7 +423,7 @@ fn read_command(code: Code, attributes: &Attributes, nas: &Nas) -> Result<Comman
     if !attributes.iter().all(|(id, _)| is_known(id)) {
         return Err(ErrorCause::UnsupportedAttribute);
     }
-    if !is_for(nas, &mut reader) {
+    if !matches_nas(nas, &mut reader) {
         return Err(ErrorCause::NasIdentificationMismatch);
     }
     let selector = Selector::read(&mut reader);
@@ -433,7 +431,7 @@ fn read_command(code: Code, attributes: &Attributes, nas: &Nas) -> Result<Comman
     if !reader.problems.is_empty() {
         return Err(ErrorCause::InvalidAttributeValue);
     }
-    if selector.is_vague() || (!is_disconnect && limits == Limits::default()) {
+    if selector.is_ambiguous() || (!is_disconnect && limits == Limits::default()) {
         return Err(ErrorCause::MissingAttribute);
     }
     if is_disconnect {
@@ -443,8 +441,8 @@ fn read_command(code: Code, attributes: &Attributes, nas: &Nas) -> Result<Comman
     }
 }
 
-/// Whether what the request says about the gateway is true of this one.
-fn is_for(nas: &Nas, reader: &mut Reader<'_>) -> bool {
+/// Whether the request's NAS identification matches ours.
+fn matches_nas(nas: &Nas, reader: &mut Reader<'_>) -> bool {
     let address = reader.one(attr::NAS_IP_ADDRESS);
     let address_v6 = reader.one(attr::NAS_IPV6_ADDRESS);
     let identifier = reader.one::<String>(attr::NAS_IDENTIFIER);

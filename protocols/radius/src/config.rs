@@ -2,53 +2,52 @@ use model::Secret;
 use std::net::SocketAddr;
 use std::time::Duration;
 
-/// Servers that are used of a configuration; the rest is ignored.
+/// Maximum number of servers. Further ones are ignored.
 pub const SERVERS_MAX: usize = 16;
 
-/// A RADIUS server as a client sees it.
+/// A RADIUS server.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Server {
-    /// Where it listens.
+    /// Server address and port.
     pub address: SocketAddr,
-    /// Shared with this server only.
+    /// Shared secret.
     pub secret: Secret,
 }
 
 /// Settings of a [`Client`](crate::Client): one for authentication, one for accounting.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Config {
-    /// In the order of preference; each request goes to the first one that is alive.
+    /// Servers in order of preference. Each request goes to the first live one.
     pub servers: Vec<Server>,
-    /// UDP sockets of the driver, each with a port of its own, for all servers together. Each gives
-    /// 256 identifiers per server.
+    /// Number of UDP sockets, shared by all servers. Each has its own port and provides 256 identifiers per server.
     pub sockets: u8,
-    /// Wait for the first answer. Each repetition doubles it, up to `timeout_max`, give or take a
-    /// tenth. A server that delays its rejects by a second needs more than that here.
+    /// Initial retransmission timeout. It doubles up to `timeout_max`, with ±10 % jitter. It must exceed the server's
+    /// reject delay, typically one second.
     pub timeout: Duration,
-    /// Longest wait for an answer.
+    /// Maximum retransmission timeout.
     pub timeout_max: Duration,
-    /// Transmissions to one server, before the next one is asked.
+    /// Transmissions to one server before failing over to the next.
     pub attempts: u8,
-    /// Life of a request from its submission, waiting for its turn included.
+    /// Total timeout of a request, including time in the queue.
     pub give_up_after: Duration,
-    /// Requests that one server is asked at a time. More wait.
+    /// Maximum outstanding requests per server. Further ones are queued.
     pub in_flight_max: usize,
-    /// Requests that wait. More are given up at once.
+    /// Maximum queued requests. Further ones fail immediately.
     pub queue_max: usize,
-    /// Unanswered transmissions, one after the other, after which a server counts as dead.
+    /// Consecutive unanswered transmissions after which a server is marked dead.
     pub dead_after: u8,
-    /// How long a dead server is left alone. Then one request tries it.
+    /// Dead time of a server. After it, one request is sent as a trial.
     pub dead_for: Duration,
-    /// Asks a dead server by Status-Server (RFC 5997) each time `dead_for` has passed, so that no
-    /// subscriber has to try it. It must know Status-Server, or it is used again only when
-    /// all others are dead.
+    /// Probe a dead server with Status-Server (RFC 5997) every `dead_for`, instead of with a subscriber's request. A
+    /// server without Status-Server support is then used again only if all others are dead.
     pub status_server: bool,
-    /// Takes answers to an Access-Request without Message-Authenticator, which anybody on the way can forge (CVE-2024-3596).
+    /// Accept responses to an Access-Request without Message-Authenticator, which an on-path attacker can forge
+    /// (CVE-2024-3596).
     pub unsigned: bool,
 }
 
 impl Config {
-    /// Usual settings for authentication: an answer within the 20 s or so that a PPP client waits.
+    /// Returns the defaults for authentication, which finish within the roughly 20 s that a PPP client waits.
     #[must_use]
     pub fn authentication(servers: Vec<Server>) -> Self {
         Self {
@@ -67,7 +66,7 @@ impl Config {
         }
     }
 
-    /// Usual settings for accounting: nobody waits, so more patience. RFC 5080 §2.2.1.
+    /// Returns the defaults for accounting, with longer timeouts since no subscriber is waiting. RFC 5080 §2.2.1.
     #[must_use]
     pub fn accounting(servers: Vec<Server>) -> Self {
         Self {
@@ -79,8 +78,8 @@ impl Config {
         }
     }
 
-    /// Requests that may be in flight to one server: as many as always find an identifier, when
-    /// each transmission takes a new one and a probe takes one, too.
+    /// Returns the in-flight limit per server, capped so that every transmission and one probe always get their own
+    /// identifier.
     pub(crate) fn in_flight(&self) -> usize {
         let identifiers = usize::from(self.sockets.max(1)) * 256 - 1;
         self.in_flight_max.clamp(1, identifiers / usize::from(self.attempts.max(1)))

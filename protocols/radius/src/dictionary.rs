@@ -1,14 +1,14 @@
-//! The attributes that have a name here, as data: one row gives the constant, the name and the type.
+//! Attribute dictionary. Each row defines a constant, a name and a data type.
 
 use crate::attributes::{AttributeId, Value as _};
 use model::Ipv6Net;
 use std::fmt::Write as _;
 use std::net::{Ipv4Addr, Ipv6Addr};
 
-/// Data types of RFC 8044 §3, as far as attributes here have them.
+/// The data types of RFC 8044 §3 that the dictionary uses.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ValueType {
-    /// 32 bits; `enum` of RFC 8044 has the same octets.
+    /// 32 bits. The `enum` type of RFC 8044 has the same encoding.
     Integer,
     /// 64 bits.
     Integer64,
@@ -18,7 +18,7 @@ pub enum ValueType {
     Text,
     /// Opaque.
     Octets,
-    /// Opaque, and not to be shown.
+    /// Opaque and never displayed.
     Hidden,
     /// An IPv4 address.
     Ipv4,
@@ -33,13 +33,13 @@ pub enum ValueType {
 pub struct Definition {
     /// Vendor and number.
     pub id: AttributeId,
-    /// The name that other dictionaries use, too.
+    /// The conventional attribute name.
     pub name: &'static str,
     /// Type of its value.
     pub value: ValueType,
 }
 
-/// Vendor numbers, as IANA has given them out.
+/// IANA private enterprise numbers.
 pub mod vendor {
     /// Microsoft: MS-CHAP and DNS servers, RFC 2548.
     pub const MICROSOFT: u32 = 311;
@@ -49,8 +49,8 @@ pub mod vendor {
     pub const WISPR: u32 = 14122;
     /// MikroTik.
     pub const MIKROTIK: u32 = 14988;
-    /// Our own attributes. Tandem has no number of its own yet; this one is set aside for examples
-    /// (RFC 5612), so that it collides with no equipment.
+    /// Tandem's own attributes. It has no enterprise number yet, so it uses the one reserved for documentation (RFC
+    /// 5612), which collides with no equipment.
     pub const TANDEM: u32 = 32473;
 }
 
@@ -176,20 +176,20 @@ dictionary! {
     }
 }
 
-/// The row of an attribute.
+/// Looks up an attribute by ID.
 #[must_use]
 pub fn definition(id: AttributeId) -> Option<&'static Definition> {
     DICTIONARY.iter().find(|row| row.id == id)
 }
 
-/// The row with this name, whatever its case.
+/// Looks up an attribute by name, case-insensitively.
 #[must_use]
 pub fn by_name(name: &str) -> Option<&'static Definition> {
     DICTIONARY.iter().find(|row| row.name.eq_ignore_ascii_case(name))
 }
 
-/// A value as people read it: by its type, in hexadecimal when it has none or another length.
-/// What proves a password is shown as `***`.
+/// Formats a value for display according to its type, or in hexadecimal if it is unknown or invalid. Passwords and
+/// password hashes are shown as `***`.
 #[must_use]
 pub fn describe(id: AttributeId, octets: &[u8]) -> String {
     let text = match definition(id).map_or(ValueType::Octets, |row| row.value) {
@@ -207,7 +207,7 @@ pub fn describe(id: AttributeId, octets: &[u8]) -> String {
 
 fn hex(octets: &[u8]) -> String {
     octets.iter().fold("0x".to_owned(), |mut text, octet| {
-        write!(text, "{octet:02x}").expect("a String takes any text");
+        write!(text, "{octet:02x}").expect("writing to a String cannot fail");
         text
     })
 }
@@ -217,7 +217,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_attribute_and_each_name_stands_once() {
+    fn ids_and_names_are_unique() {
         for (at, row) in DICTIONARY.iter().enumerate() {
             assert_eq!(definition(row.id), Some(row), "{row:?} has a number twice");
             assert_eq!(by_name(&row.name.to_lowercase()), Some(row), "{row:?} has a name twice");
@@ -226,7 +226,7 @@ mod tests {
     }
 
     #[test]
-    fn values_are_shown_by_their_type_and_proofs_are_not() {
+    fn values_are_formatted_by_type_and_secrets_are_hidden() {
         for (id, octets, want) in [
             (attr::USER_NAME, &b"user1@isp"[..], "\"user1@isp\""),
             (attr::USER_NAME, &[0xff], "0xff"),

@@ -3,25 +3,25 @@ use crate::wire::Code;
 use model::ParseRateError;
 use std::net::SocketAddr;
 
-/// Octets that are not a RADIUS packet.
+/// The input is not a valid RADIUS packet.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum WireError {
     /// The datagram ends before the packet does.
-    #[error("datagram has {have} octets, the packet {need}")]
+    #[error("datagram has {have} octets, needs {need}")]
     Truncated {
-        /// Octets there.
+        /// Octets present.
         have: usize,
         /// Octets needed.
         need: usize,
     },
     /// RFC 2865 §3.
-    #[error("length field says {0}, which is outside 20 to 4096")]
+    #[error("length field is {0}, must be 20 to 4096")]
     Length(u16),
-    /// No packet that this crate knows.
+    /// An unknown packet code.
     #[error("code {0} is unknown")]
     Code(u8),
     /// An attribute is shorter than its header, or runs past the packet.
-    #[error("attribute {number} says it has {len} octets, {left} are left")]
+    #[error("attribute {number} has length {len}, {left} are left")]
     Attribute {
         /// Its type.
         number: u8,
@@ -33,7 +33,7 @@ pub enum WireError {
 }
 
 impl WireError {
-    /// The stable name, as in drop counters.
+    /// Returns the stable name used in drop counters.
     #[must_use]
     pub const fn label(&self) -> &'static str {
         match self {
@@ -45,18 +45,18 @@ impl WireError {
     }
 }
 
-/// A packet that cannot be written.
+/// A packet cannot be encoded.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum EncodeError {
     /// The value does not fit one attribute.
     #[error("{attribute} has {octets} octets, more than one attribute carries")]
     ValueTooLong {
-        /// Which one.
+        /// The attribute.
         attribute: AttributeId,
         /// Length of its value.
         octets: usize,
     },
-    /// RFC 2865 §3 ends a packet at 4096 octets.
+    /// RFC 2865 §3 limits a packet to 4096 octets.
     #[error("the packet would have {0} octets, 4096 are allowed")]
     PacketTooLong(usize),
     /// RFC 2865 §5.2.
@@ -64,7 +64,7 @@ pub enum EncodeError {
     PasswordTooLong(usize),
 }
 
-/// Why a datagram was dropped. RADIUS asks for silence in all of these cases.
+/// The reason a datagram was dropped. RADIUS requires silent discard in all of these cases.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum DropReason {
     /// The octets are not a RADIUS packet.
@@ -73,47 +73,47 @@ pub enum DropReason {
     /// Not one of the configured servers or clients.
     #[error("{0} is not configured")]
     UnknownSource(SocketAddr),
-    /// A code that has no place here.
+    /// An unexpected packet code.
     #[error("{0:?} is not expected here")]
     UnexpectedCode(Code),
     /// No request ever had this identifier on this port.
     #[error("no request has identifier {0}")]
     UnknownId(u8),
-    /// The request was given up, cancelled, or moved to another server.
-    #[error("the answer to identifier {0} came too late")]
+    /// The request timed out, was cancelled, or failed over to another server.
+    #[error("the response to identifier {0} arrived too late")]
     Late(u8),
-    /// The request has its answer.
-    #[error("identifier {0} was answered before")]
+    /// The request was already answered.
+    #[error("identifier {0} was already answered")]
     Duplicate(u8),
-    /// Request or Response Authenticator: another secret, another request, or a forger.
-    #[error("the authenticator does not fit the shared secret")]
+    /// Invalid Request or Response Authenticator: wrong secret, wrong request, or a forgery.
+    #[error("the authenticator does not match the shared secret")]
     Forged,
-    /// An answer to an Access-Request without Message-Authenticator can be forged without the
-    /// secret (CVE-2024-3596), whatever its Response Authenticator says.
+    /// Without a Message-Authenticator, a response to an Access-Request can be forged without the secret
+    /// (CVE-2024-3596), even if its Response Authenticator is valid.
     #[error("the Message-Authenticator is missing")]
     NoMessageAuthenticator,
-    /// Message-Authenticator.
-    #[error("the Message-Authenticator does not fit the shared secret")]
+    /// Invalid Message-Authenticator.
+    #[error("the Message-Authenticator does not match the shared secret")]
     BadMessageAuthenticator,
-    /// Event-Timestamp: an old request is sent again, or a clock is wrong.
+    /// The Event-Timestamp is outside the window: a replay, or clock skew.
     #[error("the Event-Timestamp is {0} s away from our clock")]
     Stale(u64),
-    /// The configuration asks for an Event-Timestamp.
+    /// The configuration requires an Event-Timestamp.
     #[error("the Event-Timestamp is missing")]
     NoTimestamp,
-    /// The same request is being carried out.
-    #[error("the request is being carried out")]
+    /// A duplicate of a request in progress.
+    #[error("the request is in progress")]
     InProgress,
-    /// Too many requests are being carried out.
-    #[error("too many requests are being carried out")]
+    /// Too many requests are in progress.
+    #[error("too many requests are in progress")]
     Busy,
-    /// The answer would not fit a packet.
-    #[error("the answer cannot be written")]
+    /// The response would not fit in a packet.
+    #[error("the response cannot be encoded")]
     Unanswerable(#[from] EncodeError),
 }
 
 impl DropReason {
-    /// The stable name, as in drop counters.
+    /// Returns the stable name used in drop counters.
     #[must_use]
     pub const fn label(&self) -> &'static str {
         match self {
@@ -135,28 +135,28 @@ impl DropReason {
     }
 }
 
-/// Why a request got no answer.
+/// The reason a request failed without a response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum GiveUp {
     /// No server is configured.
     #[error("no RADIUS server is configured")]
     NoServer,
-    /// Every server was asked as often as allowed, or the time was up.
+    /// All retries on all servers were used, or the request timed out.
     #[error("no RADIUS server answered")]
     NoAnswer,
-    /// The request waited for its turn until its time was up.
-    #[error("the RADIUS servers are too slow for the requests that wait")]
+    /// The request timed out in the queue.
+    #[error("the request timed out in the RADIUS queue")]
     NeverSent,
-    /// Too many requests wait.
-    #[error("too many requests wait for a RADIUS server")]
+    /// The queue is full.
+    #[error("the RADIUS request queue is full")]
     QueueFull,
-    /// The request cannot be written, so that trying again is useless.
-    #[error("the request cannot be written")]
+    /// The request cannot be encoded, so retrying is pointless.
+    #[error("the request cannot be encoded")]
     Unsendable(#[from] EncodeError),
 }
 
 impl GiveUp {
-    /// The stable name, as in counters.
+    /// Returns the stable name used in counters.
     #[must_use]
     pub const fn label(&self) -> &'static str {
         match self {
@@ -169,53 +169,55 @@ impl GiveUp {
     }
 }
 
-/// Why the value of an attribute was not used.
+/// The reason an attribute value was ignored.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum BadValue {
-    /// The type has another length.
-    #[error("{0} octets are no value of this type")]
+    /// The length is wrong for the type.
+    #[error("{0} octets is an invalid length for this type")]
     Length(usize),
     /// RFC 8044 §3.4: text is UTF-8 without NUL.
     #[error("the text is not UTF-8 or has a NUL")]
     Text,
-    /// RFC 8044 §3.10: more than 128 bits, or bits set behind the prefix.
-    #[error("{0} bits are no prefix of its address")]
+    /// RFC 8044 §3.10: more than 128 bits, or host bits set.
+    #[error("{0} bits is an invalid prefix length for this address")]
     Prefix(u8),
     /// A number outside its range.
     #[error("{value} is outside {min} to {max}")]
     Range {
-        /// What was sent.
+        /// The received value.
         value: u32,
-        /// Lowest value that is taken.
+        /// Minimum accepted value.
         min: u32,
-        /// Highest value that is taken.
+        /// Maximum accepted value.
         max: u32,
     },
-    /// A text without the form that its attribute asks for.
-    #[error("{0:?} has not the form of this attribute")]
+    /// The text does not have the syntax that the attribute requires.
+    #[error("{0:?} is not valid for this attribute")]
     Syntax(String),
-    /// An attribute that may be there once; the first one counts.
-    #[error("the attribute is there {0} times")]
+    /// A single-valued attribute is repeated. The first one is used.
+    #[error("the attribute appears {0} times")]
     Repeated(usize),
-    /// A text that is no rate.
+    /// The text is not a valid rate.
     #[error(transparent)]
     Rate(#[from] ParseRateError),
-    /// A number of bits that was meant as one of kilobits or megabits.
-    #[error("{0} bits per second are no line: this attribute counts bits")]
+    /// The rate is so low that it was probably meant in kilobits or megabits.
+    #[error(
+        "{0} bits per second is implausibly low: the unit of this attribute is bits per second"
+    )]
     Slow(u64),
-    /// Nothing here does what it asks for.
+    /// The attribute is not supported.
     #[error("has no effect here")]
     NoEffect,
 }
 
-/// An attribute that was left out of account, and why.
+/// An ignored attribute and the reason.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{attribute}: {why}")]
 pub struct Problem {
-    /// Which attribute.
+    /// The attribute.
     pub attribute: AttributeId,
-    /// What it said, for people.
+    /// Its value, formatted for display.
     pub value: String,
-    /// What is wrong with it.
+    /// The reason.
     pub why: BadValue,
 }

@@ -1,16 +1,15 @@
-//! The client: brings requests to servers and their answers back.
+//! RADIUS client: queueing, retransmission and server failover.
 //!
-//! A request waits for its turn, is sent to the first server that is alive, repeated there, and then
-//! sent to the next one. It ends in exactly one [`Action::Answered`] or [`Action::GaveUp`], unless
-//! it is cancelled or replaced.
+//! A request is queued, sent to the first live server, retransmitted there, and then sent to the next server. It ends
+//! in exactly one [`Action::Answered`] or [`Action::GaveUp`], unless it is cancelled or replaced.
 
 use crate::answer::Answer;
 use crate::attributes::Attributes;
-use crate::authenticator::{check_answer, seal_request};
+use crate::authenticator::{sign_request, verify_response};
 use crate::config::{Config, SERVERS_MAX, Server};
 use crate::error::{DropReason, GiveUp};
 use crate::health::{Due, Health};
-use crate::identifiers::{Identifiers, Slot, Use};
+use crate::identifiers::{Identifiers, Slot, SlotState};
 use crate::random::Random;
 use crate::request::Request;
 use crate::wire::{Authenticator, Code, Packet};
@@ -19,24 +18,24 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::time::Duration;
 
-/// The driver's name for a request. A new request takes the place of an open one with the same
-/// name: so a newer interim update replaces the one that could not be delivered yet.
+/// The driver's identifier for a request. A new request replaces an open one with the same token, so a newer interim
+/// update supersedes an undelivered one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Token(pub u64);
 
-/// What happens to the client.
+/// An input to the client.
 #[derive(Clone, Debug)]
 pub enum Event<'a> {
-    /// Someone wants an answer.
+    /// Submit a request.
     Submit {
-        /// Comes back with it.
+        /// Token that is returned with the result.
         token: Token,
-        /// The question.
+        /// The request.
         request: Request,
-        /// Fresh octets that nobody can guess: passwords are hidden by them.
+        /// Fresh, unpredictable octets, used to hide passwords.
         random: [u8; 16],
     },
-    /// A datagram came.
+    /// A datagram was received.
     Datagram {
         /// The socket, counted from 0.
         socket: u8,
@@ -45,47 +44,47 @@ pub enum Event<'a> {
         /// Its payload.
         octets: &'a [u8],
     },
-    /// The time of [`Client::deadline`] may have come.
+    /// The timer for [`Client::deadline`] fired, possibly early.
     Deadline,
-    /// Nobody wants the answer any more.
+    /// Cancel a request.
     Cancel(Token),
 }
 
-/// What the client wants done.
+/// An output for the client's driver.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Action {
     /// Send a datagram.
     Send {
-        /// From this socket, counted from 0.
+        /// Index of the socket to send from.
         socket: u8,
-        /// To this server.
+        /// Server address.
         to: SocketAddr,
         /// The payload.
         payload: Vec<u8>,
     },
-    /// A request is over: a server has answered.
+    /// A request completed with a response.
     Answered {
-        /// Which request.
+        /// The request.
         token: Token,
-        /// The answer, checked.
+        /// The verified response.
         answer: Answer,
     },
-    /// A request is over without an answer.
+    /// A request failed without a response.
     GaveUp {
-        /// Which request.
+        /// The request.
         token: Token,
-        /// Why.
+        /// The reason.
         why: GiveUp,
     },
-    /// A server does not answer any more. For the log; requests go elsewhere by themselves.
+    /// A server was marked dead. For logging only; failover is automatic.
     ServerDown(SocketAddr),
-    /// A server that was down has answered.
+    /// A dead server responded again.
     ServerUp(SocketAddr),
-    /// A datagram was dropped, to be counted.
+    /// Count a dropped datagram.
     Drop(DropReason),
 }
 
-/// A server with what is under way to it.
+/// Per-server state.
 #[derive(Clone, Debug)]
 struct Peer {
     health: Health,
@@ -94,51 +93,51 @@ struct Peer {
     probe: Option<Slot>,
 }
 
-/// A request at a server.
+/// A request in flight to one server.
 #[derive(Clone, Debug)]
 struct Flight {
     server: usize,
     attempts: u8,
     sent_at: Tick,
     timeout: Duration,
-    /// One for each different packet. An answer to any of them will do.
+    /// One identifier per distinct packet. A response to any of them completes the request.
     slots: Vec<Slot>,
-    /// The newest packet, and its socket.
+    /// The socket and payload of the newest packet.
     packet: (u8, Vec<u8>),
 }
 
 #[derive(Clone, Debug)]
 struct Pending {
     request: Request,
-    /// Place among those that wait; the older go first, also when they come back from a server.
-    place: u64,
+    /// Queue position. Older requests go first, even when requeued after a server timed out.
+    position: u64,
     submitted_at: Tick,
     give_up_at: Tick,
-    /// One bit for each server that was asked in vain.
+    /// Bitmap of the servers that did not respond.
     tried: u16,
-    /// When its timer is set.
+    /// Expiry of its timer.
     due: Tick,
-    /// `None` while it waits for its turn.
+    /// `None` while queued.
     flight: Option<Flight>,
 }
 
-/// A client of several servers with one purpose, authentication or accounting.
+/// A client for one list of servers, either for authentication or for accounting.
 #[derive(Clone)]
 pub struct Client {
     cfg: Config,
     peers: Vec<Peer>,
     open: BTreeMap<Token, Pending>,
-    /// Requests without a server, by their place.
+    /// Queued requests by position.
     waiting: BTreeMap<u64, Token>,
-    /// One for each open request.
+    /// One timer per open request.
     timers: BTreeSet<(Tick, Token)>,
     submitted: u64,
     random: Random,
 }
 
 impl Client {
-    /// A client without requests. For other settings make another client, and drop the old one when
-    /// it [is idle](Self::is_idle).
+    /// Creates an idle client. To change settings, create a new client and drop the old one once it [is
+    /// idle](Self::is_idle).
     #[must_use]
     pub fn new(mut cfg: Config) -> Self {
         cfg.servers.truncate(SERVERS_MAX);
@@ -159,7 +158,7 @@ impl Client {
         }
     }
 
-    /// When [`Event::Deadline`] is due.
+    /// Returns when [`Event::Deadline`] is due.
     #[must_use]
     pub fn deadline(&self) -> Option<Tick> {
         let health = self.peers.iter().filter_map(|peer| peer.health.deadline());
@@ -172,7 +171,7 @@ impl Client {
         self.open.is_empty()
     }
 
-    /// Requests that wait for their turn, for a gauge.
+    /// Returns the number of queued requests, for a gauge.
     #[must_use]
     pub fn waiting(&self) -> usize {
         self.waiting.len()
@@ -185,18 +184,19 @@ impl Client {
         match event {
             Event::Submit { token, request, random } => {
                 self.random.mix(&random);
-                self.close(token, Use::Abandoned);
+                self.close(token, SlotState::Abandoned);
                 self.submit(token, request, now, &mut out);
             }
             Event::Datagram { socket, from, octets } => {
-                if let Err(reason) = self.received(socket, from, octets, now, &mut out) {
+                if let Err(reason) = self.on_datagram(socket, from, octets, now, &mut out) {
                     out.push(Action::Drop(reason));
                 }
             }
             Event::Deadline => self.expire(now, &mut out),
-            Event::Cancel(token) => self.close(token, Use::Abandoned),
+            Event::Cancel(token) => self.close(token, SlotState::Abandoned),
         }
         self.send_waiting(now, &mut out);
+        debug_assert!(self.waiting.len() <= self.open.len(), "queued requests are open");
         out
     }
 
@@ -208,7 +208,7 @@ impl Client {
         let give_up_at = now + self.cfg.give_up_after;
         let pending = Pending {
             request,
-            place: self.submitted,
+            position: self.submitted,
             submitted_at: now,
             give_up_at,
             tried: 0,
@@ -224,15 +224,15 @@ impl Client {
         }
     }
 
-    /// Sends requests that wait, the oldest first, until their server has enough to do.
+    /// Sends queued requests, oldest first, until their server reaches its in-flight limit.
     fn send_waiting(&mut self, now: Tick, out: &mut Vec<Action>) {
-        while let Some((place, token)) = self.waiting.first_key_value().map(|(p, t)| (*p, *t)) {
+        while let Some((position, token)) = self.waiting.first_key_value().map(|(p, t)| (*p, *t)) {
             let Some(pending) = self.open.get_mut(&token) else { return };
             let Some(server) = choose(&self.peers, pending.tried) else { return };
             if self.peers[server].in_flight >= self.cfg.in_flight() {
                 return;
             }
-            self.waiting.remove(&place);
+            self.waiting.remove(&position);
             self.peers[server].in_flight += 1;
             pending.flight = Some(Flight {
                 server,
@@ -246,23 +246,23 @@ impl Client {
         }
     }
 
-    /// Sends a request to its server, for the first time or again.
+    /// Transmits or retransmits a request.
     ///
-    /// The same packet again keeps its identifier, so that the server can tell (RFC 5080 §2.2.2). An
-    /// accounting record has another Acct-Delay-Time each time and is another packet.
+    /// An identical retransmission keeps its identifier, so the server can detect the duplicate (RFC 5080 §2.2.2). An
+    /// accounting request has a new Acct-Delay-Time each time, so it needs a new identifier.
     fn transmit(&mut self, token: Token, now: Tick, out: &mut Vec<Action>) {
         let Some(pending) = self.open.get_mut(&token) else { return };
         let Some(flight) = &mut pending.flight else { return };
         let peer = &mut self.peers[flight.server];
         let server = &self.cfg.servers[flight.server];
         let random = self.random.draw();
-        let is_new = flight.attempts == 0 || pending.request.ages();
+        let is_new = flight.attempts == 0 || pending.request.has_delay_time();
         if is_new && let Some(slot) = peer.identifiers.free() {
-            let (socket, id) = peer.identifiers.place(slot);
+            let (socket, id) = peer.identifiers.socket_and_id(slot);
             let waited = now.since(pending.submitted_at);
-            match pending.request.seal(id, &random, &server.secret, waited) {
+            match pending.request.sign(id, &random, &server.secret, waited) {
                 Ok((payload, authenticator)) => {
-                    peer.identifiers.set(slot, Use::Request(token, authenticator));
+                    peer.identifiers.set(slot, SlotState::Request(token, authenticator));
                     flight.slots.push(slot);
                     flight.packet = (socket, payload);
                 }
@@ -285,7 +285,7 @@ impl Client {
     fn expire(&mut self, now: Tick, out: &mut Vec<Action>) {
         while let Some((at, token)) = self.timers.first().copied().filter(|(at, _)| *at <= now) {
             self.timers.remove(&(at, token));
-            self.overdue(token, now, out);
+            self.on_timeout(token, now, out);
         }
         for server in 0..self.peers.len() {
             match self.peers[server].health.expire(now, &self.cfg) {
@@ -295,51 +295,51 @@ impl Client {
         }
     }
 
-    /// A request got no answer in time, or never had its turn.
-    fn overdue(&mut self, token: Token, now: Tick, out: &mut Vec<Action>) {
+    /// Handles a request that timed out, in flight or in the queue.
+    fn on_timeout(&mut self, token: Token, now: Tick, out: &mut Vec<Action>) {
         let Some(pending) = self.open.get_mut(&token) else { return };
         let Some(flight) = &pending.flight else {
             let why = if pending.tried == 0 { GiveUp::NeverSent } else { GiveUp::NoAnswer };
             return self.give_up(token, why, out);
         };
         let server = flight.server;
-        if self.peers[server].health.silent(flight.sent_at, now, &self.cfg) {
+        if self.peers[server].health.on_no_response(flight.sent_at, now, &self.cfg) {
             out.push(Action::ServerDown(self.cfg.servers[server].address));
         }
         let tried = pending.tried | 1 << server;
         let has_next = choose(&self.peers, tried).is_some();
-        let stays = flight.attempts < self.cfg.attempts
+        let retry_here = flight.attempts < self.cfg.attempts
             && !(has_next && self.peers[server].health.is_down());
-        if now >= pending.give_up_at || !(stays || has_next) {
+        if now >= pending.give_up_at || !(retry_here || has_next) {
             self.give_up(token, GiveUp::NoAnswer, out);
-        } else if stays {
+        } else if retry_here {
             self.transmit(token, now, out);
         } else {
             pending.tried = tried;
             pending.due = pending.give_up_at;
             self.timers.insert((pending.due, token));
-            self.waiting.insert(pending.place, token);
-            self.leave_server(token, Use::Abandoned);
+            self.waiting.insert(pending.position, token);
+            self.leave_server(token, SlotState::Abandoned);
         }
     }
 
     fn probe(&mut self, server: usize, out: &mut Vec<Action>) {
         let peer = &mut self.peers[server];
         if let Some(old) = peer.probe.take() {
-            peer.identifiers.set(old, Use::Abandoned);
+            peer.identifiers.set(old, SlotState::Abandoned);
         }
         let Some(slot) = peer.identifiers.free() else { return };
-        let (socket, id) = peer.identifiers.place(slot);
+        let (socket, id) = peer.identifiers.socket_and_id(slot);
         let Server { address: to, secret } = &self.cfg.servers[server];
         let (random, none) = (self.random.draw(), Attributes::default());
-        let sealed = seal_request(Code::StatusServer, id, &random, &none, secret);
-        let Ok((payload, authenticator)) = sealed else { return };
-        peer.identifiers.set(slot, Use::Probe(authenticator));
+        let signed = sign_request(Code::StatusServer, id, &random, &none, secret);
+        let Ok((payload, authenticator)) = signed else { return };
+        peer.identifiers.set(slot, SlotState::Probe(authenticator));
         peer.probe = Some(slot);
         out.push(Action::Send { socket, to: *to, payload });
     }
 
-    fn received(
+    fn on_datagram(
         &mut self,
         socket: u8,
         from: SocketAddr,
@@ -354,22 +354,22 @@ impl Client {
         let found = peer.identifiers.find(socket, packet.id);
         let (slot, found) = found.ok_or(DropReason::UnknownId(packet.id))?;
         match found {
-            Use::Never => return Err(DropReason::UnknownId(packet.id)),
-            Use::Answered => return Err(DropReason::Duplicate(packet.id)),
-            Use::Abandoned => return Err(DropReason::Late(packet.id)),
-            Use::Probe(authenticator) => {
-                // Says only that the server lives. Older ones send no Message-Authenticator in it.
-                check_answer(octets, &authenticator, &self.cfg.servers[server].secret, false)?;
-                peer.identifiers.set(slot, Use::Answered);
+            SlotState::Never => return Err(DropReason::UnknownId(packet.id)),
+            SlotState::Answered => return Err(DropReason::Duplicate(packet.id)),
+            SlotState::Abandoned => return Err(DropReason::Late(packet.id)),
+            SlotState::Probe(authenticator) => {
+                // The response only shows that the server is alive. Older servers send no Message-Authenticator in it.
+                verify_response(octets, &authenticator, &self.cfg.servers[server].secret, false)?;
+                peer.identifiers.set(slot, SlotState::Answered);
                 peer.probe = None;
             }
-            Use::Request(token, authenticator) => {
+            SlotState::Request(token, authenticator) => {
                 let answer = self.read_answer(server, token, &authenticator, &packet, octets)?;
-                self.close(token, Use::Answered);
+                self.close(token, SlotState::Answered);
                 out.push(Action::Answered { token, answer });
             }
         }
-        if self.peers[server].health.heard(now) {
+        if self.peers[server].health.on_response(now) {
             out.push(Action::ServerUp(from));
         }
         Ok(())
@@ -385,26 +385,26 @@ impl Client {
     ) -> Result<Answer, DropReason> {
         let pending = self.open.get(&token).ok_or(DropReason::Late(packet.id))?;
         let code = pending.request.code();
-        let must = code == Code::AccessRequest && !self.cfg.unsigned;
-        check_answer(octets, request, &self.cfg.servers[server].secret, must)?;
+        let require_ma = code == Code::AccessRequest && !self.cfg.unsigned;
+        verify_response(octets, request, &self.cfg.servers[server].secret, require_ma)?;
         Answer::read(code, packet).ok_or(DropReason::UnexpectedCode(packet.code))
     }
 
     fn give_up(&mut self, token: Token, why: GiveUp, out: &mut Vec<Action>) {
-        self.close(token, Use::Abandoned);
+        self.close(token, SlotState::Abandoned);
         out.push(Action::GaveUp { token, why });
     }
 
-    /// Forgets a request, if it is open.
-    fn close(&mut self, token: Token, identifiers: Use) {
+    /// Removes a request if it is open.
+    fn close(&mut self, token: Token, identifiers: SlotState) {
         self.leave_server(token, identifiers);
         if let Some(pending) = self.open.remove(&token) {
-            self.waiting.remove(&pending.place);
+            self.waiting.remove(&pending.position);
             self.timers.remove(&(pending.due, token));
         }
     }
 
-    fn leave_server(&mut self, token: Token, identifiers: Use) {
+    fn leave_server(&mut self, token: Token, identifiers: SlotState) {
         let Some(flight) = self.open.get_mut(&token).and_then(|p| p.flight.take()) else { return };
         let peer = &mut self.peers[flight.server];
         peer.in_flight -= 1;
@@ -414,16 +414,14 @@ impl Client {
     }
 }
 
-/// The server for a request: the first that is usable, else the first at all, among those that it
-/// was not sent to yet.
+/// Selects the first usable server that the request has not tried, or failing that the first untried one.
 fn choose(peers: &[Peer], tried: u16) -> Option<usize> {
     let untried = || (0..peers.len()).filter(|server| tried & 1 << server == 0);
     let is_usable = |server: &usize| peers[*server].health.is_usable(peers[*server].in_flight);
     untried().find(is_usable).or_else(|| untried().next())
 }
 
-/// The wait, give or take a tenth, so that what began together does not go on together.
-/// RFC 5080 §2.2.1.
+/// Adds ±10 % jitter, so that retransmissions do not synchronise. RFC 5080 §2.2.1.
 fn jitter(wait: Duration, random: &Authenticator) -> Duration {
     wait * (90 + u32::from(random[0]) % 21) / 100
 }

@@ -1,30 +1,30 @@
 use crate::config::Config;
 use model::Tick;
 
-/// What a client knows of one server.
+/// Dead-server detection state of one server.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Health {
-    /// Transmissions without answer since the last answer.
+    /// Unanswered transmissions since the last response.
     unanswered: u8,
-    heard_at: Option<Tick>,
-    /// It was declared dead and has not answered since.
+    responded_at: Option<Tick>,
+    /// Whether the server was marked dead and has not responded since.
     is_down: bool,
-    /// No request goes there before.
+    /// End of the dead time.
     avoid_until: Option<Tick>,
 }
 
-/// What the passing of time means for a server.
+/// The action that is due for a server.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Due {
     Nothing,
-    /// Ask it by Status-Server.
+    /// Send a Status-Server probe.
     Probe,
-    /// One request may try it.
+    /// Allow one trial request.
     Trial,
 }
 
 impl Health {
-    /// Whether a request may go there, when `in_flight` are there already.
+    /// Whether the server may get another request, given `in_flight` outstanding ones.
     pub(crate) fn is_usable(&self, in_flight: usize) -> bool {
         !self.is_down || (self.avoid_until.is_none() && in_flight == 0)
     }
@@ -33,17 +33,17 @@ impl Health {
         self.is_down
     }
 
-    /// It has answered. Returns whether it was down.
-    pub(crate) fn heard(&mut self, now: Tick) -> bool {
+    /// Records a response. Returns whether the server was down.
+    pub(crate) fn on_response(&mut self, now: Tick) -> bool {
         let was_down = self.is_down;
-        *self = Self { heard_at: Some(now), ..Self::default() };
+        *self = Self { responded_at: Some(now), ..Self::default() };
         was_down
     }
 
-    /// What was sent at `sent_at` got no answer in time. Returns whether the server is down by that.
-    pub(crate) fn silent(&mut self, sent_at: Tick, now: Tick, cfg: &Config) -> bool {
-        // One answer since then shows that it lives, and has dropped this request for a reason.
-        if self.heard_at.is_some_and(|at| at > sent_at) {
+    /// Records a timeout of a transmission sent at `sent_at`. Returns whether this marks the server dead.
+    pub(crate) fn on_no_response(&mut self, sent_at: Tick, now: Tick, cfg: &Config) -> bool {
+        // A later response shows that the server is alive and dropped this request deliberately.
+        if self.responded_at.is_some_and(|at| at > sent_at) {
             return false;
         }
         self.unanswered = self.unanswered.saturating_add(1);

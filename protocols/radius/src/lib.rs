@@ -1,23 +1,23 @@
-//! RADIUS for a gateway, sans-IO: authentication (RFC 2865), accounting (RFC 2866, 2869), dynamic
+//! RADIUS for a NAS, sans-IO: authentication (RFC 2865), accounting (RFC 2866, 2869), dynamic
 //! authorisation (RFC 5176), and Status-Server (RFC 5997).
 //!
-//! Two engines, and neither has a socket, a clock or randomness:
+//! There are two engines, both without sockets, clock or randomness:
 //!
-//! - [`Client`] brings requests to servers. A gateway has two of them, for authentication and for
-//!   accounting, with a [`Config`] each.
-//! - [`coa::Server`] receives changes and disconnects.
+//! - [`Client`] sends requests to servers. A NAS has one for authentication and one for accounting,
+//!   each with its own [`Config`].
+//! - [`coa::Server`] receives CoA and Disconnect requests.
 //!
-//! # How a driver uses a client
+//! # Driving a client
 //!
-//! It binds [`Config::sockets`] UDP sockets to port 0 (unconnected, so that all servers can be
-//! reached from each), and then only carries things to and fro:
+//! The driver binds [`Config::sockets`] UDP sockets to port 0 (unconnected, so that all servers can be
+//! reached from each), then feeds in events and executes the returned actions:
 //!
 //! | when | event |
 //! |---|---|
-//! | a subscriber wants in, or a record is due | [`Event::Submit`] with [`Request::access`] or [`Record::request`] |
-//! | a datagram came | [`Event::Datagram`] |
-//! | the time of [`Client::deadline`] has come | [`Event::Deadline`] |
-//! | the subscriber hung up before the answer | [`Event::Cancel`] |
+//! | a subscriber logs in, or an accounting record is due | [`Event::Submit`] with [`Request::access`] or [`Record::request`] |
+//! | a datagram arrives | [`Event::Datagram`] |
+//! | [`Client::deadline`] is reached | [`Event::Deadline`] |
+//! | the subscriber disconnects before the response | [`Event::Cancel`] |
 //!
 //! ```
 //! use model::{Secret, Tick};
@@ -47,30 +47,31 @@
 //!     match action {
 //!         // sockets[socket].send_to(&payload, to)
 //!         Action::Send { socket, to, payload } => println!("{socket} {to} {}", payload.len()),
-//!         // The subscriber's engine goes on, or the record is off the list.
+//!         // Continue the subscriber's login, or mark the record as delivered.
 //!         Action::Answered { token, answer } => println!("{token:?} {answer:?}"),
-//!         // The subscriber is refused, or local users are asked. A record is kept and tried later.
+//!         // Reject the subscriber or fall back to local users. Retry a record later.
 //!         Action::GaveUp { token, why } => println!("{token:?} {why}"),
-//!         // An event in the log.
+//!         // Log an event.
 //!         Action::ServerDown(address) | Action::ServerUp(address) => println!("{address}"),
-//!         // A counter by reason.
+//!         // Increment a drop counter.
 //!         Action::Drop(reason) => println!("{}", reason.label()),
 //!     }
 //! }
 //! assert!(client.deadline().is_some());
 //! ```
 //!
-//! # What must survive a takeover
+//! # Failover
 //!
-//! [`Identity`], [`Accept::username`], every Class and the start time of a session are kept with it
-//! in the log, and a [`Record`] is made of them on any node. The client itself is not replicated: the
-//! new owner submits again what it cannot know to be delivered, with the old [`Record::at`], and a
-//! server sees by Acct-Session-Id, Acct-Status-Type and Event-Timestamp that it is the same record.
+//! [`Identity`], [`Accept::username`], every Class and the start time of a session are stored in the
+//! Raft log, so any node can build a [`Record`]. The client itself is not replicated: the new active
+//! node resubmits every unconfirmed record with its original [`Record::at`], and a server recognises
+//! duplicates by Acct-Session-Id, Acct-Status-Type and Event-Timestamp.
 //!
-//! # What is refused
+//! # Message-Authenticator
 //!
-//! An answer to an Access-Request without Message-Authenticator counts for nothing (CVE-2024-3596):
-//! FreeRADIUS sends it since 3.2.5, and before when the reply list sets `Message-Authenticator`.
+//! A response to an Access-Request is dropped if it lacks a Message-Authenticator (CVE-2024-3596),
+//! unless [`Config::unsigned`] is set. FreeRADIUS sends the attribute since 3.2.5; older versions
+//! do so if the reply list sets `Message-Authenticator`.
 
 mod accounting;
 mod answer;
@@ -90,7 +91,7 @@ pub mod server;
 mod session;
 mod wire;
 
-pub use accounting::{Record, Status, TerminateCause, Usage, gateway};
+pub use accounting::{Record, Status, TerminateCause, Usage, accounting_on_off};
 pub use answer::{Accept, Answer, FramedIp, Reject, Route};
 pub use attributes::{AttributeId, Attributes, Value};
 pub use config::{Config, SERVERS_MAX, Server};

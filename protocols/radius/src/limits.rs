@@ -3,13 +3,13 @@ use crate::dictionary::attr;
 use crate::error::BadValue;
 use model::parse_rate;
 
-/// Shortest interval of interim updates. RFC 2869 §5.16; what asks for less is reported and gets this.
+/// Minimum interim update interval. RFC 2869 §5.16. A smaller value is reported and raised to this.
 pub const INTERIM_S_MIN: u32 = 60;
 
-/// Fewer bits per second are no line, but a number that was meant as one of kilobits or megabits.
+/// Minimum plausible rate. A smaller value was probably meant in kilobits or megabits.
 const BPS_MIN: u64 = 1000;
 
-/// Bits per second in each direction, as far as they are named; 0 means unlimited.
+/// Bits per second in each direction, if specified; 0 means unlimited.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct RateLimit {
     /// Towards the subscriber.
@@ -19,20 +19,21 @@ pub struct RateLimit {
 }
 
 impl RateLimit {
-    /// Reads the rates. Each direction is taken from the first of these that names it:
+    /// Reads the rates. Each direction uses the first of these that specifies it:
     ///
     /// 1. Tandem-Rate-Down and Tandem-Rate-Up, in bits per second;
-    /// 2. Mikrotik-Rate-Limit, `UP/DOWN` with k, M or G; what follows (bursts, priority, guaranteed rate) is not used;
-    /// 3. WISPr-Bandwidth-Max-Down and -Up, in bits per second, which end at 4.2 Gbit/s.
+    /// 2. Mikrotik-Rate-Limit, `UP/DOWN` with k, M or G; the other fields (bursts, priority, guaranteed rate) are
+    ///    ignored;
+    /// 3. WISPr-Bandwidth-Max-Down and -Up, in bits per second, limited to 4.2 Gbit/s.
     ///
-    /// Our own come first because only an operator who means this gateway sends them.
+    /// Tandem's attributes take precedence because they can only be meant for this NAS.
     fn read(reader: &mut Reader<'_>) -> Self {
         let ours = Self {
-            down_bps: reader.one_with(attr::TANDEM_RATE_DOWN, line),
-            up_bps: reader.one_with(attr::TANDEM_RATE_UP, line),
+            down_bps: reader.one_with(attr::TANDEM_RATE_DOWN, plausible),
+            up_bps: reader.one_with(attr::TANDEM_RATE_UP, plausible),
         };
         let mikrotik = reader.one_with(attr::MIKROTIK_RATE_LIMIT, |text: String| mikrotik(&text));
-        let wispr = |bps: u32| line(bps.into());
+        let wispr = |bps: u32| plausible(bps.into());
         let wispr = Self {
             down_bps: reader.one_with(attr::WISPR_BANDWIDTH_MAX_DOWN, wispr),
             up_bps: reader.one_with(attr::WISPR_BANDWIDTH_MAX_UP, wispr),
@@ -45,21 +46,21 @@ impl RateLimit {
     }
 }
 
-/// A rate that somebody may have.
-fn line(bps: u64) -> Result<u64, BadValue> {
+/// Rejects an implausibly low rate.
+fn plausible(bps: u64) -> Result<u64, BadValue> {
     if (1..BPS_MIN).contains(&bps) { Err(BadValue::Slow(bps)) } else { Ok(bps) }
 }
 
-/// The rates that a Mikrotik-Rate-Limit begins with. "rx" is what the router receives: the upload. One rate
-/// alone is for both directions.
+/// Parses the leading rates of a Mikrotik-Rate-Limit. "rx" is what the router receives, so upload comes first. A single
+/// rate applies to both directions.
 fn mikrotik(text: &str) -> Result<RateLimit, BadValue> {
     let mut rates = String::new();
     for word in text.split_whitespace() {
-        // People put spaces before units and around the slash; a digit begins the next part.
-        let goes_on = rates.is_empty()
+        // Allow spaces before units and around the slash. A word that starts with a digit begins the next field.
+        let continues = rates.is_empty()
             || rates.ends_with('/')
             || word.starts_with(|c: char| c == '/' || c.is_ascii_alphabetic());
-        if !goes_on {
+        if !continues {
             break;
         }
         rates.push_str(word);
@@ -68,20 +69,20 @@ fn mikrotik(text: &str) -> Result<RateLimit, BadValue> {
     Ok(RateLimit { down_bps: Some(parse_rate(down)?), up_bps: Some(parse_rate(up)?) })
 }
 
-/// What an Access-Accept sets and a CoA-Request changes. `None` and empty: not said.
+/// The attributes that an Access-Accept sets and a CoA-Request changes. `None` or an empty list means absent.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Limits {
     /// Rates.
     pub rate: RateLimit,
-    /// Session-Timeout: seconds from the session's beginning to its end by the gateway.
+    /// Session-Timeout in seconds from the session's start.
     pub session_timeout_s: Option<u32>,
     /// Idle-Timeout in seconds.
     pub idle_timeout_s: Option<u32>,
     /// Acct-Interim-Interval in seconds, [`INTERIM_S_MIN`] at least.
     pub interim_s: Option<u32>,
-    /// Filter-Id, in their order.
+    /// Filter-Id values, in order.
     pub filters: Vec<String>,
-    /// Class: opaque, for all accounting from now on.
+    /// Class attributes: opaque, echoed in all later accounting records.
     pub class: Vec<Vec<u8>>,
 }
 
@@ -112,7 +113,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_mikrotik_rate_names_the_upload_first() {
+    fn mikrotik_rate_has_the_upload_first() {
         let rate = |down, up| Some(RateLimit { down_bps: Some(down), up_bps: Some(up) });
         let billing = "206848k/206848k 0k/0k 0k/0k 0/0 8 103424k/103424k";
         for (text, want) in [

@@ -1,10 +1,10 @@
 use crate::authenticator::hmac_md5;
 use crate::wire::Authenticator;
 
-/// Makes many random values of those that arrive with requests: a retransmission to another server
-/// needs a new one, and its event is only the passing of time.
+/// A PRNG seeded with the random octets that accompany each request. Failover to another server needs a new Request
+/// Authenticator, but the timer event that triggers it carries no randomness.
 ///
-/// HMAC under a key that is never sent: who sees some values cannot tell the others.
+/// Outputs are HMACs under a key that is never sent, so observed values do not reveal others.
 #[derive(Clone, Default)]
 pub(crate) struct Random {
     key: Authenticator,

@@ -1,5 +1,5 @@
 use crate::attributes::Attributes;
-use crate::authenticator::{hide_password, seal_request};
+use crate::authenticator::{hide_password, sign_request};
 use crate::dictionary::attr;
 use crate::error::EncodeError;
 use crate::session::Identity;
@@ -7,10 +7,10 @@ use crate::wire::{Authenticator, Code};
 use model::{Secret, SecretOctets};
 use std::time::Duration;
 
-/// What a subscriber shows to prove who it is.
+/// A subscriber's credentials.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Credentials {
-    /// PAP; also for lines that prove nothing, with the password that the server expects of them.
+    /// PAP. Also used for IPoE logins, with the fixed password that the server expects.
     Pap {
         /// The password.
         password: SecretOctets,
@@ -28,9 +28,9 @@ pub enum Credentials {
     MsChapV2 {
         /// Identifier of the challenge.
         id: u8,
-        /// The gateway's challenge.
+        /// The authenticator's challenge.
         challenge: [u8; 16],
-        /// The subscriber's own challenge.
+        /// The peer's challenge.
         peer_challenge: [u8; 16],
         /// NT-Response.
         response: [u8; 24],
@@ -43,12 +43,12 @@ pub struct Request {
     code: Code,
     attributes: Attributes,
     password: Option<SecretOctets>,
-    /// Of accounting: how long ago it happened when the request was made.
+    /// For accounting: the age of the event when the request was built.
     age: Option<Duration>,
 }
 
 impl Request {
-    /// Asks whether a subscriber may come in, and with what.
+    /// Builds an Access-Request.
     #[must_use]
     pub fn access(identity: &Identity, credentials: Credentials) -> Self {
         let mut attributes = Attributes::default();
@@ -70,12 +70,12 @@ impl Request {
         Self { code: Code::AccessRequest, attributes, password: secret, age: None }
     }
 
-    /// An accounting record of something that happened `age` ago.
+    /// Builds an Accounting-Request for an event that happened `age` ago.
     pub(crate) fn accounting(attributes: Attributes, age: Duration) -> Self {
         Self { code: Code::AccountingRequest, attributes, password: None, age: Some(age) }
     }
 
-    /// Asks a gateway to change or end a session: what a simulated server sends.
+    /// Builds a CoA-Request or Disconnect-Request, for a simulated server.
     #[must_use]
     pub fn dynamic(code: Code, attributes: Attributes) -> Self {
         Self { code, attributes, password: None, age: None }
@@ -85,13 +85,13 @@ impl Request {
         self.code
     }
 
-    /// Whether each transmission says something new, and so is a packet of its own. RFC 2866 §4.1.
-    pub(crate) fn ages(&self) -> bool {
+    /// Whether the request has an Acct-Delay-Time, which makes each transmission a new packet. RFC 2866 §4.1.
+    pub(crate) fn has_delay_time(&self) -> bool {
         self.age.is_some()
     }
 
-    /// Writes the packet for one server, `waited` after the request was submitted.
-    pub(crate) fn seal(
+    /// Encodes and signs the packet for one server, `waited` after the request was submitted.
+    pub(crate) fn sign(
         &self,
         id: u8,
         random: &Authenticator,
@@ -106,6 +106,6 @@ impl Request {
             let delay_s = u32::try_from((age + waited).as_secs()).unwrap_or(u32::MAX);
             attributes.push(attr::ACCT_DELAY_TIME, &delay_s);
         }
-        seal_request(self.code, id, random, &attributes, secret)
+        sign_request(self.code, id, random, &attributes, secret)
     }
 }

@@ -1,14 +1,13 @@
-//! The other side of a request: reads it, checks it, answers it. For simulated servers, and for
-//! [`coa`](crate::coa), where the gateway is the server.
+//! Server side: decodes, verifies and answers requests. Used by simulated servers and by [`coa`](crate::coa).
 
 use crate::attributes::Attributes;
-use crate::authenticator::{check_request, is_chap_proof, reveal_password, seal_answer};
+use crate::authenticator::{reveal_password, sign_response, verify_chap, verify_request};
 use crate::dictionary::attr;
 use crate::error::{DropReason, EncodeError};
 use crate::wire::{Code, Packet};
 use model::Secret;
 
-/// A request whose sender knows the secret.
+/// A request that was verified against the shared secret.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Received {
     /// The request.
@@ -19,10 +18,10 @@ impl Received {
     /// Reads and checks a request.
     ///
     /// # Errors
-    /// [`DropReason`]; no answer is due then.
+    /// [`DropReason`] if the request must be dropped silently.
     pub fn open(datagram: &[u8], secret: &Secret) -> Result<Self, DropReason> {
         let packet = Packet::decode(datagram)?;
-        check_request(datagram, packet.code, secret)?;
+        verify_request(datagram, packet.code, secret)?;
         Ok(Self { packet })
     }
 
@@ -33,20 +32,20 @@ impl Received {
         reveal_password(hidden, &self.packet.authenticator, secret)
     }
 
-    /// Whether the subscriber knows `password`, by User-Password or CHAP-Password.
+    /// Whether the User-Password or CHAP-Password matches `password`.
     #[must_use]
-    pub fn proves(&self, password: &str, secret: &Secret) -> bool {
+    pub fn verify_password(&self, password: &str, secret: &Secret) -> bool {
         let attributes = &self.packet.attributes;
         match attributes.get(attr::CHAP_PASSWORD) {
             Some(proof) => {
                 let challenge = attributes.get(attr::CHAP_CHALLENGE);
-                is_chap_proof(proof, challenge.unwrap_or(&self.packet.authenticator), password)
+                verify_chap(proof, challenge.unwrap_or(&self.packet.authenticator), password)
             }
             None => self.password(secret).is_some_and(|have| have == password.as_bytes()),
         }
     }
 
-    /// Writes the answer. Proxy-State is returned as it came, which RFC 2865 §5.33 asks for.
+    /// Encodes and signs the response, echoing Proxy-State as RFC 2865 §5.33 requires.
     ///
     /// # Errors
     /// [`EncodeError`] when the attributes do not fit.
@@ -60,6 +59,6 @@ impl Received {
         for state in self.packet.attributes.all(attr::PROXY_STATE) {
             all.push_raw(attr::PROXY_STATE, state);
         }
-        seal_answer(code, self.packet.id, &self.packet.authenticator, &all, secret)
+        sign_response(code, self.packet.id, &self.packet.authenticator, &all, secret)
     }
 }

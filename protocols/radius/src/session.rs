@@ -3,14 +3,13 @@ use crate::dictionary::attr;
 use model::Ipv6Net;
 use std::net::{Ipv4Addr, Ipv6Addr};
 
-/// Service-Type of a subscriber's line: Framed. RFC 2865 §5.6.
+/// Service-Type Framed. RFC 2865 §5.6.
 pub(crate) const SERVICE_FRAMED: u32 = 2;
 
 /// Framed-Protocol: PPP. RFC 2865 §5.7.
 pub(crate) const PROTOCOL_PPP: u32 = 1;
 
-/// What this gateway calls itself, as one for all nodes: servers find a session by it, and refuse
-/// packets of a NAS they do not know.
+/// The NAS identity, shared by all nodes. Servers use it to look up sessions, and reject packets from an unknown NAS.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Nas {
     /// NAS-IP-Address. An address that moves with the group, never that of one node.
@@ -21,7 +20,7 @@ pub struct Nas {
     pub identifier: String,
 }
 
-/// How a subscriber is attached: NAS-Port-Type.
+/// NAS-Port-Type.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(u8)]
 pub enum PortType {
@@ -31,30 +30,30 @@ pub enum PortType {
     Pppoe = 32,
     /// PPPoE in a VLAN.
     PppoeVlan = 33,
-    /// PPPoE in two VLANs.
+    /// PPPoE over QinQ.
     PppoeQinq = 34,
 }
 
-/// What a session is called, in its Access-Request and in all of its accounting.
+/// The attributes that identify a session in its Access-Request and all of its accounting records.
 ///
-/// Servers put the records of a session together by these values, so they are made once, kept with
-/// the session in the log, and used as they are by the next owner. Empty texts are not sent.
+/// Servers correlate records by these values, so they are set once, stored in the Raft log, and reused unchanged after
+/// a failover. Empty values are not sent.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Identity {
-    /// The gateway.
+    /// The NAS.
     pub nas: Nas,
-    /// User-Name, as the subscriber gave it, or as the Access-Accept has set it since: text or not.
+    /// User-Name from the subscriber, or its replacement from the Access-Accept. It need not be UTF-8.
     pub username: Vec<u8>,
-    /// Acct-Session-Id: no other session ever has the same. The session's id in the log is such a
-    /// value; a counter of one node is not.
+    /// Acct-Session-Id. It must never be reused, so derive it from the replicated session ID, not from a per-node
+    /// counter.
     pub session_id: String,
     /// NAS-Port.
     pub port: Option<u32>,
-    /// NAS-Port-Id: the access port and VLANs by names that all nodes share.
+    /// NAS-Port-Id: access port and VLANs, named identically on all nodes.
     pub port_id: String,
     /// NAS-Port-Type.
     pub port_type: PortType,
-    /// Calling-Station-Id: the subscriber's hardware address.
+    /// Calling-Station-Id: the subscriber's MAC address.
     pub calling_station: String,
     /// Called-Station-Id: the group's, or the service name.
     pub called_station: String,
@@ -85,7 +84,7 @@ impl Identity {
     }
 }
 
-/// What a session has been given.
+/// The addresses and prefixes assigned to a session.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Addresses {
     /// Framed-IP-Address.

@@ -1,11 +1,11 @@
-//! Packets. RFC 2865 §3:
+//! RADIUS wire format. RFC 2865 §3:
 //!
 //! ```text
 //!  0        1        2                 4
 //! +--------+--------+-----------------+---------------------------+----------------
 //! | code   | id     | length          | authenticator (16 octets) | attributes ...
 //! +--------+--------+-----------------+---------------------------+----------------
-//! attribute: type, length with these two octets, value
+//! attribute: type, length including these two octets, value
 //! attribute 26: 26, length, vendor (4 octets), then attributes of the vendor in the same form
 //! ```
 
@@ -25,10 +25,10 @@ const ATTRIBUTE_HEADER_OCTETS: usize = 2;
 /// Octets before the attributes of a vendor.
 const VENDOR_HEADER_OCTETS: usize = 4;
 
-/// The authenticator field, and all that is computed for it.
+/// A 16-octet authenticator or digest.
 pub type Authenticator = [u8; 16];
 
-/// What a packet is.
+/// The packet type.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Code {
     /// RFC 2865 §4.1.
@@ -47,15 +47,15 @@ pub enum Code {
     StatusServer = 12,
     /// RFC 5176 §2.1.
     DisconnectRequest = 40,
-    /// The session is over.
+    /// The session was ended.
     DisconnectAck = 41,
-    /// The session stays.
+    /// The session was not ended.
     DisconnectNak = 42,
     /// RFC 5176 §2.2.
     CoaRequest = 43,
-    /// The session is changed.
+    /// The session was changed.
     CoaAck = 44,
-    /// The session is as it was.
+    /// The session was not changed.
     CoaNak = 45,
 }
 
@@ -81,16 +81,16 @@ impl Code {
     }
 }
 
-/// A packet as it was read; nothing is known yet about who sent it.
+/// A decoded packet, not yet authenticated.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Packet {
-    /// What it is.
+    /// Packet type.
     pub code: Code,
-    /// Ties an answer to its request.
+    /// Identifier, which matches a response to its request.
     pub id: u8,
     /// The authenticator field.
     pub authenticator: Authenticator,
-    /// Everything else.
+    /// The attributes.
     pub attributes: Attributes,
 }
 
@@ -98,7 +98,7 @@ impl Packet {
     /// Reads a datagram. Octets after the packet are padding (RFC 2865 §3).
     ///
     /// # Errors
-    /// [`WireError`] says what is wrong; the datagram is then to be dropped.
+    /// [`WireError`] if the datagram is malformed and must be dropped.
     pub fn decode(datagram: &[u8]) -> Result<Self, WireError> {
         let octets = trim(datagram)?;
         let code = Code::from_octet(octets[0]).ok_or(WireError::Code(octets[0]))?;
@@ -116,7 +116,7 @@ impl Packet {
         Ok(Self { code, id: octets[1], authenticator, attributes })
     }
 
-    /// Writes the packet as it stands; nothing is signed.
+    /// Encodes the packet without signing it.
     ///
     /// # Errors
     /// [`EncodeError`] when an attribute or all of them are too long.
@@ -133,7 +133,7 @@ impl Packet {
     }
 }
 
-/// The packet without the padding behind it: never shorter than its header.
+/// Strips trailing padding. The result is at least as long as the header.
 pub(crate) fn trim(datagram: &[u8]) -> Result<&[u8], WireError> {
     let have = datagram.len();
     let Some([_, _, high, low, ..]) = datagram.first_chunk::<HEADER_OCTETS>() else {
@@ -160,8 +160,8 @@ pub(crate) fn split_attribute(octets: &[u8]) -> Result<(u8, &[u8], &[u8]), WireE
     Ok((number, value, after))
 }
 
-/// Reads the value of attribute 26. `false` when it has not the usual form (RFC 2865 §5.26), which
-/// is allowed; it is then kept as it is.
+/// Parses the value of attribute 26. Returns `false` if it does not use the recommended format (RFC 2865 §5.26), which
+/// is legal; the caller then keeps it raw.
 fn read_vendor(value: &[u8], attributes: &mut Attributes) -> bool {
     let Some((vendor, mut rest)) = value.split_first_chunk::<VENDOR_HEADER_OCTETS>() else {
         return false;
@@ -203,7 +203,7 @@ mod tests {
     const HEADER: &str = "0107001800000000000000000000000000000000";
 
     #[test]
-    fn what_is_no_packet_is_refused_with_a_reason() {
+    fn malformed_packets_are_rejected_with_details() {
         let long = format!("01071001{}", "00".repeat(4093));
         let rows: [(&str, WireError); 9] = [
             ("", WireError::Truncated { have: 0, need: 20 }),
@@ -223,7 +223,7 @@ mod tests {
     }
 
     #[test]
-    fn attributes_of_a_vendor_come_out_one_by_one_and_odd_ones_stay_whole() {
+    fn vendor_attributes_are_flattened_unless_non_standard() {
         let decode = |attributes: &str| {
             let octets =
                 format!("0107{:04x}{}{attributes}", 20 + attributes.len() / 2, &HEADER[8..]);
@@ -242,7 +242,7 @@ mod tests {
     }
 
     #[test]
-    fn what_fits_no_packet_is_not_written() {
+    fn oversized_packets_are_not_encoded() {
         let packet = |count, id, octets: usize| {
             let mut attributes = Attributes::default();
             for _ in 0..count {

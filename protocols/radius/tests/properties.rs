@@ -1,4 +1,4 @@
-//! Octets that no honest peer sends, and packets that must survive the wire.
+//! Property tests: malformed input, codec round trips and arbitrary signed packets.
 
 #![expect(clippy::unwrap_used, reason = "clippy allows it in tests, but not in their helpers")]
 
@@ -27,7 +27,7 @@ fn id() -> impl Strategy<Value = AttributeId> {
     prop_oneof![3 => known, 1 => unknown]
 }
 
-/// Attributes with values that are good for some type, or for none.
+/// Generates attributes whose values are valid for some type, or for none.
 fn attributes() -> impl Strategy<Value = Attributes> {
     let value = prop_oneof![
         any::<u32>().prop_map(|v| v.to_be_bytes().to_vec()),
@@ -64,12 +64,12 @@ proptest! {
     #![proptest_config(ProptestConfig { failure_persistence: None, ..ProptestConfig::default() })]
 
     #[test]
-    fn a_packet_survives_the_wire(
+    fn packets_round_trip(
         code in code(), id in any::<u8>(), authenticator in any::<[u8; 16]>(), attributes in attributes()
     ) {
         let packet = Packet { code, id, authenticator, attributes };
         let octets = packet.encode().unwrap();
-        // A Vendor-Specific with the form of a vendor's attributes is read as these.
+        // A Vendor-Specific attribute in the standard format is decoded into its sub-attributes.
         let again = Packet::decode(&octets).unwrap();
         prop_assert!(again.encode().unwrap().len() >= octets.len());
         if packet.attributes.get(radius::attr::VENDOR_SPECIFIC).is_none() {
@@ -93,13 +93,13 @@ proptest! {
 
     #[test]
     fn any_signed_answer_ends_the_request_or_is_dropped(
-        code in code(), attributes in attributes(), asked in prop::sample::select(vec![
+        code in code(), attributes in attributes(), request_code in prop::sample::select(vec![
             Code::AccessRequest, Code::AccountingRequest, Code::CoaRequest, Code::DisconnectRequest,
         ])
     ) {
         let cfg = Config::authentication(vec![Server { address: server(), secret: secret() }]);
         let mut client = Client::new(cfg);
-        let request = Request::dynamic(asked, Attributes::default());
+        let request = Request::dynamic(request_code, Attributes::default());
         let submit = Event::Submit { token: Token(1), request, random: [1; 16] };
         let actions = client.step(submit, Tick::ZERO);
         let [Action::Send { socket, payload, .. }] = &actions[..] else { panic!("{actions:?}") };
@@ -108,12 +108,12 @@ proptest! {
         let event = Event::Datagram { socket: *socket, from: server(), octets: &octets };
         let actions = client.step(event, Tick::ZERO);
         prop_assert_eq!(actions.len(), 1);
-        let is_over = matches!(actions[0], Action::Answered { .. });
-        prop_assert_eq!(client.is_idle(), is_over);
+        let is_complete = matches!(actions[0], Action::Answered { .. });
+        prop_assert_eq!(client.is_idle(), is_complete);
     }
 
     #[test]
-    fn any_signed_request_gets_one_action_and_every_reply_can_be_read(
+    fn signed_request_yields_one_action_and_a_valid_reply(
         code in code(), attributes in attributes(), is_done in any::<bool>()
     ) {
         let sender = coa::Sender { address: server().ip(), secret: secret() };

@@ -1,4 +1,4 @@
-//! The owner's voice: adverts and gratuitous ARP from the virtual MAC while a group is owned.
+//! Announcer: sends adverts and gratuitous ARP from the virtual MAC while this node is active for a group.
 
 use crate::{
     ADVERT_INTERVAL_CS_MAX, Advert, ChecksumForm, PRIORITY_OWNER, frame_with, gratuitous_arp_frame,
@@ -7,7 +7,8 @@ use model::{MacAddr, Tick};
 use std::net::Ipv4Addr;
 use std::time::Duration;
 
-/// When the first announcement is repeated: a frame may get lost just then, while links and switches are changing.
+/// Delays after which the first announcement is repeated, since frames are easily lost while links and switches
+/// reconverge.
 pub const REPEATS: [Duration; 4] = [
     Duration::from_millis(20),
     Duration::from_millis(100),
@@ -26,20 +27,20 @@ pub struct AnnouncerConfig {
     pub addresses: Vec<Ipv4Addr>,
     /// Source address of the adverts.
     pub src_ip: Ipv4Addr,
-    /// What the checksum covers, for peers that do not follow RFC 9568.
+    /// Checksum form, for peers that do not follow RFC 9568.
     pub checksum: ChecksumForm,
-    /// Frames that go with the first advert and its repetitions: gratuitous ARP, and what else hosts and switches
-    /// are to learn.
-    pub greetings: Vec<Vec<u8>>,
+    /// Frames sent with the first advert and its repetitions: gratuitous ARP and anything else that updates hosts and
+    /// switches.
+    pub announcements: Vec<Vec<u8>>,
 }
 
 impl AnnouncerConfig {
-    /// Returns the usual settings: an advert each second, and gratuitous ARP for each address. RFC 9568 §5.2.7, §6.4.1.
+    /// Returns the defaults: one advert per second, and gratuitous ARP for each address. RFC 9568 §5.2.7, §6.4.1.
     #[must_use]
     pub fn new(vrid: u8, src_ip: Ipv4Addr, addresses: Vec<Ipv4Addr>) -> Self {
-        let greetings = addresses.iter().map(|a| gratuitous_arp_frame(vrid, *a)).collect();
+        let announcements = addresses.iter().map(|a| gratuitous_arp_frame(vrid, *a)).collect();
         let (interval, checksum) = (Duration::from_secs(1), ChecksumForm::default());
-        Self { vrid, interval, addresses, src_ip, checksum, greetings }
+        Self { vrid, interval, addresses, src_ip, checksum, announcements }
     }
 
     fn interval_cs(&self) -> u16 {
@@ -48,86 +49,85 @@ impl AnnouncerConfig {
     }
 }
 
-/// Sends as the address owner (priority 255) from [`Announcer::start`] until it is stopped.
+/// Sends adverts as the address owner (priority 255) from [`Announcer::start`] until it is stopped.
 ///
-/// It listens to nobody: whether this node may speak is decided by Raft and the fence. Start it when
-/// the fence is open, and drop what it returns when the fence is shut. It has no farewell (priority 0, RFC 9568 §6.4.3): the
-/// next owner speaks at once, and nobody else is to take the group.
+/// It ignores received adverts: Raft and the fence decide whether this node is active. Start it when the fence opens,
+/// and discard its frames while the fence is closed. It sends no priority 0 advert (RFC 9568 §6.4.3), because the next
+/// active node announces itself immediately and no other router should take over.
 #[derive(Clone, Debug)]
 pub struct Announcer {
     cfg: AnnouncerConfig,
-    speaking: Option<Speaking>,
+    running: Option<Running>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-struct Speaking {
+struct Running {
     since: Tick,
-    /// How many of [`REPEATS`] are done.
+    /// Number of [`REPEATS`] already sent.
     repeated: usize,
     advert_at: Tick,
 }
 
-impl Speaking {
+impl Running {
     fn repeat_at(&self) -> Option<Tick> {
         REPEATS.get(self.repeated).map(|after| self.since + *after)
     }
 }
 
 impl Announcer {
-    /// Returns a silent announcer.
+    /// Returns a stopped announcer.
     #[must_use]
     pub fn new(cfg: AnnouncerConfig) -> Self {
-        Self { cfg, speaking: None }
+        Self { cfg, running: None }
     }
 
-    /// Begins, or begins again, and returns the frames to send now: an advert and the greetings.
+    /// Starts or restarts, and returns the frames to send now: an advert and the announcements.
     #[must_use]
     pub fn start(&mut self, now: Tick) -> Vec<Vec<u8>> {
-        self.speaking =
-            Some(Speaking { since: now, repeated: 0, advert_at: now + self.interval() });
-        self.everything()
+        self.running = Some(Running { since: now, repeated: 0, advert_at: now + self.interval() });
+        self.all_frames()
     }
 
     /// Returns the frames that are due; early or repeated calls do no harm.
     #[must_use]
     pub fn step(&mut self, now: Tick) -> Vec<Vec<u8>> {
         let next = now + self.interval();
-        let Some(speaking) = &mut self.speaking else { return vec![] };
+        let Some(running) = &mut self.running else { return vec![] };
         let mut repeats = false;
-        while speaking.repeat_at().is_some_and(|at| at <= now) {
-            speaking.repeated += 1;
+        while running.repeat_at().is_some_and(|at| at <= now) {
+            running.repeated += 1;
             repeats = true;
         }
-        let is_due = speaking.advert_at <= now;
+        let is_due = running.advert_at <= now;
         if is_due {
-            // From now and not from when it was due: after a pause there is nothing to catch up with.
-            speaking.advert_at = next;
+            // Schedule from now, not from the due time, to avoid a burst after a stall.
+            running.advert_at = next;
         }
         match (repeats, is_due) {
-            (true, _) => self.everything(),
+            (true, _) => self.all_frames(),
             (false, true) => vec![self.advert()],
             (false, false) => vec![],
         }
     }
 
-    /// Stops without a word: the fence has fallen, and nothing may be said any more.
+    /// Stops without sending anything, since the fence is already closed.
     pub fn stop(&mut self) {
-        self.speaking = None;
+        self.running = None;
     }
 
-    /// Returns when [`Announcer::step`] is due, `None` while silent.
+    /// Returns when [`Announcer::step`] is due; `None` while stopped.
     #[must_use]
     pub fn deadline(&self) -> Option<Tick> {
-        let speaking = self.speaking?;
-        Some(speaking.repeat_at().map_or(speaking.advert_at, |at| at.min(speaking.advert_at)))
+        let running = self.running?;
+        Some(running.repeat_at().map_or(running.advert_at, |at| at.min(running.advert_at)))
     }
 
     fn interval(&self) -> Duration {
         Duration::from_millis(u64::from(self.cfg.interval_cs()) * 10)
     }
 
-    fn everything(&self) -> Vec<Vec<u8>> {
-        std::iter::once(self.advert()).chain(self.cfg.greetings.iter().cloned()).collect()
+    fn all_frames(&self) -> Vec<Vec<u8>> {
+        std::iter::once(self.advert()).chain(self.cfg.announcements.iter().cloned()).collect()
     }
 
     fn advert(&self) -> Vec<u8> {

@@ -1,6 +1,6 @@
 use std::net::Ipv4Addr;
 
-/// Settings of a stock VRRP router. RFC 9568 §6.1.
+/// Settings of a standard VRRP router. RFC 9568 §6.1.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RouterConfig {
     /// Virtual router id.
@@ -9,11 +9,11 @@ pub struct RouterConfig {
     pub priority: u8,
     /// Own Advertisement_Interval in centiseconds, 1 to 4095.
     pub interval_cs: u16,
-    /// Whether it takes over from an active router of lower priority. An owner always does.
+    /// Preempt_Mode: whether to take over from an active router of lower priority. An address owner always does.
     pub preempt: bool,
     /// Virtual addresses.
     pub addresses: Vec<Ipv4Addr>,
-    /// Its own primary address: source of its adverts, and the tie-break at equal priority.
+    /// Primary address: the source of adverts and the tie-breaker at equal priority.
     pub src_ip: Ipv4Addr,
 }
 

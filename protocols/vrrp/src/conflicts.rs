@@ -1,6 +1,6 @@
-//! Others on the network who use a virtual router id of ours.
+//! VRID conflict detection: foreign routers that use one of our VRIDs.
 //!
-//! Their virtual MAC is then ours as well, so switches send part of our packets to them. Most of them speak version 2 (RFC 3768), which has the
+//! They share our virtual MAC, so switches send some of our traffic to them. Most run VRRPv2 (RFC 3768), which uses the
 //! same MAC.
 
 use crate::PRIORITY_RELEASE;
@@ -10,34 +10,34 @@ use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
 use std::time::Duration;
 
-/// Strangers remembered. More than a few pairs on one network are a flood.
-const STRANGERS_MAX: usize = 64;
-/// The shortest time after which a silent stranger counts as gone.
-const SILENT_MIN: Duration = Duration::from_secs(10);
+/// Maximum number of tracked routers. More than a few pairs on one network indicate a flood.
+const CONFLICTS_MAX: usize = 64;
+/// Minimum time without adverts before a conflict is cleared.
+const TIMEOUT_MIN: Duration = Duration::from_secs(10);
 
-/// What an observer needs of an advert over IPv4 of version 2 or 3.
+/// The fields of a VRRPv2 or VRRPv3 advert over IPv4 that conflict detection needs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Overheard {
+pub struct ForeignAdvert {
     /// Virtual router id.
     pub vrid: u8,
     /// Address of the sender.
     pub address: Ipv4Addr,
     /// Source MAC of the frame.
     pub mac: MacAddr,
-    /// 0 says farewell.
+    /// Priority; 0 means that the sender is shutting down.
     pub priority: u8,
-    /// Time between two adverts.
+    /// Advertisement interval.
     pub interval: Duration,
 }
 
-impl Overheard {
-    /// Reads a whole frame; `None` when it is no advert that a router would heed. Its checksum is not looked at: the sender has the id
-    /// whether or not it counts well.
+impl ForeignAdvert {
+    /// Parses a whole frame; `None` if it is not an advert that a router would accept. The checksum is not verified,
+    /// since the sender uses the VRID either way.
     #[must_use]
     pub fn parse(octets: &[u8]) -> Option<Self> {
         let frame = Frame::parse(octets).ok().filter(|frame| frame.ethertype == ethertype::IPV4)?;
         let ip = Ipv4::parse(frame.payload).ok()?;
-        // RFC 3768 §7.1 and RFC 9568 §7.1: a TTL of 255, so it was not routed here.
+        // RFC 3768 §7.1 and RFC 9568 §7.1: the TTL must be 255, so the packet was not routed.
         if ip.protocol != ip_protocol::VRRP || ip.ttl != 255 {
             return None;
         }
@@ -56,43 +56,47 @@ impl Overheard {
     }
 }
 
-/// Who has a virtual router id of ours.
+/// The foreign routers that currently use one of our VRIDs.
 #[derive(Clone, Debug, Default)]
-pub struct Strangers {
-    /// By virtual router id and address.
-    there: BTreeMap<(u8, Ipv4Addr), Tick>,
+pub struct VridConflicts {
+    /// Expiry time by VRID and address.
+    expires_at: BTreeMap<(u8, Ipv4Addr), Tick>,
 }
 
-impl Strangers {
-    /// Notes an advert of a stranger; returns whether it is the first one.
-    pub fn hear(&mut self, heard: &Overheard, now: Tick) -> bool {
-        let key = (heard.vrid, heard.address);
-        if heard.priority == PRIORITY_RELEASE {
-            // It is gone when it has been silent from now on: a farewell does not take its id away.
+impl VridConflicts {
+    /// Records a foreign advert and returns whether the conflict is new.
+    pub fn record(&mut self, foreign: &ForeignAdvert, now: Tick) -> bool {
+        let key = (foreign.vrid, foreign.address);
+        if foreign.priority == PRIORITY_RELEASE {
+            // Priority 0 does not free the VRID; the entry expires once the router stays silent.
             return false;
         }
-        let is_new = !self.there.contains_key(&key);
-        if is_new && self.there.len() >= STRANGERS_MAX {
+        let is_new = !self.expires_at.contains_key(&key);
+        if is_new && self.expires_at.len() >= CONFLICTS_MAX {
             return false;
         }
-        let silent = (heard.interval * 4).max(SILENT_MIN);
-        self.there.insert(key, now + silent);
+        let timeout = (foreign.interval * 4).max(TIMEOUT_MIN);
+        self.expires_at.insert(key, now + timeout);
         is_new
     }
 
-    /// Forgets those who are silent, and returns them.
-    pub fn take_silent(&mut self, now: Tick) -> Vec<(u8, Ipv4Addr)> {
-        let gone: Vec<_> =
-            self.there.iter().filter(|(_, until)| **until <= now).map(|(key, _)| *key).collect();
-        gone.iter().for_each(|key| {
-            self.there.remove(key);
+    /// Removes and returns the expired conflicts.
+    pub fn take_expired(&mut self, now: Tick) -> Vec<(u8, Ipv4Addr)> {
+        let expired: Vec<_> = self
+            .expires_at
+            .iter()
+            .filter(|(_, until)| **until <= now)
+            .map(|(key, _)| *key)
+            .collect();
+        expired.iter().for_each(|key| {
+            self.expires_at.remove(key);
         });
-        gone
+        expired
     }
 
-    /// The addresses of those with that virtual router id.
+    /// Returns the addresses of the foreign routers that use `vrid`.
     pub fn with(&self, vrid: u8) -> impl Iterator<Item = Ipv4Addr> + '_ {
-        self.there.keys().filter(move |(id, _)| *id == vrid).map(|(_, address)| *address)
+        self.expires_at.keys().filter(move |(id, _)| *id == vrid).map(|(_, address)| *address)
     }
 }
 
@@ -103,7 +107,7 @@ mod tests {
 
     const OTHER: Ipv4Addr = Ipv4Addr::new(10, 254, 0, 77);
 
-    /// An advert of keepalived 2.2 in version 2 with `virtual_router_id 51` and one address, from its own MAC.
+    /// Returns a VRRPv2 advert from keepalived 2.2 with `virtual_router_id 51` and one address, sent from its own MAC.
     fn version_2() -> Vec<u8> {
         let message = [0x21, 51, 100, 1, 0, 1, 0, 0, 10, 254, 0, 78, 0, 0, 0, 0, 0, 0, 0, 0];
         let packet = Ipv4 {
@@ -120,7 +124,7 @@ mod tests {
     }
 
     #[test]
-    fn both_versions_are_understood_and_nothing_else_is() {
+    fn parses_versions_2_and_3_only() {
         let advert = Advert {
             vrid: 51,
             priority: 100,
@@ -128,41 +132,41 @@ mod tests {
             addresses: vec![OTHER.into()],
         };
         let second = Duration::from_secs(1);
-        let heard = Overheard::parse(&frame(&advert, OTHER)).unwrap();
+        let foreign = ForeignAdvert::parse(&frame(&advert, OTHER)).unwrap();
         let mac = MacAddr::virtual_router(51);
-        let want = Overheard { vrid: 51, address: OTHER, mac, priority: 100, interval: second };
-        assert_eq!(heard, want);
-        let heard = Overheard::parse(&version_2()).unwrap();
-        assert_eq!(heard, Overheard { mac: MacAddr([2, 0, 0, 0, 0, 1]), ..want });
+        let want = ForeignAdvert { vrid: 51, address: OTHER, mac, priority: 100, interval: second };
+        assert_eq!(foreign, want);
+        let foreign = ForeignAdvert::parse(&version_2()).unwrap();
+        assert_eq!(foreign, ForeignAdvert { mac: MacAddr([2, 0, 0, 0, 0, 1]), ..want });
         let octets = version_2();
         for len in 0..octets.len() {
-            // Cut anywhere it is no advert, and no panic.
-            assert!(Overheard::parse(&octets[..len]).is_none(), "{len} octets");
+            // A truncated frame is rejected without a panic.
+            assert!(ForeignAdvert::parse(&octets[..len]).is_none(), "{len} octets");
         }
     }
 
     #[test]
-    fn a_stranger_is_news_once_and_once_when_it_is_gone() {
-        let heard = Overheard::parse(&version_2()).unwrap();
-        let mut strangers = Strangers::default();
+    fn conflict_is_reported_once_and_cleared_once() {
+        let foreign = ForeignAdvert::parse(&version_2()).unwrap();
+        let mut conflicts = VridConflicts::default();
         let at = |s: u64| Tick::from_ms(s * 1000);
-        let news: Vec<_> = (0..5).map(|s| strangers.hear(&heard, at(s))).collect();
-        assert_eq!(news, [true, false, false, false, false]);
-        assert_eq!(strangers.with(51).collect::<Vec<_>>(), [OTHER]);
-        assert_eq!(strangers.with(52).count(), 0);
-        assert!(strangers.take_silent(at(13)).is_empty());
-        assert_eq!(strangers.take_silent(at(14)), [(51, OTHER)]);
-        assert!(strangers.take_silent(at(15)).is_empty() && strangers.hear(&heard, at(15)));
+        let is_new: Vec<_> = (0..5).map(|s| conflicts.record(&foreign, at(s))).collect();
+        assert_eq!(is_new, [true, false, false, false, false]);
+        assert_eq!(conflicts.with(51).collect::<Vec<_>>(), [OTHER]);
+        assert_eq!(conflicts.with(52).count(), 0);
+        assert!(conflicts.take_expired(at(13)).is_empty());
+        assert_eq!(conflicts.take_expired(at(14)), [(51, OTHER)]);
+        assert!(conflicts.take_expired(at(15)).is_empty() && conflicts.record(&foreign, at(15)));
     }
 
     #[test]
-    fn a_flood_of_strangers_does_not_grow_the_memory() {
-        let heard = Overheard::parse(&version_2()).unwrap();
-        let mut strangers = Strangers::default();
+    fn tracked_conflicts_are_bounded() {
+        let foreign = ForeignAdvert::parse(&version_2()).unwrap();
+        let mut conflicts = VridConflicts::default();
         for n in 0..1000_u32 {
             let address = Ipv4Addr::from(0x0a00_0000 + n);
-            strangers.hear(&Overheard { address, ..heard }, Tick::ZERO);
+            conflicts.record(&ForeignAdvert { address, ..foreign }, Tick::ZERO);
         }
-        assert_eq!(strangers.there.len(), STRANGERS_MAX);
+        assert_eq!(conflicts.expires_at.len(), CONFLICTS_MAX);
     }
 }

@@ -1,21 +1,21 @@
-/// Why octets are not a VRRPv3 advertisement. RFC 9568 §7.1.
+/// The input is not a valid VRRPv3 advertisement. RFC 9568 §7.1.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum WireError {
-    /// The input ends before the addresses that it announces.
+    /// The input is shorter than its address count requires.
     #[error("advert has {have} octets, needs {need}")]
     Truncated {
         /// Octets present.
         have: usize,
-        /// Octets that the header asks for.
+        /// Octets required by the header.
         need: usize,
     },
-    /// Another version than 3.
+    /// The version is not 3.
     #[error("VRRP version is {0}, must be 3")]
     Version(u8),
-    /// Another type than ADVERTISEMENT.
+    /// The type is not ADVERTISEMENT.
     #[error("VRRP type is {0}, must be 1")]
     Type(u8),
-    /// No address at all. RFC 9568 §5.2.5.
+    /// The address count is 0. RFC 9568 §5.2.5.
     #[error("advert carries no address")]
     NoAddress,
     /// An interval of 0, which would make backups take over at once.
@@ -30,8 +30,8 @@ pub enum WireError {
     /// Source and destination are of different address families.
     #[error("source and destination are of different address families")]
     MixedFamilies,
-    /// The frame around it is unsound.
-    #[error("frame around the advert")]
+    /// The enclosing frame is malformed.
+    #[error("malformed frame")]
     Frame(#[from] ether::WireError),
 }
 

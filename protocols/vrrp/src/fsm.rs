@@ -1,4 +1,4 @@
-//! A stock VRRP router, as RFC 9568 §6 has it.
+//! The standard VRRP router state machine. RFC 9568 §6.
 
 use crate::{
     ADVERT_INTERVAL_CS_MAX, Advert, PRIORITY_OWNER, PRIORITY_RELEASE, RouterConfig, frame,
@@ -13,36 +13,36 @@ use std::time::Duration;
 pub enum StateName {
     /// Waits for a startup event.
     Initialize,
-    /// Watches the active router.
+    /// Monitors the active router.
     Backup,
     /// Forwards for the virtual addresses.
     Active,
 }
 
-/// What happens to a router.
+/// An input to the state machine.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Event<'a> {
     /// Its interface came up.
     Startup,
-    /// It is told to stop.
+    /// Shutdown was requested.
     Shutdown,
-    /// An advert arrived, sound by [`crate::parse_frame`].
+    /// An advert was received and validated by [`crate::parse_frame`].
     Advert {
         /// Primary address of the sender.
         src_ip: Ipv4Addr,
-        /// What it says.
+        /// The advert.
         advert: &'a Advert,
     },
-    /// The time of [`Router::deadline`] may have come.
+    /// The timer for [`Router::deadline`] fired, possibly early.
     Deadline,
 }
 
-/// What a router does.
+/// An output of the state machine.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Action {
     /// Send this Ethernet frame.
     Send(Vec<u8>),
-    /// It is now in another state.
+    /// The state changed.
     Became(StateName),
 }
 
@@ -53,7 +53,7 @@ enum State {
     Active { advert_at: Tick },
 }
 
-/// A stock VRRP router of one virtual router id on one interface.
+/// A standard VRRP router for one VRID on one interface.
 #[derive(Clone, Debug)]
 pub struct Router {
     cfg: RouterConfig,
@@ -66,7 +66,8 @@ pub fn skew_time(priority: u8, active_interval: Duration) -> Duration {
     active_interval * (256 - u32::from(priority)) / 256
 }
 
-/// Returns `Active_Down_Interval`: how long a silent active router is believed in. RFC 9568 §6.1.
+/// Returns `Active_Down_Interval`: the time without adverts after which the active router is declared down. RFC 9568
+/// §6.1.
 #[must_use]
 pub fn active_down_interval(priority: u8, active_interval: Duration) -> Duration {
     active_interval * 3 + skew_time(priority, active_interval)
@@ -152,10 +153,10 @@ impl Router {
             Event::Advert { advert, .. }
                 if !self.cfg.preempt || advert.priority >= self.cfg.priority =>
             {
-                self.watch(centiseconds(advert.max_advert_interval_cs), now);
+                self.reset_down_timer(centiseconds(advert.max_advert_interval_cs), now);
                 vec![]
             }
-            // A weaker router: let the timer run out and take over.
+            // Lower priority: let the timer expire and preempt.
             Event::Advert { .. } => vec![],
         }
     }
@@ -165,8 +166,8 @@ impl Router {
         match event {
             Event::Startup => vec![],
             Event::Shutdown => {
-                let farewell = self.advert(PRIORITY_RELEASE);
-                let mut actions = vec![farewell];
+                let release = self.advert(PRIORITY_RELEASE);
+                let mut actions = vec![release];
                 actions.extend(self.become_initialize());
                 actions
             }
@@ -180,7 +181,7 @@ impl Router {
             {
                 self.become_backup(centiseconds(advert.max_advert_interval_cs), now)
             }
-            // Tell the weaker one at once, and the switches where the virtual MAC is.
+            // Advertise immediately, so that the lower-priority router yields and switches relearn the virtual MAC.
             Event::Advert { .. } => self.assert_active(now),
         }
     }
@@ -191,7 +192,7 @@ impl Router {
     }
 
     fn become_backup(&mut self, active_interval: Duration, now: Tick) -> Vec<Action> {
-        self.watch(active_interval, now);
+        self.reset_down_timer(active_interval, now);
         vec![Action::Became(StateName::Backup)]
     }
 
@@ -203,7 +204,7 @@ impl Router {
         actions
     }
 
-    fn watch(&mut self, active_interval: Duration, now: Tick) {
+    fn reset_down_timer(&mut self, active_interval: Duration, now: Tick) {
         let active_down_at = now + active_down_interval(self.cfg.priority, active_interval);
         self.state = State::Backup { active_interval, active_down_at };
     }

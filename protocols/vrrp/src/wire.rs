@@ -5,11 +5,11 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
 /// Priority of the router that owns the addresses. RFC 9568 §5.2.4.
 pub const PRIORITY_OWNER: u8 = 255;
-/// Priority that says that the sender stops. RFC 9568 §5.2.4.
+/// Priority that signals that the sender is shutting down. RFC 9568 §5.2.4.
 pub const PRIORITY_RELEASE: u8 = 0;
-/// The longest interval that 12 bits can tell, in centiseconds.
+/// The longest interval that fits the 12-bit field, in centiseconds.
 pub const ADVERT_INTERVAL_CS_MAX: u16 = 0x0fff;
-/// Where IPv4 adverts go. RFC 9568 §5.1.1.2.
+/// Destination of IPv4 adverts. RFC 9568 §5.1.1.2.
 pub const MULTICAST_IPV4: Ipv4Addr = Ipv4Addr::new(224, 0, 0, 18);
 /// The Ethernet form of [`MULTICAST_IPV4`].
 pub const MULTICAST_MAC: MacAddr = MacAddr([0x01, 0x00, 0x5e, 0x00, 0x00, 0x12]);
@@ -19,13 +19,13 @@ const IPV6_HEADER_OCTETS: usize = 40;
 const VERSION: u8 = 3;
 const TYPE_ADVERTISEMENT: u8 = 1;
 const TTL: u8 = 255;
-/// DSCP CS6, network control (RFC 4594 §3.1): adverts must not drown in subscribers' traffic.
+/// DSCP CS6, network control (RFC 4594 §3.1), so that adverts take precedence over subscriber traffic.
 const TOS: u8 = 0xc0;
 
-/// What the checksum of an IPv4 advert covers.
+/// The data covered by the checksum of an IPv4 advert.
 ///
-/// RFC 5798 §5.2.8 could be read both ways, and implementations differ. RFC 9568 §5.2.8 settles it:
-/// over IPv4 there is no pseudo-header. keepalived still adds one unless told `v3_checksum_as_v2`.
+/// RFC 5798 §5.2.8 was ambiguous, and implementations differ. RFC 9568 §5.2.8 specifies no pseudo-header over IPv4.
+/// keepalived still adds one unless `v3_checksum_as_v2` is set.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum ChecksumForm {
     /// The VRRP message alone.
@@ -58,7 +58,7 @@ pub struct Advert {
 impl Advert {
     /// Reads the payload of an IP packet of protocol [`ip_protocol::VRRP`].
     ///
-    /// Both forms of the checksum are accepted over IPv4 and told in the answer.
+    /// Both forms of the checksum are accepted over IPv4; the one found is returned.
     ///
     /// # Errors
     /// Any [`WireError`] except [`WireError::Ttl`] and [`WireError::Frame`].
@@ -94,10 +94,9 @@ impl Advert {
         Ok((Self { vrid: h[1], priority: h[2], max_advert_interval_cs, addresses }, form))
     }
 
-    /// Returns the IPv4 payload with the checksum of RFC 9568.
+    /// Encodes the IPv4 payload with the checksum of RFC 9568.
     ///
-    /// IPv6 addresses have no place in it and are left out, as are addresses after the 255th; an
-    /// interval out of range becomes the nearest in range.
+    /// IPv6 addresses and addresses after the 255th are omitted. The interval is clamped to the valid range.
     #[must_use]
     pub fn emit(&self) -> Vec<u8> {
         let mut out = self.emit_without_checksum();
@@ -106,7 +105,7 @@ impl Advert {
         out
     }
 
-    /// Returns the IPv4 payload with [`ChecksumForm::PseudoHeader`], for peers that ask for it.
+    /// Returns the IPv4 payload with [`ChecksumForm::PseudoHeader`], for peers that require it.
     #[must_use]
     pub fn emit_with_pseudo_header(&self, src: Ipv4Addr, dst: Ipv4Addr) -> Vec<u8> {
         let mut out = self.emit_without_checksum();
@@ -180,7 +179,7 @@ pub fn frame(advert: &Advert, src_ip: Ipv4Addr) -> Vec<u8> {
     frame_with(advert, src_ip, MacAddr::virtual_router(advert.vrid), ChecksumForm::Rfc9568)
 }
 
-/// Returns the frame with another source MAC or checksum form than [`frame`] uses.
+/// Like [`frame`], with an explicit source MAC and checksum form.
 #[must_use]
 pub fn frame_with(
     advert: &Advert,
@@ -215,21 +214,21 @@ fn untagged(dst: MacAddr, src: MacAddr, ethertype: u16, payload: &[u8]) -> Vec<u
     Frame { dst, src, vlans: Vlans::NONE, s_tag: false, ethertype, payload }.emit()
 }
 
-/// An advert with where it came from.
+/// A received advert and its source.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Received {
     /// Source MAC of the frame: the virtual MAC, if the sender follows RFC 9568 §7.2.
     pub src_mac: MacAddr,
     /// Primary address of the sender.
     pub src_ip: IpAddr,
-    /// What it says.
+    /// The advert.
     pub advert: Advert,
-    /// How its checksum was made.
+    /// The checksum form that the sender used.
     pub form: ChecksumForm,
 }
 
 /// Source, destination, TTL or Hop Limit, and VRRP message of an IP packet.
-type InIp<'a> = (IpAddr, IpAddr, u8, &'a [u8]);
+type IpFields<'a> = (IpAddr, IpAddr, u8, &'a [u8]);
 
 /// Reads a whole Ethernet frame; `None` when it is not VRRP over IPv4 or IPv6.
 ///
@@ -237,7 +236,7 @@ type InIp<'a> = (IpAddr, IpAddr, u8, &'a [u8]);
 /// [`WireError`], also for an advert that was routed here (RFC 9568 §7.1).
 pub fn parse_frame(octets: &[u8]) -> Result<Option<Received>, WireError> {
     let frame = Frame::parse(octets)?;
-    let (src_ip, dst_ip, ttl, payload): InIp<'_> = match frame.ethertype {
+    let (src_ip, dst_ip, ttl, payload): IpFields<'_> = match frame.ethertype {
         ethertype::IPV4 => {
             let ip = match Ipv4::parse(frame.payload) {
                 Err(ether::WireError::Fragment) => return Ok(None),
@@ -261,8 +260,8 @@ pub fn parse_frame(octets: &[u8]) -> Result<Option<Received>, WireError> {
     Ok(Some(Received { src_mac: frame.src, src_ip, advert, form }))
 }
 
-/// Reads an IPv6 header without extensions, RFC 8200 §3; VRRP never comes with any.
-fn vrrp_in_ipv6(packet: &[u8]) -> Result<Option<InIp<'_>>, WireError> {
+/// Parses an IPv6 header (RFC 8200 §3). VRRP never uses extension headers.
+fn vrrp_in_ipv6(packet: &[u8]) -> Result<Option<IpFields<'_>>, WireError> {
     let have = packet.len();
     let Some((h, rest)) = packet.split_first_chunk::<IPV6_HEADER_OCTETS>() else {
         return Err(WireError::Truncated { have, need: IPV6_HEADER_OCTETS });

@@ -1,4 +1,4 @@
-//! Random octets and random adverts.
+//! Property tests of the VRRP codec.
 
 use model::MacAddr;
 use proptest::prelude::*;
@@ -29,7 +29,7 @@ proptest! {
     }
 
     #[test]
-    fn what_is_written_is_read_back(advert in any_advert(), src in any::<Ipv4Addr>()) {
+    fn adverts_round_trip(advert in any_advert(), src in any::<Ipv4Addr>()) {
         let received = parse_frame(&frame(&advert, src)).unwrap().unwrap();
         prop_assert_eq!(received.src_mac, MacAddr::virtual_router(advert.vrid));
         prop_assert_eq!(received.src_ip, IpAddr::from(src));
@@ -42,7 +42,7 @@ proptest! {
     }
 
     #[test]
-    fn a_cut_frame_is_an_error_or_nothing(advert in any_advert(), cut in 0..1100_usize) {
+    fn truncated_frame_is_never_accepted(advert in any_advert(), cut in 0..1100_usize) {
         let whole = frame(&advert, Ipv4Addr::new(10, 0, 0, 1));
         let sent = 14 + 20 + 8 + 4 * advert.addresses.len();
         if let Some(part) = whole.get(..cut) && cut < sent {

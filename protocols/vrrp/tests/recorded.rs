@@ -1,4 +1,4 @@
-//! Real adverts of keepalived: read, written again, and replayed to the engines.
+//! Captured keepalived adverts: parsed, re-encoded and replayed to the engines.
 
 #![expect(clippy::unwrap_used, reason = "the helpers of this test are tests, too")]
 
@@ -51,13 +51,13 @@ fn adverts(case: &str) -> Vec<(Tick, Ipv4Addr, Received)> {
 }
 
 #[test]
-fn each_recorded_advert_is_read_and_written_again_octet_for_octet() {
+fn recorded_adverts_re_encode_exactly() {
     let (mut v4, mut v6) = (0, 0);
     for case in CASES {
         for (_, octets) in frames(case) {
             let Some(received) = parse_frame(&octets).unwrap() else { continue };
             assert_eq!(received.advert.max_advert_interval_cs, 10, "{case}");
-            // keepalived reads RFC 5798 so, over IPv4 too.
+            // keepalived interprets RFC 5798 as requiring a pseudo-header over IPv4 too.
             assert_eq!(received.form, ChecksumForm::PseudoHeader, "{case}");
             match received.src_ip {
                 IpAddr::V4(src) => {
@@ -111,8 +111,7 @@ fn the_virtual_mac_is_seen_as_the_source() {
     assert_eq!(first.src_mac, MacAddr::virtual_router(51));
 }
 
-/// Replays the adverts of the master to our router in the backup's place, and returns when ours and
-/// keepalived's took over.
+/// Replays the master's adverts to our router as the backup. Returns our takeover time and keepalived's.
 fn takeover(case: &str) -> (Tick, Tick) {
     let recorded = adverts(case);
     let theirs = recorded.iter().find(|(_, src, _)| *src == BACKUP).unwrap().0;
@@ -144,9 +143,9 @@ fn our_router_takes_over_when_keepalived_does() {
 }
 
 #[test]
-fn a_listener_names_the_active_router_through_each_handover() {
-    // Not one of them is a conflict: also after the link cut the weaker router yields to the first
-    // advert of the stronger, which on the wire looks like any preemption.
+fn listener_tracks_the_active_router_through_each_takeover() {
+    // None of these is a conflict. Even after the link cut, the lower-priority router yields to the other's first
+    // advert, which looks like ordinary preemption on the wire.
     let want: [&[&str]; 4] = [
         &["new 1", "new 2", "new 1"],
         &["new 2", "new 1"],

@@ -4,7 +4,7 @@ use model::Tick;
 use std::net::Ipv4Addr;
 use std::time::Duration;
 
-/// What a client remembers of its lease.
+/// The client's lease state.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Bound {
     pub(super) address: Ipv4Addr,
@@ -14,10 +14,9 @@ pub(super) struct Bound {
     pub(super) expires_at: Tick,
 }
 
-/// Reads a lease that counts from `from`; `None` when the ACK lacks what a lease needs.
+/// Extracts a lease that starts at `from`; `None` if the ACK lacks a required field.
 ///
-/// T1 and T2 are one half and seven eighths of the lease where the server does not say (RFC 2131
-/// §4.4.5), or says something that is out of order.
+/// T1 and T2 default to 1/2 and 7/8 of the lease (RFC 2131 §4.4.5) if they are missing or inconsistent.
 pub(super) fn accept(ack: &Message, from: Tick) -> Option<(Bound, Action)> {
     let options = &ack.options;
     let server = options.ipv4(code::SERVER_ID).ok()??;
@@ -51,7 +50,7 @@ pub(super) fn accept(ack: &Message, from: Tick) -> Option<(Bound, Action)> {
     Some((lease, bound))
 }
 
-/// Length of the run of ones that a mask begins with.
+/// Returns the number of leading ones in a netmask.
 fn prefix_len(mask: Ipv4Addr) -> u8 {
     u8::try_from(u32::from(mask).leading_ones()).expect("leading_ones() of 32 bits is at most 32")
 }

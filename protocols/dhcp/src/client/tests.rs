@@ -18,7 +18,7 @@ fn sent(actions: &[Action]) -> Message {
     }
 }
 
-/// A server's answer to the client's current exchange.
+/// Builds a server reply for the client's current exchange.
 fn reply(client: &Client, kind: MessageType, address: Ipv4Addr) -> Message {
     let mut m = Message::from_client(kind, client.xid, MAC);
     m.op = Op::Reply;
@@ -33,18 +33,18 @@ fn reply(client: &Client, kind: MessageType, address: Ipv4Addr) -> Message {
     m
 }
 
-fn hear(client: &mut Client, message: &Message, at_ms: u64) -> Vec<Action> {
+fn receive(client: &mut Client, message: &Message, at_ms: u64) -> Vec<Action> {
     client.step(Event::Message(&message.encode()), Tick::from_ms(at_ms))
 }
 
-/// A client that is bound since its REQUEST at time zero.
+/// Returns a bound client whose REQUEST was sent at time zero.
 fn bound() -> Client {
     let mut client = Client::new(config(), 7);
     let _ = client.step(Event::Start, Tick::ZERO);
     let offer = reply(&client, MessageType::Offer, ADDRESS);
-    let _ = hear(&mut client, &offer, 0);
+    let _ = receive(&mut client, &offer, 0);
     let ack = reply(&client, MessageType::Ack, ADDRESS);
-    let _ = hear(&mut client, &ack, 20);
+    let _ = receive(&mut client, &ack, 20);
     assert_eq!(client.address(), Some(ADDRESS));
     client
 }
@@ -62,7 +62,7 @@ fn a_client_discovers_requests_and_is_bound() {
     assert_eq!(discover.options.get(code::CLIENT_ID), Some(&b"id"[..]));
     assert_eq!(discover.options.get(code::HOST_NAME), Some(&b"cpe1"[..]));
     let offer = reply(&client, MessageType::Offer, ADDRESS);
-    let actions = hear(&mut client, &offer, 10);
+    let actions = receive(&mut client, &offer, 10);
     let request = sent(&actions);
     assert_eq!((request.kind, request.xid), (MessageType::Request, discover.xid));
     assert_eq!(request.options.ipv4(code::REQUESTED_ADDRESS), Ok(Some(ADDRESS)));
@@ -85,13 +85,13 @@ fn a_client_discovers_requests_and_is_bound() {
         lease_s: LEASE_S,
         server: SERVER,
     };
-    assert_eq!(hear(&mut client, &ack, 30), [want]);
+    assert_eq!(receive(&mut client, &ack, 30), [want]);
     assert_eq!(deadline_ms(&client), 10 + T1_MS, "counts from the REQUEST");
-    assert!(hear(&mut client, &ack, 40).is_empty(), "a second ACK");
+    assert!(receive(&mut client, &ack, 40).is_empty(), "a second ACK");
 }
 
 #[test]
-fn discovers_are_repeated_after_4_8_16_32_64_and_64_seconds_give_or_take_one() {
+fn discover_is_retransmitted_with_exponential_backoff_and_jitter() {
     for seed in 0..50 {
         let mut client = Client::new(config(), seed);
         let mut now = Tick::from_ms(5);
@@ -133,7 +133,7 @@ fn an_unanswered_request_is_repeated_and_then_given_up_for_a_new_discover() {
     let mut client = Client::new(config(), 7);
     let _ = client.step(Event::Start, Tick::ZERO);
     let offer = reply(&client, MessageType::Offer, ADDRESS);
-    let _ = hear(&mut client, &offer, 0);
+    let _ = receive(&mut client, &offer, 0);
     let mut kinds = vec![];
     for _ in 0..REQUESTS_MAX {
         let at = client.deadline().unwrap();
@@ -183,16 +183,16 @@ fn a_lease_is_renewed_by_unicast_from_t1_rebound_by_broadcast_from_t2_and_lost_a
 }
 
 #[test]
-fn an_ack_to_a_renewal_starts_the_lease_anew_and_is_told_again() {
+fn ack_to_a_renewal_restarts_the_lease_and_reports_bound() {
     let mut client = bound();
     let _ = client.step(Event::Deadline, Tick::from_ms(T1_MS));
     let ack = reply(&client, MessageType::Ack, ADDRESS);
-    assert!(matches!(hear(&mut client, &ack, T1_MS + 5)[..], [Action::Bound { .. }]));
+    assert!(matches!(receive(&mut client, &ack, T1_MS + 5)[..], [Action::Bound { .. }]));
     assert_eq!(deadline_ms(&client), 2 * T1_MS);
 }
 
 #[test]
-fn a_lease_counts_from_the_first_of_several_requests_that_an_ack_may_answer() {
+fn lease_counts_from_the_first_request() {
     let mut client = bound();
     let first = client.deadline().unwrap();
     let _ = client.step(Event::Deadline, first);
@@ -200,17 +200,17 @@ fn a_lease_counts_from_the_first_of_several_requests_that_an_ack_may_answer() {
     let second = client.deadline().unwrap();
     assert!(second > first);
     let _ = client.step(Event::Deadline, second);
-    let _ = hear(&mut client, &ack, second.as_ms() + 5);
+    let _ = receive(&mut client, &ack, second.as_ms() + 5);
     assert_eq!(deadline_ms(&client), first.as_ms() + T1_MS);
 }
 
 #[test]
-fn a_nak_costs_the_address_and_begins_anew() {
+fn nak_drops_the_address_and_restarts() {
     for at_ms in [T1_MS, T2_MS] {
         let mut client = bound();
         let _ = client.step(Event::Deadline, Tick::from_ms(at_ms));
         let nak = reply(&client, MessageType::Nak, Ipv4Addr::UNSPECIFIED);
-        let actions = hear(&mut client, &nak, at_ms + 5);
+        let actions = receive(&mut client, &nak, at_ms + 5);
         assert_eq!(actions[0], Action::Lost);
         assert_eq!(sent(&actions).kind, MessageType::Discover);
         assert_eq!(client.address(), None);
@@ -218,20 +218,20 @@ fn a_nak_costs_the_address_and_begins_anew() {
 }
 
 #[test]
-fn a_nak_to_an_offer_just_taken_makes_a_pause() {
+fn nak_while_requesting_delays_the_restart() {
     let mut client = Client::new(config(), 7);
     let _ = client.step(Event::Start, Tick::ZERO);
     let offer = reply(&client, MessageType::Offer, ADDRESS);
-    let _ = hear(&mut client, &offer, 0);
+    let _ = receive(&mut client, &offer, 0);
     let nak = reply(&client, MessageType::Nak, Ipv4Addr::UNSPECIFIED);
-    assert!(hear(&mut client, &nak, 10).is_empty());
+    assert!(receive(&mut client, &nak, 10).is_empty());
     let at = client.deadline().unwrap();
     assert!(at >= Tick::from_ms(3_000));
     assert_eq!(sent(&client.step(Event::Deadline, at)).kind, MessageType::Discover);
 }
 
 #[test]
-fn a_remembered_address_is_asked_for_by_init_reboot_and_forgotten_when_nobody_answers() {
+fn previous_address_is_requested_in_init_reboot_until_timeout() {
     let cfg = Config { previous: Some(ADDRESS), ..config() };
     let mut client = Client::new(cfg.clone(), 7);
     let request = sent(&client.step(Event::Start, Tick::ZERO));
@@ -242,12 +242,12 @@ fn a_remembered_address_is_asked_for_by_init_reboot_and_forgotten_when_nobody_an
         (None, Ipv4Addr::UNSPECIFIED)
     );
     let ack = reply(&client, MessageType::Ack, ADDRESS);
-    let mut happy = client.clone();
-    assert!(matches!(hear(&mut happy, &ack, 10)[..], [Action::Bound { .. }]));
+    let mut accepted = client.clone();
+    assert!(matches!(receive(&mut accepted, &ack, 10)[..], [Action::Bound { .. }]));
 
     let mut refused = client.clone();
     let nak = reply(&refused, MessageType::Nak, Ipv4Addr::UNSPECIFIED);
-    assert_eq!(sent(&hear(&mut refused, &nak, 10)).kind, MessageType::Discover);
+    assert_eq!(sent(&receive(&mut refused, &nak, 10)).kind, MessageType::Discover);
 
     let mut kinds = vec![];
     for _ in 0..REBOOT_REQUESTS_MAX {
@@ -258,7 +258,7 @@ fn a_remembered_address_is_asked_for_by_init_reboot_and_forgotten_when_nobody_an
 }
 
 #[test]
-fn a_released_client_tells_the_server_once_and_stays_quiet() {
+fn release_is_sent_once_and_stops_the_client() {
     let mut client = bound();
     let actions = client.step(Event::Release, Tick::from_ms(1_000));
     let release = sent(&actions);
@@ -282,7 +282,7 @@ fn a_conflict_declines_the_address_and_pauses_ten_seconds() {
 }
 
 #[test]
-fn answers_that_are_not_for_this_exchange_change_nothing() {
+fn replies_for_other_exchanges_are_ignored() {
     let mut client = Client::new(config(), 7);
     let _ = client.step(Event::Start, Tick::ZERO);
     let offer = reply(&client, MessageType::Offer, ADDRESS);
@@ -296,12 +296,12 @@ fn answers_that_are_not_for_this_exchange_change_nothing() {
         ("an ACK before the REQUEST", ack.clone()),
     ];
     for (name, message) in rows {
-        assert!(hear(&mut client, &message, 10).is_empty(), "{name}");
+        assert!(receive(&mut client, &message, 10).is_empty(), "{name}");
     }
     assert!(client.step(Event::Message(&[1, 2, 3]), Tick::from_ms(10)).is_empty());
-    let _ = hear(&mut client, &offer, 20);
-    assert!(hear(&mut client, &offer, 20).is_empty(), "a second offer");
+    let _ = receive(&mut client, &offer, 20);
+    assert!(receive(&mut client, &offer, 20).is_empty(), "a second offer");
     let elsewhere = Message { yiaddr: Ipv4Addr::new(10, 70, 0, 101), ..ack.clone() };
-    assert!(hear(&mut client, &elsewhere, 30).is_empty(), "an ACK of another address");
-    assert!(matches!(hear(&mut client, &ack, 30)[..], [Action::Bound { .. }]));
+    assert!(receive(&mut client, &elsewhere, 30).is_empty(), "an ACK of another address");
+    assert!(matches!(receive(&mut client, &ack, 30)[..], [Action::Bound { .. }]));
 }

@@ -5,16 +5,16 @@ use model::{MacAddr, PortId, Vlans};
 use std::time::Duration;
 use table::LeaseTable;
 
-mod answers;
 mod limits;
+mod replies;
 mod requests;
 mod routed;
 #[path = "../../tests/support/table.rs"]
 mod table;
 
 const GATEWAY: Ipv4Addr = Ipv4Addr::new(10, 70, 0, 1);
-const NOBODY: Ipv4Addr = Ipv4Addr::UNSPECIFIED;
-const ALL: Ipv4Addr = Ipv4Addr::BROADCAST;
+const UNSPECIFIED: Ipv4Addr = Ipv4Addr::UNSPECIFIED;
+const BROADCAST: Ipv4Addr = Ipv4Addr::BROADCAST;
 const RELAY: Attachment = Attachment {
     port: PortId(1),
     vlans: Vlans { outer: 100, inner: 0 },
@@ -82,14 +82,14 @@ fn with(mut m: Message, code: u8, data: &[u8]) -> Message {
     m
 }
 
-struct Bench {
+struct Fixture {
     server: Server,
     table: LeaseTable,
     cfg: PoolConfig,
     now: Tick,
 }
 
-impl Bench {
+impl Fixture {
     fn new() -> Self {
         let cfg = PoolConfig {
             range: "10.70.0.100-10.70.0.109".parse().unwrap(),
@@ -100,24 +100,24 @@ impl Bench {
             first_lease_s: None,
             mtu: 1492,
             domain: "isp.example".to_owned(),
-            extras: Default::default(),
+            custom_options: Default::default(),
             relays: Default::default(),
-            waker: None,
+            signer: None,
         };
         let (server, table) = (Server::new(), LeaseTable::new(&cfg));
         Self { server, table, cfg, now: Tick::from_ms(1_000) }
     }
 
-    /// Delivers a message that came straight from the client.
-    fn hear(&mut self, m: &Message, dst_ip: Ipv4Addr) -> Action {
-        self.hear_from(m, Attachment { mac: m.chaddr, ..RELAY }, dst_ip)
+    /// Delivers a message sent directly by the client.
+    fn receive(&mut self, m: &Message, dst_ip: Ipv4Addr) -> Action {
+        self.receive_from(m, Attachment { mac: m.chaddr, ..RELAY }, dst_ip)
     }
 
-    fn hear_from(&mut self, m: &Message, from: Attachment, dst_ip: Ipv4Addr) -> Action {
-        self.hear_octets(&m.encode(), from, dst_ip)
+    fn receive_from(&mut self, m: &Message, from: Attachment, dst_ip: Ipv4Addr) -> Action {
+        self.receive_octets(&m.encode(), from, dst_ip)
     }
 
-    fn hear_octets(&mut self, octets: &[u8], from: Attachment, dst_ip: Ipv4Addr) -> Action {
+    fn receive_octets(&mut self, octets: &[u8], from: Attachment, dst_ip: Ipv4Addr) -> Action {
         self.table.expire(self.now);
         let mut actions =
             self.server.on_message(&self.table, octets, from, dst_ip, self.now, &self.cfg);
@@ -125,9 +125,9 @@ impl Bench {
         actions.remove(0)
     }
 
-    /// Delivers a message, and the outcome of what it made the log do.
-    fn settle(&mut self, m: &Message, dst_ip: Ipv4Addr) -> Vec<Action> {
-        let action = self.hear(m, dst_ip);
+    /// Delivers a message, applies the resulting commit and returns the final actions.
+    fn exchange(&mut self, m: &Message, dst_ip: Ipv4Addr) -> Vec<Action> {
+        let action = self.receive(m, dst_ip);
         let Action::Commit { token, ref request } = action else { return vec![action] };
         let outcome = self.table.apply(request, self.now);
         self.server.on_committed(token, outcome, self.now, &self.cfg)
@@ -135,17 +135,17 @@ impl Bench {
 
     /// Gives a client a lease.
     fn lease(&mut self, n: u8, address: Ipv4Addr) -> SessionId {
-        let got = self.settle(&select(n, address), ALL);
+        let got = self.exchange(&select(n, address), BROADCAST);
         assert_eq!(texts(&got), [format!("Ack {address} to {address}")]);
         self.table.by_address(address).unwrap().session
     }
 
-    fn pass(&mut self, time: Duration) {
+    fn advance(&mut self, time: Duration) {
         self.now = self.now + time;
     }
 }
 
-/// What an action amounts to, on one line.
+/// Summarises an action on one line.
 fn text(action: &Action) -> String {
     match action {
         Action::Drop(reason) => format!("drop {}", reason.label()),

@@ -2,40 +2,40 @@ use model::MacAddr;
 use std::net::Ipv6Addr;
 use std::time::Duration;
 
-/// What the router says to all subscribers of one network; the prefix is each one's own.
+/// Router advertisement settings shared by all subscribers of a network. The prefix is per subscriber.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RouterConfig {
     /// The router's link-local address, the same on every node.
     pub router: Ipv6Addr,
     /// Its MAC address, `None` on PPP.
     pub mac: Option<MacAddr>,
-    /// Hop limit that hosts shall use.
+    /// Hop limit that hosts should use.
     pub hop_limit: u8,
-    /// M flag: addresses come by DHCPv6.
+    /// M flag: addresses are available by DHCPv6.
     pub managed: bool,
-    /// O flag: other settings come by DHCPv6.
+    /// O flag: other settings are available by DHCPv6.
     pub other: bool,
-    /// A flag: hosts may make addresses of the prefix themselves.
+    /// A flag: hosts may use the prefix for SLAAC.
     pub autonomous: bool,
-    /// How long a host may route by us after the newest advertisement; RFC 4861 §6.2.1 allows 9000 s.
+    /// Router Lifetime; RFC 4861 §6.2.1 allows up to 9000 s.
     pub lifetime: Duration,
     /// Preferred lifetime of the prefix in seconds.
     pub preferred_s: u32,
     /// Valid lifetime of the prefix in seconds.
     pub valid_s: u32,
-    /// MTU to tell, `None` for that of the link.
+    /// MTU to advertise; `None` leaves the link's own.
     pub mtu_octets: Option<u32>,
-    /// DNS servers; [`DNS_MAX`](Self::DNS_MAX) of them are told.
+    /// DNS servers; at most [`DNS_MAX`](Self::DNS_MAX) are advertised.
     pub dns: Vec<Ipv6Addr>,
-    /// Most time between advertisements; they come after three quarters of it to all of it.
+    /// Maximum interval between advertisements. The actual one is 75 % to 100 % of it.
     pub interval: Duration,
 }
 
 impl RouterConfig {
-    /// How many DNS servers an advertisement names at most.
+    /// Maximum number of DNS servers in an advertisement.
     pub const DNS_MAX: usize = 3;
 
-    /// Three missed advertisements cost neither route nor DNS: RFC 4861 §6.2.1, RFC 8106 §5.1.
+    /// Returns the defaults, with route and DNS lifetimes of three intervals: RFC 4861 §6.2.1, RFC 8106 §5.1.
     #[must_use]
     pub fn new(router: Ipv6Addr) -> Self {
         let interval = Duration::from_secs(600);

@@ -1,26 +1,26 @@
-/// What is wrong with the octets of a packet.
+/// A packet is malformed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum WireError {
-    /// Not a sound IPv6 packet.
+    /// Not a valid IPv6 packet.
     #[error("not an IPv6 packet")]
     Ip(#[from] ether::WireError),
-    /// It came through a router. RFC 4861 §6.1, §7.1.
-    #[error("hop limit is {0}, on the link it is 255")]
+    /// The packet passed a router. RFC 4861 §6.1, §7.1.
+    #[error("hop limit is {0}, must be 255")]
     HopLimit(u8),
     /// The ICMPv6 checksum does not match.
     #[error("ICMPv6 checksum does not match")]
     Checksum,
-    /// Shorter than its kind.
+    /// The message is too short for its type.
     #[error("ICMPv6 type {kind} has {have} octets, needs {need}")]
     Truncated {
         /// ICMPv6 type.
         kind: u8,
-        /// Octets there are.
+        /// Octets present.
         have: usize,
         /// Octets needed.
         need: usize,
     },
-    /// An option has no length, or reaches past the end, or is too short for its kind.
+    /// An option has length zero, extends past the end, or is too short for its type.
     #[error("option {kind} has a length of {units} times 8 octets")]
     OptionLength {
         /// Option type.
@@ -28,13 +28,13 @@ pub enum WireError {
         /// Its length field.
         units: u8,
     },
-    /// More prefixes or DNS servers than anybody announces.
+    /// Too many prefixes or DNS servers.
     #[error("more than {} prefixes or DNS servers", super::wire::ENTRIES_MAX)]
     TooMany,
 }
 
 impl WireError {
-    /// The stable name, as in drop counters.
+    /// Returns the stable name used in drop counters.
     #[must_use]
     pub fn label(&self) -> &'static str {
         match self {
@@ -48,22 +48,22 @@ impl WireError {
     }
 }
 
-/// Why a packet gets no answer.
+/// The reason a packet is dropped.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum DropReason {
-    /// The octets are no neighbour discovery.
-    #[error("not a packet of neighbour discovery")]
+    /// The packet is not valid Neighbor Discovery.
+    #[error("not a Neighbor Discovery packet")]
     Malformed(#[from] WireError),
-    /// The subscriber has had its answer a moment ago.
+    /// The solicitation was rate-limited.
     #[error("solicited again too soon")]
     TooSoon,
-    /// Another kind of ICMPv6, an advertisement of somebody else, or a question about another address.
-    #[error("nothing that the router answers")]
+    /// Another ICMPv6 type, an advertisement, or a solicitation for another address.
+    #[error("not a solicitation for this router")]
     NotForRouter,
 }
 
 impl DropReason {
-    /// The stable name, as in drop counters.
+    /// Returns the stable name used in drop counters.
     #[must_use]
     pub fn label(&self) -> &'static str {
         match self {

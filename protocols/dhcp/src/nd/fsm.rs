@@ -5,56 +5,56 @@ use model::{Ipv6Net, Tick};
 use std::net::Ipv6Addr;
 use std::time::Duration;
 
-/// Advertisements in quick succession when there is news. RFC 4861 §10.
+/// Number of initial advertisements after a start or a change. RFC 4861 §10.
 const INITIAL_ADVERTISEMENTS: u8 = 3;
-/// Most time between those. RFC 4861 §10.
+/// Maximum interval between initial advertisements. RFC 4861 §10.
 const INITIAL_INTERVAL: Duration = Duration::from_secs(16);
-/// A subscriber that solicits again within this time is not answered again.
-const ANSWER_PAUSE: Duration = Duration::from_secs(1);
-/// How long a withdrawn prefix is announced as deprecated: no host forgets it earlier. RFC 4862 §5.5.3.
+/// Minimum interval between replies to a subscriber's solicitations.
+const REPLY_INTERVAL_MIN: Duration = Duration::from_secs(1);
+/// Time for which a withdrawn prefix is advertised as deprecated; hosts keep it at least this long. RFC 4862 §5.5.3.
 const WITHDRAWN_VALID: Duration = Duration::from_secs(7200);
-/// Withdrawn prefixes that are announced at the same time; an older one is left to its lifetime.
+/// Maximum withdrawn prefixes advertised at once. Older ones are left to expire.
 const WITHDRAWN_MAX: usize = 4;
-/// The longest a host may believe in its router, in seconds. RFC 4861 §6.2.1.
+/// Maximum Router Lifetime in seconds. RFC 4861 §6.2.1.
 const LIFETIME_S_MAX: u16 = 9000;
 
-/// What happens on a subscriber's link.
+/// An input to the advertiser.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Event<'a> {
-    /// The link came up: introduce the router.
+    /// The link came up: start advertising.
     Start,
-    /// This node has taken the link over. Its host knows the router, which has the same address as before,
-    /// so the next advertisement has time. It has its place in each interval, which follows from the seed: whoever
-    /// resumes often does not put it off for ever.
+    /// This node took over the link. The router address is unchanged, so no immediate advertisement is needed. The next
+    /// one is sent at a phase of the interval derived from the seed, so repeated failovers cannot postpone it
+    /// indefinitely.
     Resume,
-    /// A packet from the subscriber, from the IPv6 header on.
+    /// A packet from the subscriber, starting at the IPv6 header.
     Packet(&'a [u8]),
-    /// The time that [`Advertiser::deadline`] told has come.
+    /// [`Advertiser::deadline`] was reached.
     Deadline,
-    /// The subscriber's prefix is another one now, or none.
+    /// The subscriber's prefix was changed or removed.
     Prefix(Option<Ipv6Net>),
-    /// The subscriber loses IPv6: its routes and addresses are taken back as far as it listens.
+    /// IPv6 is being stopped: withdraw the default route and the prefix, best effort.
     Stop,
 }
 
-/// What the driver is to do.
+/// An output for the driver.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Action {
     /// Send this IPv6 packet to the subscriber.
     Send(Vec<u8>),
-    /// Count a packet that gets no answer.
+    /// Count a dropped packet.
     Drop(DropReason),
 }
 
-/// The router as one subscriber sees it.
+/// Sends router advertisements and answers solicitations for one subscriber.
 #[derive(Clone, Debug)]
 pub struct Advertiser {
     prefix: Option<Ipv6Net>,
-    /// Former prefixes, oldest first, and until when they are announced.
+    /// Withdrawn prefixes, oldest first, with the time until which they are advertised.
     withdrawn: Vec<(Ipv6Net, Tick)>,
-    /// `None` before the start and after the end.
+    /// Time of the next advertisement; `None` while stopped.
     next_at: Option<Tick>,
-    /// Advertisements of the quick succession that are still to come.
+    /// Initial advertisements still to send.
     initial_left: u8,
     answered_at: Option<Tick>,
     random: u64,
@@ -68,7 +68,7 @@ impl Advertiser {
         Self { prefix, withdrawn, next_at, initial_left, answered_at, random: seed }
     }
 
-    /// When [`Event::Deadline`] is wanted; earlier or repeated ones are harmless.
+    /// Returns when [`Event::Deadline`] is due. Early or repeated events are harmless.
     #[must_use]
     pub fn deadline(&self) -> Option<Tick> {
         self.next_at
@@ -78,12 +78,12 @@ impl Advertiser {
     #[must_use]
     pub fn step(&mut self, event: Event<'_>, now: Tick, cfg: &RouterConfig) -> Vec<Action> {
         match event {
-            Event::Start => self.announce_news(now, cfg),
+            Event::Start => self.start_advertising(now, cfg),
             Event::Resume => {
                 self.initial_left = 0;
                 let ms = u64::try_from(cfg.interval.as_millis()).unwrap_or(u64::MAX).max(1);
-                let place = (now.as_ms() + backoff::next(&mut self.random) % ms) % ms;
-                self.next_at = Some(now + Duration::from_millis(ms - place));
+                let phase = (now.as_ms() + backoff::next(&mut self.random) % ms) % ms;
+                self.next_at = Some(now + Duration::from_millis(ms - phase));
                 vec![]
             }
             Event::Packet(octets) => {
@@ -98,7 +98,7 @@ impl Advertiser {
             Event::Prefix(prefix) if prefix == self.prefix => vec![],
             Event::Prefix(prefix) => {
                 self.replace_prefix(prefix, now, cfg);
-                if self.next_at.is_none() { vec![] } else { self.announce_news(now, cfg) }
+                if self.next_at.is_none() { vec![] } else { self.start_advertising(now, cfg) }
             }
             Event::Stop if self.next_at.is_none() => vec![],
             Event::Stop => {
@@ -121,21 +121,21 @@ impl Advertiser {
         }
     }
 
-    fn announce_news(&mut self, now: Tick, cfg: &RouterConfig) -> Vec<Action> {
+    fn start_advertising(&mut self, now: Tick, cfg: &RouterConfig) -> Vec<Action> {
         self.initial_left = INITIAL_ADVERTISEMENTS - 1;
         self.schedule(now, cfg);
         vec![self.advertisement(now, cfg)]
     }
 
-    /// RFC 4861 §6.2.4: at random times, so that routers do not fall into step.
+    /// Schedules the next advertisement with jitter, to avoid synchronisation. RFC 4861 §6.2.4.
     fn schedule(&mut self, now: Tick, cfg: &RouterConfig) {
-        let most =
+        let max =
             if self.initial_left > 0 { cfg.interval.min(INITIAL_INTERVAL) } else { cfg.interval };
-        self.next_at = Some(now + most * 3 / 4 + self.part_of(most / 4));
+        self.next_at = Some(now + max * 3 / 4 + self.random_up_to(max / 4));
     }
 
-    fn part_of(&mut self, most: Duration) -> Duration {
-        let ms = u64::try_from(most.as_millis()).unwrap_or(u64::MAX).saturating_add(1);
+    fn random_up_to(&mut self, max: Duration) -> Duration {
+        let ms = u64::try_from(max.as_millis()).unwrap_or(u64::MAX).saturating_add(1);
         Duration::from_millis(backoff::next(&mut self.random) % ms)
     }
 
@@ -151,13 +151,13 @@ impl Advertiser {
                 Err(DropReason::NotForRouter)
             }
             Message::RouterSolicitation { .. } => {
-                if self.answered_at.is_some_and(|at| now < at + ANSWER_PAUSE) {
+                if self.answered_at.is_some_and(|at| now < at + REPLY_INTERVAL_MIN) {
                     return Err(DropReason::TooSoon);
                 }
                 self.answered_at = Some(now);
                 Ok(self.advertisement(now, cfg))
             }
-            // RFC 4861 §7.2.4; one from nowhere tries out whether the address is free.
+            // RFC 4861 §7.2.4. An unspecified source means duplicate address detection.
             Message::NeighborSolicitation { target, .. } if target == cfg.router => {
                 let solicited = !packet.src.is_unspecified();
                 let (router, overrides, mac) = (true, true, cfg.mac);
@@ -173,7 +173,7 @@ impl Advertiser {
 
     fn advertisement(&mut self, now: Tick, cfg: &RouterConfig) -> Action {
         self.withdrawn.retain(|(_, until)| *until > now);
-        // The subscriber's hosts reach each other through its own router or through us: L is never set.
+        // L is never set: the subscriber's hosts reach each other through their own router or through us.
         let (on_link, autonomous) = (false, cfg.autonomous);
         let (valid_s, preferred_s) = (cfg.valid_s, cfg.preferred_s.min(cfg.valid_s));
         let prefix =

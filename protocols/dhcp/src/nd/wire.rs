@@ -1,15 +1,15 @@
-//! Packets of neighbour discovery, with their IPv6 header. RFC 4861 §4, RFC 8106 §5.1.
+//! Wire format of Neighbor Discovery packets, including the IPv6 header. RFC 4861 §4, RFC 8106 §5.1.
 
 use super::WireError;
 use ether::{Ipv6, ip_protocol};
 use model::{Ipv6Net, MacAddr};
 use std::net::Ipv6Addr;
 
-/// All hosts of a link.
+/// The all-nodes multicast address.
 pub const ALL_NODES: Ipv6Addr = Ipv6Addr::new(0xff02, 0, 0, 0, 0, 0, 0, 1);
-/// All routers of a link.
+/// The all-routers multicast address.
 pub const ALL_ROUTERS: Ipv6Addr = Ipv6Addr::new(0xff02, 0, 0, 0, 0, 0, 0, 2);
-/// How many prefixes, and how many DNS servers, are read from one advertisement.
+/// Maximum number of prefixes, and of DNS servers, in one advertisement.
 pub const ENTRIES_MAX: usize = 16;
 
 const ROUTER_SOLICITATION: u8 = 133;
@@ -23,9 +23,9 @@ const PREFIX: u8 = 3;
 const MTU: u8 = 5;
 const DNS: u8 = 25;
 
-/// A packet that came through no router. RFC 4861 §6.1.
+/// Hop limit of a packet that passed no router. RFC 4861 §6.1.
 const HOP_LIMIT: u8 = 255;
-/// Options are counted in these.
+/// Unit of the option length field.
 const UNIT_OCTETS: usize = 8;
 
 /// A prefix in a router advertisement. RFC 4861 §4.6.2.
@@ -35,7 +35,7 @@ pub struct Prefix {
     pub net: Ipv6Net,
     /// L flag: its addresses are on the link.
     pub on_link: bool,
-    /// A flag: hosts may make addresses of it.
+    /// A flag: hosts may use the prefix for SLAAC.
     pub autonomous: bool,
     /// Valid lifetime in seconds.
     pub valid_s: u32,
@@ -46,13 +46,13 @@ pub struct Prefix {
 /// A router advertisement. RFC 4861 §4.2.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Advertisement {
-    /// Hop limit that hosts shall use, 0 to say none.
+    /// Hop limit that hosts should use; 0 means unspecified.
     pub hop_limit: u8,
     /// M flag.
     pub managed: bool,
     /// O flag.
     pub other: bool,
-    /// How long the sender is a default router, in seconds; 0 takes it back.
+    /// Router Lifetime in seconds; 0 means not a default router.
     pub lifetime_s: u16,
     /// The sender's MAC address.
     pub mac: Option<MacAddr>,
@@ -62,38 +62,38 @@ pub struct Advertisement {
     pub prefixes: Vec<Prefix>,
     /// DNS servers, empty for none.
     pub dns: Vec<Ipv6Addr>,
-    /// How long they may be used, in seconds.
+    /// Lifetime of the DNS servers in seconds.
     pub dns_lifetime_s: u32,
 }
 
-/// What a packet says.
+/// A Neighbor Discovery message.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Message {
-    /// A host looks for routers.
+    /// Router Solicitation.
     RouterSolicitation {
-        /// Its MAC address.
+        /// Source link-layer address.
         mac: Option<MacAddr>,
     },
-    /// A router introduces itself.
+    /// Router Advertisement.
     RouterAdvertisement(Advertisement),
-    /// Somebody asks who has an address.
+    /// Neighbor Solicitation.
     NeighborSolicitation {
-        /// The address.
+        /// Target address.
         target: Ipv6Addr,
-        /// Who asks, `None` when it tries the address out for itself.
+        /// Source link-layer address; `None` in duplicate address detection.
         mac: Option<MacAddr>,
     },
-    /// Somebody has it.
+    /// Neighbor Advertisement.
     NeighborAdvertisement {
-        /// The address.
+        /// Target address.
         target: Ipv6Addr,
-        /// R flag: it is a router's.
+        /// R flag: the sender is a router.
         router: bool,
-        /// S flag: this answers a question.
+        /// S flag: sent in response to a solicitation.
         solicited: bool,
-        /// O flag: this replaces what the hearer believes.
+        /// O flag: overrides an existing neighbour cache entry.
         overrides: bool,
-        /// Its MAC address.
+        /// Target link-layer address.
         mac: Option<MacAddr>,
     },
 }
@@ -105,7 +105,7 @@ pub struct Packet {
     pub src: Ipv6Addr,
     /// Destination.
     pub dst: Ipv6Addr,
-    /// What it says.
+    /// The message.
     pub message: Message,
 }
 
@@ -113,7 +113,7 @@ impl Packet {
     /// Reads an IPv6 packet; `None` when it carries something else.
     ///
     /// # Errors
-    /// [`WireError`] says what is wrong; the packet is then to be dropped.
+    /// [`WireError`] if the packet is malformed and must be dropped.
     pub fn decode(octets: &[u8]) -> Result<Option<Self>, WireError> {
         let ip = Ipv6::parse(octets)?;
         let kind = match ip.payload.first() {
@@ -183,12 +183,12 @@ impl Packet {
                 out
             }
         };
-        let sum = self.around(&out).payload_checksum();
+        let sum = self.ip_packet(&out).payload_checksum();
         out[2..4].copy_from_slice(&sum.to_be_bytes());
-        self.around(&out).emit()
+        self.ip_packet(&out).emit()
     }
 
-    fn around<'a>(&self, payload: &'a [u8]) -> Ipv6<'a> {
+    fn ip_packet<'a>(&self, payload: &'a [u8]) -> Ipv6<'a> {
         let (src, dst, next_header) = (self.src, self.dst, ip_protocol::ICMPV6);
         Ipv6 { src, dst, next_header, hop_limit: HOP_LIMIT, payload }
     }
@@ -196,7 +196,7 @@ impl Packet {
 
 impl Advertisement {
     fn decode(fixed: &[u8], field: &[u8]) -> Result<Self, WireError> {
-        let mut all = Self {
+        let mut advertisement = Self {
             hop_limit: fixed[4],
             managed: fixed[5] & 0x80 != 0,
             other: fixed[5] & 0x40 != 0,
@@ -213,7 +213,7 @@ impl Advertisement {
                 octets.copied().map(u32::from_be_bytes).ok_or(bad)
             };
             match kind {
-                MTU => all.mtu_octets = Some(word(2)?),
+                MTU => advertisement.mtu_octets = Some(word(2)?),
                 PREFIX => {
                     let (&[len, flags], address) =
                         (data.first_chunk::<2>().ok_or(bad)?, data.get(14..30).ok_or(bad)?);
@@ -221,31 +221,39 @@ impl Advertisement {
                     let net = Ipv6Net::around(address, len).ok_or(bad)?;
                     let (on_link, autonomous) = (flags & 0x80 != 0, flags & 0x40 != 0);
                     let (valid_s, preferred_s) = (word(2)?, word(6)?);
-                    all.prefixes.push(Prefix { net, on_link, autonomous, valid_s, preferred_s });
+                    advertisement.prefixes.push(Prefix {
+                        net,
+                        on_link,
+                        autonomous,
+                        valid_s,
+                        preferred_s,
+                    });
                 }
                 DNS => {
                     let lifetime_s = word(2)?;
                     let (addresses, _) = data.get(6..).ok_or(bad)?.as_chunks::<16>();
                     if !addresses.is_empty() {
-                        all.dns_lifetime_s = lifetime_s;
-                        all.dns.extend(addresses.iter().map(|&octets| Ipv6Addr::from(octets)));
+                        advertisement.dns_lifetime_s = lifetime_s;
+                        advertisement
+                            .dns
+                            .extend(addresses.iter().map(|&octets| Ipv6Addr::from(octets)));
                     }
                 }
                 // RFC 4861 §4.2: unknown options are skipped.
                 _ => {}
             }
         }
-        if all.prefixes.len().max(all.dns.len()) > ENTRIES_MAX {
+        if advertisement.prefixes.len().max(advertisement.dns.len()) > ENTRIES_MAX {
             return Err(WireError::TooMany);
         }
-        Ok(all)
+        Ok(advertisement)
     }
 
     fn encode(&self) -> Vec<u8> {
         let flags = u8::from(self.managed) << 7 | u8::from(self.other) << 6;
         let mut out = vec![ROUTER_ADVERTISEMENT, 0, 0, 0, self.hop_limit, flags];
         out.extend(self.lifetime_s.to_be_bytes());
-        // Reachable time and retransmission timer: the host's own.
+        // Reachable Time and Retrans Timer: unspecified.
         out.extend([0; 8]);
         for prefix in self.prefixes.iter().take(ENTRIES_MAX) {
             let flags = u8::from(prefix.on_link) << 7 | u8::from(prefix.autonomous) << 6;
@@ -271,8 +279,7 @@ impl Advertisement {
     }
 }
 
-/// Whether a packet seems to be a router solicitation: what an overloaded router may leave unanswered, since hosts
-/// repeat it.
+/// Whether a packet looks like a Router Solicitation. An overloaded router may drop these, since hosts retransmit them.
 #[must_use]
 pub fn is_solicitation(packet: &[u8]) -> bool {
     Ipv6::parse(packet).is_ok_and(|ip| {
@@ -280,7 +287,7 @@ pub fn is_solicitation(packet: &[u8]) -> bool {
     })
 }
 
-/// Iterates over options, as their type and what follows the length; ends after the first error.
+/// Iterates over options as type and data, stopping after the first error.
 struct Options<'a>(&'a [u8]);
 
 impl<'a> Iterator for Options<'a> {
@@ -299,7 +306,7 @@ impl<'a> Iterator for Options<'a> {
     }
 }
 
-/// The MAC address in an option; checks all options on the way. Links with longer addresses have none.
+/// Validates all options and returns the MAC address in the wanted one. Longer link-layer addresses give `None`.
 fn mac(field: &[u8], wanted: u8) -> Result<Option<MacAddr>, WireError> {
     let mut mac = None;
     for option in Options(field) {

@@ -1,5 +1,5 @@
-//! The client: RFC 8415 §18.2, for simulated subscribers. It takes the first offer with a lease in it and
-//! trusts its address.
+//! DHCPv6 client (RFC 8415 §18.2) for simulated subscribers. It accepts the first ADVERTISE that contains a lease and
+//! does no duplicate address detection.
 
 use super::wire::{Ia, IaKind, Message, MessageType, Options, code};
 use crate::backoff::{self, Backoff};
@@ -10,26 +10,25 @@ use std::time::Duration;
 /// REQUESTs sent for an offer before the client starts over. RFC 8415 §7.6, `REQ_MAX_RC`.
 const REQUESTS_MAX: u8 = 10;
 
-/// What a client is told before it starts.
+/// Client settings.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Config {
-    /// Its DUID.
+    /// Client DUID.
     pub duid: Vec<u8>,
-    /// Whether to ask for an address.
+    /// Whether to request an address.
     pub address: bool,
-    /// Whether to ask for a delegated prefix.
+    /// Whether to request a delegated prefix.
     pub prefix: bool,
-    /// Whether a REPLY to the SOLICIT will do.
+    /// Whether to request Rapid Commit.
     pub rapid_commit: bool,
-    /// Wait before the first repetition; it doubles from there to sixteen times as much. RFC 8415 §7.6
-    /// says 1 s.
+    /// Delay before the first retransmission. It doubles up to sixteen times this value. RFC 8415 §7.6 specifies 1 s.
     pub initial_retry: Duration,
-    /// Shortest wait between repetitions of a renewal. RFC 8415 §7.6 says 10 s.
+    /// Minimum delay between retransmissions of a renewal. RFC 8415 §7.6 specifies 10 s.
     pub renew_retry_min: Duration,
 }
 
 impl Config {
-    /// The settings of RFC 8415 for a client that asks for an address and a prefix.
+    /// Returns the RFC 8415 defaults for a client that requests an address and a prefix.
     #[must_use]
     pub fn new(duid: Vec<u8>) -> Self {
         Self {
@@ -43,25 +42,25 @@ impl Config {
     }
 }
 
-/// What happens to a client.
+/// An input to the client.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Event<'a> {
-    /// Begin, or begin again.
+    /// Start or restart.
     Start,
     /// A UDP payload arrived at the client port.
     Message(&'a [u8]),
-    /// [`Client::deadline`] has come.
+    /// [`Client::deadline`] was reached.
     Deadline,
-    /// Give everything back and stop.
+    /// Release all leases and stop.
     Release,
 }
 
-/// What the driver of a client is to do.
+/// An output for the client's driver.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Action {
     /// Send this UDP payload from port 546 of the link-local address to all servers.
     Send(Vec<u8>),
-    /// These are the client's, for the first time or once more.
+    /// Leases were obtained or renewed.
     Bound {
         /// Its address.
         address: Option<Ipv6Addr>,
@@ -72,7 +71,7 @@ pub enum Action {
         /// Valid lifetime in seconds.
         valid_s: u32,
     },
-    /// What it had must not be used any more: refused or expired. Not sent after [`Event::Release`].
+    /// The leases must no longer be used: they were rejected or expired. Not emitted after [`Event::Release`].
     Lost,
 }
 
@@ -87,7 +86,7 @@ struct Bound {
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum State {
-    /// Nothing to do, or a pause before the next start.
+    /// Stopped, or waiting to restart.
     Idle {
         start_at: Option<Tick>,
     },
@@ -115,7 +114,7 @@ enum State {
 pub struct Client {
     cfg: Config,
     state: State,
-    /// State of the generator that makes transaction ids and jitter.
+    /// PRNG state for transaction IDs and jitter.
     random: u64,
     xid: u32,
     began_at: Tick,
@@ -129,7 +128,7 @@ impl Client {
         Self { cfg, state, random: seed, xid: 0, began_at: Tick::ZERO }
     }
 
-    /// When [`Event::Deadline`] is next due.
+    /// Returns when [`Event::Deadline`] is next due.
     #[must_use]
     pub fn deadline(&self) -> Option<Tick> {
         match &self.state {
@@ -143,7 +142,7 @@ impl Client {
         }
     }
 
-    /// Whether the client may use what it was given last.
+    /// Whether the client has a valid lease.
     #[must_use]
     pub fn is_bound(&self) -> bool {
         self.lease().is_some()
@@ -168,7 +167,7 @@ impl Client {
         }
     }
 
-    /// Gives up what there is and looks for a server.
+    /// Drops any lease and starts soliciting.
     fn start(&mut self, now: Tick) -> Vec<Action> {
         let lost = self.lease().map(|_| Action::Lost);
         self.new_exchange(now);
@@ -202,7 +201,7 @@ impl Client {
         }
         let is_rebinding = now >= lease.t2_at;
         let until = if is_rebinding { lease.expires_at } else { lease.t2_at };
-        // Another kind of message is another exchange; repetitions keep their transaction id.
+        // A new message type starts a new exchange; retransmissions keep their transaction ID.
         if !matches!(self.state, State::Extending { is_rebinding: was, .. } if was == is_rebinding)
         {
             self.new_exchange(now);
@@ -218,7 +217,7 @@ impl Client {
         vec![message]
     }
 
-    /// Drops what is broken, or meant for another client or exchange.
+    /// Handles a message. Malformed ones, and those for another client or exchange, are dropped.
     fn on_message(&mut self, octets: &[u8], now: Tick) -> Vec<Action> {
         let Ok(message) = Message::decode(octets) else { return vec![] };
         let is_ours = message.options.get(code::CLIENT_ID) == Some(&self.cfg.duid[..]);
@@ -262,30 +261,31 @@ impl Client {
     ) -> Vec<Action> {
         match self.state {
             State::Idle { .. } | State::Bound { .. } => vec![],
-            // RFC 8415 §18.2.10: without the option it is no answer to a SOLICIT.
+            // RFC 8415 §18.2.10: a REPLY to a SOLICIT must have the Rapid Commit option.
             State::Soliciting { .. } if options.get(code::RAPID_COMMIT).is_none() => vec![],
             State::Soliciting { .. } | State::Requesting { .. } | State::Extending { .. } => {
                 if !ias.is_empty() {
                     return self.bind(server, ias, options);
                 }
                 let lost = self.lease().map(|_| Action::Lost);
-                // A pause keeps the two from going round at line speed.
+                // Pause to avoid a tight request loop.
                 self.state = State::Idle { start_at: Some(self.first_retry(now).at) };
                 lost.into_iter().collect()
             }
         }
     }
 
-    /// The lease counts from the beginning of the exchange: a REPLY does not say which copy it answers.
+    /// Binds the lease. It counts from the start of the exchange, since a REPLY does not identify which retransmission
+    /// it answers.
     fn bind(&mut self, server: Vec<u8>, ias: Vec<Ia>, options: &Options) -> Vec<Action> {
         let after = |s: u32| self.began_at + Duration::from_secs(s.into());
         let leases = || ias.iter().flat_map(|ia| &ia.leases);
         let valid_s = leases().map(|lease| lease.valid_s).min().unwrap_or(0);
         let preferred_s = leases().map(|lease| lease.preferred_s).min().unwrap_or(0);
-        // 0 leaves the times to the client. RFC 8415 §21.4.
-        let told = |time: fn(&Ia) -> u32| ias.iter().map(time).filter(|s| *s > 0).min();
-        let t1_s = told(|ia| ia.t1_s).unwrap_or(preferred_s / 2);
-        let t2_s = told(|ia| ia.t2_s).unwrap_or(preferred_s - preferred_s.div_ceil(5)).max(t1_s);
+        // 0 lets the client choose the timers. RFC 8415 §21.4.
+        let timer = |time: fn(&Ia) -> u32| ias.iter().map(time).filter(|s| *s > 0).min();
+        let t1_s = timer(|ia| ia.t1_s).unwrap_or(preferred_s / 2);
+        let t2_s = timer(|ia| ia.t2_s).unwrap_or(preferred_s - preferred_s.div_ceil(5)).max(t1_s);
         let net = |kind| ias.iter().find(|ia| ia.kind == kind).map(|ia| ia.leases[0].net);
         let bound = Action::Bound {
             address: net(IaKind::Address).map(Ipv6Net::address),
@@ -298,7 +298,7 @@ impl Client {
         vec![bound]
     }
 
-    /// RFC 8415 §18.2.7. Sent once: a simulated subscriber that is gone repeats nothing.
+    /// RFC 8415 §18.2.7. Sent once, without retransmission.
     fn on_release(&mut self, now: Tick) -> Vec<Action> {
         let lease = self.lease().cloned();
         self.new_exchange(now);
@@ -309,8 +309,11 @@ impl Client {
 
     fn solicit(&self, now: Tick) -> Action {
         let kinds = [(self.cfg.address, IaKind::Address), (self.cfg.prefix, IaKind::Prefix)];
-        let ias: Vec<Ia> =
-            kinds.into_iter().filter(|(asks, _)| *asks).map(|(_, kind)| Ia::new(kind, 1)).collect();
+        let ias: Vec<Ia> = kinds
+            .into_iter()
+            .filter(|(is_requested, _)| *is_requested)
+            .map(|(_, kind)| Ia::new(kind, 1))
+            .collect();
         self.message(MessageType::Solicit, None, &ias, now)
     }
 

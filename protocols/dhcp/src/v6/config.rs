@@ -1,36 +1,35 @@
 use super::Pool;
-use crate::Waker;
+use crate::ReconfigureSigner;
 use model::{ClusterId, Ipv6Net};
 use std::net::Ipv6Addr;
 
-/// What the server gives and tells on one link.
+/// Server settings for one link.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LinkConfig {
-    /// The server's DUID, from [`server_id`]. All nodes have the same, so that a client does not notice
-    /// another owner.
+    /// The server's DUID, from [`server_id`]. All nodes share it, so clients do not notice a failover.
     pub server_id: Vec<u8>,
-    /// The prefix that addresses on the link have; without one a CONFIRM is not answered.
+    /// The on-link prefix. Without one, CONFIRM is not answered.
     pub on_link: Option<Ipv6Net>,
-    /// Addresses for clients, `None` to give none.
+    /// Address pool; `None` disables address assignment.
     pub addresses: Option<Pool>,
-    /// Prefixes to delegate, `None` to delegate none.
+    /// Prefix pool; `None` disables prefix delegation.
     pub prefixes: Option<Pool>,
     /// Preferred lifetime in seconds.
     pub preferred_s: u32,
-    /// Valid lifetime in seconds: the time of the lease.
+    /// Valid lifetime in seconds, which is the lease time.
     pub valid_s: u32,
-    /// DNS servers; [`DNS_MAX`](Self::DNS_MAX) of them are told.
+    /// DNS servers; at most [`DNS_MAX`](Self::DNS_MAX) are sent.
     pub dns: Vec<Ipv6Addr>,
-    /// Domain to search, empty for none.
+    /// Search domain; empty for none.
     pub domain: String,
-    /// Whether a client that can is answered without an ADVERTISE.
+    /// Whether Rapid Commit is allowed.
     pub rapid_commit: bool,
-    /// Gives keys to clients that renew when they are asked to; `None` to ask nobody.
-    pub waker: Option<Waker>,
+    /// Issues Reconfigure keys to clients that accept them; `None` disables Reconfigure.
+    pub signer: Option<ReconfigureSigner>,
 }
 
 impl LinkConfig {
-    /// How many DNS servers a reply names at most.
+    /// Maximum number of DNS servers in a reply.
     pub const DNS_MAX: usize = 8;
 
     /// T1, when a client starts to renew: half the preferred lifetime. RFC 8415 §21.4.
@@ -46,10 +45,10 @@ impl LinkConfig {
     }
 }
 
-/// The DUID of a cluster: a UUID (RFC 6355) that follows from its name, so that no node has to make one.
+/// Returns the cluster's DUID: a UUID (RFC 6355) derived from the cluster ID, so that all nodes compute the same one.
 #[must_use]
 pub fn server_id(cluster: &ClusterId) -> Vec<u8> {
-    // FNV-1a, 128 bits; the marks of RFC 9562 §5.8, a UUID of our own making, go over it.
+    // 128-bit FNV-1a, with the version and variant bits of a UUIDv8 (RFC 9562 §5.8).
     let hash =
         cluster.0.bytes().fold(0x6c62_272e_07bb_0142_62b8_2175_6295_c58d_u128, |hash, octet| {
             (hash ^ u128::from(octet)).wrapping_mul(0x0000_0000_0100_0000_0000_0000_0000_013b)
@@ -63,7 +62,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_cluster_keeps_its_identifier_and_shares_it_with_no_other() {
+    fn server_id_is_stable_and_unique_per_cluster() {
         let id = server_id(&ClusterId("a".to_owned()));
         assert_eq!(id.len(), 18);
         assert_eq!((id[..2].to_vec(), id[8] >> 4, id[10] >> 6), (vec![0, 4], 8, 2));

@@ -1,32 +1,32 @@
 use std::net::Ipv6Addr;
 
-/// What is wrong with the octets of a message.
+/// A message is malformed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum WireError {
     /// Shorter than the fixed part of a message.
     #[error("{what} has {have} octets, needs {need}")]
     Truncated {
-        /// The part that is short.
+        /// The truncated part.
         what: &'static str,
-        /// Octets there are.
+        /// Octets present.
         have: usize,
         /// Octets needed.
         need: usize,
     },
-    /// A message type that this crate does not speak.
-    #[error("message type {0} is not one of RFC 8415")]
+    /// An unsupported message type.
+    #[error("message type {0} is not defined in RFC 8415")]
     MessageType(u8),
-    /// An option reaches past the end of its field.
+    /// An option extends past the end of its field.
     #[error("option {code} needs {need} octets, {have} are left")]
     OptionTruncated {
         /// Option code.
         code: u16,
         /// Octets left in the field.
         have: usize,
-        /// Octets that the option claims.
+        /// Length that the option declares.
         need: usize,
     },
-    /// An option of another length than its kind has.
+    /// An option has the wrong length for its code.
     #[error("option {code} has {len} octets")]
     OptionLength {
         /// Option code.
@@ -34,19 +34,19 @@ pub enum WireError {
         /// Its length.
         len: usize,
     },
-    /// More identity associations, or leases in one, than anybody needs.
+    /// Too many identity associations, or too many leases in one.
     #[error("more than {} identity associations, or leases in one", super::wire::IAS_MAX)]
     TooManyLeases,
     /// More relay agents than RFC 8415 §7.6 allows.
     #[error("more than {} relay agents", super::relay::RELAYS_MAX)]
     TooManyRelays,
-    /// A relay agent's message without a message in it.
-    #[error("a relay agent's message relays nothing")]
+    /// A relay message without a Relay Message option.
+    #[error("relay message has no Relay Message option")]
     NothingRelayed,
 }
 
 impl WireError {
-    /// The stable name, as in drop counters.
+    /// Returns the stable name used in drop counters.
     #[must_use]
     pub const fn label(&self) -> &'static str {
         match self {
@@ -61,40 +61,40 @@ impl WireError {
     }
 }
 
-/// Why the server stays silent. RFC 8415 §16 asks for silence in most of these cases.
+/// The reason the server drops a message. RFC 8415 §16 requires silence in most of these cases.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum DropReason {
     /// The octets are not a DHCPv6 message.
     #[error("not a DHCPv6 message")]
     Malformed(#[from] WireError),
     /// A message that only servers send.
-    #[error("a server's message came to the server port")]
+    #[error("server-only message received on the server port")]
     ServerMessage,
     /// The message lacks a client identifier, or has one longer than RFC 8415 §11.1 allows.
     #[error("client identifier has {0} octets")]
     ClientId(usize),
-    /// The message must name a server and does not, or the other way round.
-    #[error("a server identifier is missing or out of place")]
+    /// A required server identifier is missing, or a forbidden one is present.
+    #[error("server identifier is missing or not allowed")]
     ServerId,
-    /// The client speaks to another server.
+    /// The message is addressed to another server.
     #[error("meant for another server")]
     OtherServer,
-    /// A message to all servers came to one of our addresses.
-    #[error("sent to one address instead of to all servers")]
+    /// A message that must be multicast was sent by unicast.
+    #[error("sent by unicast instead of multicast")]
     Unicast,
-    /// An INFORMATION-REQUEST that asks for leases.
-    #[error("an information request names identity associations")]
+    /// An INFORMATION-REQUEST contains identity associations.
+    #[error("an information request contains identity associations")]
     UnexpectedLease,
     /// The relay agent is on a link that is not served.
     #[error("relay agent's link {0} is not served")]
     ForeignRelay(Ipv6Addr),
-    /// The relay agent's names for the client are too long for the log.
+    /// The Interface-Id or Remote-Id is too long for the Raft log.
     #[error("relay agent information has {0} octets")]
     RelayInfoTooLong(usize),
-    /// A CONFIRM without an address, or on a link of which no prefix is known.
+    /// A CONFIRM has no address, or the link has no known prefix.
     #[error("nothing to confirm")]
     NothingToConfirm,
-    /// The same client's previous request is still being committed.
+    /// The client's previous request is still being committed.
     #[error("a request of this client is being committed")]
     CommitPending,
     /// Too many requests are being committed.
@@ -103,7 +103,7 @@ pub enum DropReason {
 }
 
 impl DropReason {
-    /// The stable name, as in drop counters.
+    /// Returns the stable name used in drop counters.
     #[must_use]
     pub const fn label(&self) -> &'static str {
         match self {

@@ -1,65 +1,69 @@
+//! DHCPv6 server state machine. RFC 8415 §18.3.
+
 use super::request::{Datagram, Request};
 use super::wire::{IAS_MAX, Ia, IaKind, MessageType, StatusCode};
-use super::{Destination, DropReason, Held, Holding, Lease, Leases, LinkConfig, RelayInfo, reply};
+use super::{
+    Binding, Destination, DropReason, Holding, Lease, Leases, LinkConfig, RelayInfo, reply,
+};
 use crate::offers::{MAX_OFFERS, Offers};
 use crate::pending::{self, Pending};
 use crate::{ClientKey, Token};
 use model::{Ipv6Net, SessionId, Tick};
 use std::net::Ipv6Addr;
 
-/// How many places in a pool one SOLICIT may look at: one more than can be set aside.
+/// Maximum pool positions probed per SOLICIT: one more than offers can hold.
 const PROBES_MAX: usize = MAX_OFFERS + 1;
 
-/// What the driver is to do.
+/// An output for the server's driver.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Action {
     /// Send a message from the server port.
     Reply {
-        /// Where it goes.
+        /// Destination.
         to: Destination,
         /// UDP payload.
         payload: Vec<u8>,
     },
-    /// Propose a command; its outcome comes back through [`Server::on_committed`].
+    /// Propose a command to the Raft log, and report its outcome through [`Server::on_committed`].
     Commit {
-        /// Names it.
+        /// Identifies the command.
         token: Token,
         /// The command.
         request: Commit,
     },
-    /// Count a message that gets no answer.
+    /// Count a dropped message.
     Drop(DropReason),
 }
 
-/// A change of the group's leases.
+/// A change to the group's leases.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Commit {
-    /// The client has this from now on, in place of what it had.
+    /// Grant bindings to a client, replacing its previous ones.
     Grant {
         /// The client; its client identifier is the DUID.
         key: ClientKey,
-        /// All that it has.
+        /// The client's complete set of bindings.
         holding: Holding,
-        /// How its relay agent names it.
+        /// The relay agent's identifiers for the client.
         relay_info: RelayInfo,
         /// Lease time in seconds.
         valid_s: u32,
     },
     /// Extend a lease.
     Renew {
-        /// Its session.
+        /// The session of the lease.
         session: SessionId,
-        /// Lease time in seconds, from the commit on.
+        /// Lease time in seconds, counted from the commit.
         valid_s: u32,
     },
-    /// Take back a part of a lease. It ends when nothing is left.
+    /// Release bindings of a lease. The lease ends when none are left.
     Release {
-        /// Its session.
+        /// The session of the lease.
         session: SessionId,
-        /// What the client gives back.
+        /// The bindings to release.
         holding: Holding,
     },
-    /// As a release of the address, which then stays out of use: the client found it in use by a stranger.
+    /// Release the address and take it out of use, because the client found another host using it.
     Decline {
         /// The session of the lease.
         session: SessionId,
@@ -68,28 +72,28 @@ pub enum Commit {
     },
 }
 
-/// What became of a command.
+/// The outcome of a command.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Outcome {
-    /// It is in the log, just as proposed.
+    /// The command was committed as proposed.
     Done,
-    /// The state machine said no: something is taken, or the lease is gone.
+    /// The state machine rejected the command: an address or prefix is taken, or the lease has ended.
     Refused,
-    /// Nobody knows: time ran out or ownership was lost. The client will repeat its request.
+    /// The result is unknown: the commit timed out or ownership was lost. The client will retransmit.
     Unknown,
 }
 
-/// A client that waits for the log.
+/// An operation that is waiting for its Raft commit.
 #[derive(Clone, Debug, PartialEq, Eq)]
-struct Wait {
+struct PendingOp {
     request: Box<Request>,
-    /// What the REPLY says if all goes well.
+    /// The IAs to send in the REPLY on success.
     ias: Vec<Ia>,
-    /// What the client is being granted.
+    /// The newly granted bindings.
     new: Holding,
 }
 
-impl pending::Wait for Wait {
+impl pending::Operation for PendingOp {
     type Address = Ipv6Net;
 
     fn is_end(&self) -> bool {
@@ -101,23 +105,23 @@ impl pending::Wait for Wait {
     }
 }
 
-/// The DHCPv6 server of one group. It speaks only while its node owns the group: the driver delivers
-/// messages then, and calls [`Server::clear`] when ownership is lost.
+/// The DHCPv6 server of one group. The driver delivers messages only while this node is active for the group, and calls
+/// [`Server::clear`] when ownership is lost.
 #[derive(Debug, Default)]
 pub struct Server {
     addresses: Offers<Ipv6Net>,
     prefixes: Offers<Ipv6Net>,
-    pending: Pending<Wait>,
+    pending: Pending<PendingOp>,
 }
 
 impl Server {
-    /// A server that has offered nothing yet.
+    /// Creates a server with no offers.
     #[must_use]
     pub fn new() -> Self {
         Self::default()
     }
 
-    /// Consumes a datagram that arrived at the server port.
+    /// Handles a datagram received on the server port.
     #[must_use]
     pub fn on_message(
         &mut self,
@@ -143,7 +147,7 @@ impl Server {
         vec![action.unwrap_or_else(Action::Drop)]
     }
 
-    /// Consumes the outcome of a command. One that comes too late, or twice, changes nothing.
+    /// Handles the outcome of a command. Late and duplicate outcomes have no effect.
     #[must_use]
     pub fn on_committed(
         &mut self,
@@ -153,12 +157,12 @@ impl Server {
         cfg: &LinkConfig,
     ) -> Vec<Action> {
         self.step(now);
-        let Some(wait) = self.pending.remove(token) else { return vec![] };
-        let is_end = pending::Wait::is_end(&wait);
-        let Wait { request, mut ias, .. } = wait;
+        let Some(op) = self.pending.remove(token) else { return vec![] };
+        let is_end = pending::Operation::is_end(&op);
+        let PendingOp { request, mut ias, .. } = op;
         match outcome {
             Outcome::Unknown => return vec![],
-            // What is gone already needs no second release.
+            // Releasing a lease that has already ended counts as success.
             Outcome::Done | Outcome::Refused if is_end => {
                 return vec![reply::status(&request, StatusCode::Success, &ias, cfg)];
             }
@@ -175,34 +179,34 @@ impl Server {
         vec![reply::leases(&request, MessageType::Reply, &ias, cfg)]
     }
 
-    /// Forgets offers and requests whose time is over. Early or repeated calls do no harm.
+    /// Expires offers and pending requests. Early or repeated calls are harmless.
     pub fn step(&mut self, now: Tick) {
         self.addresses.expire(now);
         self.prefixes.expire(now);
         self.pending.expire(now);
     }
 
-    /// When [`Server::step`] is next due.
+    /// Returns when [`Server::step`] is next due.
     #[must_use]
     pub fn deadline(&self) -> Option<Tick> {
         let all = [self.addresses.deadline(), self.prefixes.deadline(), self.pending.deadline()];
         all.into_iter().flatten().min()
     }
 
-    /// Forgets everything: ownership was lost. Outcomes still to come will change nothing.
+    /// Clears all state after ownership was lost. Outcomes that arrive later have no effect.
     pub fn clear(&mut self) {
         self.addresses.clear();
         self.prefixes.clear();
         self.pending.clear();
     }
 
-    /// How many addresses and prefixes are set aside for clients with an open offer.
+    /// Returns the number of addresses and prefixes on offer.
     #[must_use]
     pub fn offers_outstanding(&self) -> usize {
         self.addresses.len() + self.prefixes.len()
     }
 
-    /// How many commands wait for their outcome.
+    /// Returns the number of commands that await their outcome.
     #[must_use]
     pub fn commits_pending(&self) -> usize {
         self.pending.len()
@@ -221,11 +225,11 @@ impl Server {
             return self.grant(leases, request, ias, holding, now, cfg);
         }
         let client = request.key.identity();
-        for (offers, held) in
+        for (offers, binding) in
             [(&mut self.addresses, holding.address), (&mut self.prefixes, holding.prefix)]
         {
-            if let Some(held) = held {
-                offers.put(client.clone(), held.net, now);
+            if let Some(binding) = binding {
+                offers.put(client.clone(), binding.net, now);
             }
         }
         Ok(reply::leases(&request, MessageType::Advertise, &ias, cfg))
@@ -246,7 +250,7 @@ impl Server {
         self.grant(leases, request, ias, holding, now, cfg)
     }
 
-    /// RFC 8415 §18.3.4, §18.3.5. A client whose lease has ended is sent back to a REQUEST.
+    /// RFC 8415 §18.3.4, §18.3.5. A client whose lease has ended gets NoBinding and must send a REQUEST.
     fn on_renew(
         &mut self,
         leases: &impl Leases,
@@ -258,16 +262,17 @@ impl Server {
         let mut holding = Holding::default();
         let mut ias = vec![];
         for ia in &request.ias {
-            let held = lease.as_ref().and_then(|lease| lease.holding.get(ia.kind));
-            let Some(held) = held.filter(|held| held.iaid == ia.iaid) else {
+            let binding = lease.as_ref().and_then(|lease| lease.holding.get(ia.kind));
+            let Some(binding) = binding.filter(|binding| binding.iaid == ia.iaid) else {
                 ias.push(Ia::refused(ia.kind, ia.iaid, StatusCode::NoBinding));
                 continue;
             };
-            holding.set(ia.kind, held);
-            let mut answer = reply::granted(ia.kind, held, cfg);
+            holding.set(ia.kind, binding);
+            let mut answer = reply::granted(ia.kind, binding, cfg);
             let others = ia.leases.iter().map(|lease| lease.net);
-            let others = others.filter(|net| *net != held.net && !net.address().is_unspecified());
-            // The answer must be one that a client like ours can read.
+            let others =
+                others.filter(|net| *net != binding.net && !net.address().is_unspecified());
+            // Stay within the limit that our own decoder accepts.
             answer.leases.extend(others.take(IAS_MAX - 1).map(reply::withdrawn));
             ias.push(answer);
         }
@@ -277,7 +282,7 @@ impl Server {
         self.grant(leases, request, ias, holding, now, cfg)
     }
 
-    /// RFC 8415 §18.3.7, §18.3.8. Only the very attachment that holds a lease may end it.
+    /// RFC 8415 §18.3.7, §18.3.8. Only the attachment that holds a lease may end it.
     fn on_release(
         &mut self,
         leases: &impl Leases,
@@ -292,12 +297,14 @@ impl Server {
         let mut holding = Holding::default();
         let mut ias = vec![];
         for ia in &request.ias {
-            let held = lease.as_ref().and_then(|lease| lease.holding.get(ia.kind)).filter(|held| {
-                held.iaid == ia.iaid && ia.leases.iter().any(|lease| lease.net == held.net)
-            });
-            match held {
-                Some(held) if !is_decline || ia.kind == IaKind::Address => {
-                    holding.set(ia.kind, held);
+            let binding =
+                lease.as_ref().and_then(|lease| lease.holding.get(ia.kind)).filter(|binding| {
+                    binding.iaid == ia.iaid
+                        && ia.leases.iter().any(|lease| lease.net == binding.net)
+                });
+            match binding {
+                Some(binding) if !is_decline || ia.kind == IaKind::Address => {
+                    holding.set(ia.kind, binding);
                 }
                 Some(_) | None => ias.push(Ia::refused(ia.kind, ia.iaid, StatusCode::NoBinding)),
             }
@@ -306,14 +313,16 @@ impl Server {
             return Ok(reply::status(&request, StatusCode::Success, &ias, cfg));
         };
         let commit = match holding.address {
-            Some(held) if is_decline => Commit::Decline { session, address: held.net.address() },
+            Some(binding) if is_decline => {
+                Commit::Decline { session, address: binding.net.address() }
+            }
             Some(_) | None => Commit::Release { session, holding },
         };
         self.propose(request, ias, Holding::default(), commit, now)
     }
 
-    /// What a SOLICIT or REQUEST can have: the answer to each identity association, and the leases in
-    /// them. The first of each kind gets one.
+    /// Assigns leases for a SOLICIT or REQUEST. Returns the response to each IA and the resulting bindings. Only the
+    /// first IA of each kind gets a lease.
     fn assign(
         &self,
         leases: &impl Leases,
@@ -329,16 +338,17 @@ impl Server {
             } else if holding.get(ia.kind).is_some() {
                 Err(ia.kind.exhausted())
             } else {
-                let held = lease.as_ref().and_then(|lease| lease.holding.get(ia.kind));
-                held.map(|held| held.net)
+                let binding = lease.as_ref().and_then(|lease| lease.holding.get(ia.kind));
+                binding
+                    .map(|binding| binding.net)
                     .or_else(|| self.choose(leases, request, ia, cfg))
                     .ok_or(ia.kind.exhausted())
             };
             ias.push(match answer {
                 Ok(net) => {
-                    let held = Held { iaid: ia.iaid, net };
-                    holding.set(ia.kind, held);
-                    reply::granted(ia.kind, held, cfg)
+                    let binding = Binding { iaid: ia.iaid, net };
+                    holding.set(ia.kind, binding);
+                    reply::granted(ia.kind, binding, cfg)
                 }
                 Err(code) => Ia::refused(ia.kind, ia.iaid, code),
             });
@@ -346,8 +356,8 @@ impl Server {
         (ias, holding)
     }
 
-    /// Something new for a client: what it is being granted, what it asks for, what it was offered, or
-    /// the first free one from a place in the pool that the client decides.
+    /// Selects a new address or prefix, in this order: the client's pending grant, its hint, its previous offer, or the
+    /// first free one from a position hashed from the client's key.
     fn choose(
         &self,
         leases: &impl Leases,
@@ -364,24 +374,24 @@ impl Server {
         if granting.is_some() {
             return granting;
         }
-        let is_set_aside = |net| {
+        let is_held_for_other = |net| {
             let holders = [offers.client_of(net), self.pending.client_of(net)];
             holders.into_iter().flatten().any(|holder| *holder != client)
         };
-        let wishes = ia.leases.iter().map(|lease| lease.net).filter(|net| pool.contains(*net));
-        let hint = wishes
+        let hints = ia.leases.iter().map(|lease| lease.net).filter(|net| pool.contains(*net));
+        let hint = hints
             .chain(offers.address_of(&client))
-            .find(|net| !is_set_aside(*net) && leases.free(key, ia.kind, *net) == Some(*net));
+            .find(|net| !is_held_for_other(*net) && leases.free(key, ia.kind, *net) == Some(*net));
         if hint.is_some() {
             return hint;
         }
         let (mut at, mut first) = (key.hash(), None);
         for _ in 0..PROBES_MAX {
             let found = leases.free(key, ia.kind, pool.nth(at))?;
-            if !is_set_aside(found) {
+            if !is_held_for_other(found) {
                 return Some(found);
             }
-            // All have been seen, or the client may have this one and no other.
+            // The search wrapped around, or this is the client's only permitted choice.
             if first == Some(found) {
                 return None;
             }
@@ -391,7 +401,7 @@ impl Server {
         None
     }
 
-    /// Proposes that the client has `holding`, and keeps what it has of the other kind.
+    /// Proposes `holding` for the client, keeping any binding of the other kind.
     fn grant(
         &mut self,
         leases: &impl Leases,
@@ -405,18 +415,18 @@ impl Server {
         let mut new = holding;
         let lease = lease_of(leases, &request.key, cfg);
         if let Some(lease) = &lease {
-            let had = lease.holding;
-            holding.address = holding.address.or(had.address);
-            holding.prefix = holding.prefix.or(had.prefix);
-            let is_new = |held: &Held| !had.nets().contains(&Some(held.net));
+            let previous = lease.holding;
+            holding.address = holding.address.or(previous.address);
+            holding.prefix = holding.prefix.or(previous.prefix);
+            let is_new = |binding: &Binding| !previous.nets().contains(&Some(binding.net));
             new =
                 Holding { address: new.address.filter(is_new), prefix: new.prefix.filter(is_new) };
         }
         let commit = match lease {
-            // A client that changed its hardware address gets its lease anew, because the data plane
-            // would not let its packets in under the old one.
-            Some(Lease { session, key, holding: had })
-                if had == holding && key.attachment == request.key.attachment =>
+            // If the client's MAC address changed, grant the lease again: the data plane would drop its packets under
+            // the old one.
+            Some(Lease { session, key, holding: previous })
+                if previous == holding && key.attachment == request.key.attachment =>
             {
                 Commit::Renew { session, valid_s }
             }
@@ -438,18 +448,18 @@ impl Server {
     ) -> Result<Action, DropReason> {
         let client = request.key.identity();
         if self.pending.of_client(&client).is_some() {
-            // A repeated message has the transaction id of the first, RFC 8415 §16.1: one REPLY does.
+            // A retransmission keeps its transaction ID (RFC 8415 §16.1), so one REPLY is enough.
             return Err(DropReason::CommitPending);
         }
-        let wait = Wait { request: Box::new(request), ias, new };
-        let token = self.pending.insert(&client, wait, now).ok_or(DropReason::Busy)?;
+        let op = PendingOp { request: Box::new(request), ias, new };
+        let token = self.pending.insert(&client, op, now).ok_or(DropReason::Busy)?;
         self.addresses.remove(&client);
         self.prefixes.remove(&client);
         Ok(Action::Commit { token, request: commit })
     }
 }
 
-/// RFC 8415 §18.3.3: whether the client's addresses fit its link, not whether it has a lease on them.
+/// RFC 8415 §18.3.3: checks that the client's addresses are on-link, not that it has a lease on them.
 fn on_confirm(request: &Request, cfg: &LinkConfig) -> Result<Action, DropReason> {
     let on_link = cfg.on_link.ok_or(DropReason::NothingToConfirm)?;
     let ias = request.ias.iter().filter(|ia| ia.kind == IaKind::Address);
@@ -462,23 +472,23 @@ fn on_confirm(request: &Request, cfg: &LinkConfig) -> Result<Action, DropReason>
     Ok(reply::status(request, code, &[], cfg))
 }
 
-/// Whether a client asks for an address of another link.
+/// Whether an IA requests an address from another link.
 fn is_foreign(ia: &Ia, cfg: &LinkConfig) -> bool {
     ia.kind == IaKind::Address
         && cfg.on_link.is_some_and(|link| ia.leases.iter().any(|lease| !link.covers(lease.net)))
 }
 
-/// The client's lease, without what the pools have lost since and nobody reserved for it.
+/// Returns the client's lease without bindings that are neither in a pool nor reserved for the client.
 fn lease_of(leases: &impl Leases, key: &ClientKey, cfg: &LinkConfig) -> Option<Lease> {
     let mut lease = leases.by_client(key)?;
-    let stays = |kind, pool: Option<super::Pool>, held: &Held| {
-        pool.is_some_and(|pool| pool.contains(held.net))
-            || leases.free(key, kind, held.net) == Some(held.net)
+    let is_valid = |kind, pool: Option<super::Pool>, binding: &Binding| {
+        pool.is_some_and(|pool| pool.contains(binding.net))
+            || leases.free(key, kind, binding.net) == Some(binding.net)
     };
     let Holding { address, prefix } = lease.holding;
     lease.holding = Holding {
-        address: address.filter(|held| stays(IaKind::Address, cfg.addresses, held)),
-        prefix: prefix.filter(|held| stays(IaKind::Prefix, cfg.prefixes, held)),
+        address: address.filter(|binding| is_valid(IaKind::Address, cfg.addresses, binding)),
+        prefix: prefix.filter(|binding| is_valid(IaKind::Prefix, cfg.prefixes, binding)),
     };
     Some(lease)
 }

@@ -1,64 +1,64 @@
-use super::Held;
+use super::Binding;
 use super::wire::IaKind;
 use crate::ClientKey;
 use model::{Ipv6Net, SessionId};
 
-/// What one client has, or is to get or to lose.
+/// The bindings of one client: at most one address and one delegated prefix.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Holding {
     /// Its address.
-    pub address: Option<Held>,
+    pub address: Option<Binding>,
     /// Its delegated prefix.
-    pub prefix: Option<Held>,
+    pub prefix: Option<Binding>,
 }
 
 impl Holding {
-    /// What it has of a kind.
+    /// Returns the binding of a kind.
     #[must_use]
-    pub fn get(&self, kind: IaKind) -> Option<Held> {
+    pub fn get(&self, kind: IaKind) -> Option<Binding> {
         match kind {
             IaKind::Address => self.address,
             IaKind::Prefix => self.prefix,
         }
     }
 
-    /// Whether it is nothing.
+    /// Whether there are no bindings.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         *self == Self::default()
     }
 
-    pub(crate) fn set(&mut self, kind: IaKind, held: Held) {
+    pub(crate) fn set(&mut self, kind: IaKind, binding: Binding) {
         match kind {
-            IaKind::Address => self.address = Some(held),
-            IaKind::Prefix => self.prefix = Some(held),
+            IaKind::Address => self.address = Some(binding),
+            IaKind::Prefix => self.prefix = Some(binding),
         }
     }
 
     pub(crate) fn nets(&self) -> [Option<Ipv6Net>; 2] {
-        [self.address, self.prefix].map(|held| held.map(|held| held.net))
+        [self.address, self.prefix].map(|binding| binding.map(|binding| binding.net))
     }
 }
 
-/// A committed, unexpired lease: all that a client has, under one lifetime.
+/// A committed, unexpired lease: all bindings of a client, with one lifetime.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Lease {
-    /// The session that carries it.
+    /// The session of the lease.
     pub session: SessionId,
-    /// Who holds it; the client identifier is its DUID.
+    /// The client; its client identifier is the DUID.
     pub key: ClientKey,
-    /// What it holds.
+    /// The bindings.
     pub holding: Holding,
 }
 
-/// What the server needs to know of the group's leases: the replicated state.
+/// The server's read-only view of the group's replicated leases.
 ///
-/// Offers that this server has made itself need not show here; [`Server`](super::Server) keeps them.
+/// It need not include the server's own offers; [`Server`](super::Server) tracks those.
 pub trait Leases {
     /// The lease of a client, found by [`ClientKey::identity`].
     fn by_client(&self, key: &ClientKey) -> Option<Lease>;
 
-    /// What this client may get: what is reserved for it, else `wanted` if it is free, else the next
-    /// free one behind it in the pool's order; `None` when there is none.
+    /// Returns the client's reservation, else `wanted` if it is free, else the next free entry in pool order; `None` if
+    /// there is none.
     fn free(&self, key: &ClientKey, kind: IaKind, wanted: Ipv6Net) -> Option<Ipv6Net>;
 }

@@ -2,41 +2,41 @@ use super::WireError;
 use super::wire::{Message, Options, code};
 use std::net::Ipv6Addr;
 
-/// The most relay agents between client and server. RFC 8415 §7.6, `HOP_COUNT_LIMIT`.
+/// Maximum number of relay agents between client and server. RFC 8415 §7.6, `HOP_COUNT_LIMIT`.
 pub(crate) const RELAYS_MAX: usize = 8;
 
 const RELAY_FORWARD: u8 = 12;
 const RELAY_REPLY: u8 = 13;
 const HEADER_OCTETS: usize = 34;
 
-/// What one relay agent adds to a message, in both directions. RFC 8415 §9.
+/// The encapsulation that one relay agent adds, in either direction. RFC 8415 §9.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Relay {
     /// Relay agents between the client and this one.
     pub hop_count: u8,
-    /// An address of the client's link, unspecified when the interface id says enough.
+    /// An address on the client's link; unspecified if the Interface-Id identifies the link.
     pub link: Ipv6Addr,
-    /// Where the message came from: the client, or the relay agent before.
+    /// The sender of the message: the client or the previous relay agent.
     pub peer: Ipv6Addr,
-    /// All options but the message.
+    /// All options except Relay Message.
     pub options: Options,
 }
 
-/// How the relay agent next to the client names it.
+/// The client's identifiers from the first-hop relay agent.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct RelayInfo {
-    /// Interface-Id as received, empty when there was none.
+    /// Interface-Id as received; empty if absent.
     pub interface_id: Vec<u8>,
-    /// Remote-Id (RFC 4649) with its enterprise number, empty when there was none.
+    /// Remote-Id (RFC 4649) including its enterprise number; empty if absent.
     pub remote_id: Vec<u8>,
 }
 
-/// A message with the relay agents between client and server, the server's neighbour first.
+/// A message with its relay encapsulations, outermost first.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Relayed {
     /// Empty when the client is on the link.
     pub relays: Vec<Relay>,
-    /// What the client sent, or is to get.
+    /// The client's message, or the reply to it.
     pub message: Message,
 }
 
@@ -44,7 +44,7 @@ impl Relayed {
     /// Reads a UDP payload.
     ///
     /// # Errors
-    /// [`WireError`] says what is wrong; the message is then to be dropped.
+    /// [`WireError`] if the message is malformed and must be dropped.
     pub fn decode(octets: &[u8]) -> Result<Self, WireError> {
         let mut relays: Vec<Relay> = vec![];
         let mut octets = octets.to_vec();
@@ -96,7 +96,7 @@ impl Relayed {
         inner
     }
 
-    /// How the relay agent next to the client names it.
+    /// Returns the client's identifiers from the first-hop relay agent.
     #[must_use]
     pub fn info(&self) -> RelayInfo {
         let Some(relay) = self.relays.last() else { return RelayInfo::default() };
@@ -105,7 +105,7 @@ impl Relayed {
         RelayInfo { interface_id, remote_id }
     }
 
-    /// The client's link as the relay agents tell it: the one nearest to the client that knows.
+    /// Returns the link address from the relay agent nearest to the client that supplies one.
     pub(crate) fn link(&self) -> Option<Ipv6Addr> {
         self.relays.iter().rev().map(|relay| relay.link).find(|link| !link.is_unspecified())
     }

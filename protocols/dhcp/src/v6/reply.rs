@@ -3,17 +3,17 @@ use super::request::Request;
 use super::wire::{
     CLIENT_PORT, Ia, IaKind, IaLease, Message, MessageType, Options, SERVER_PORT, StatusCode, code,
 };
-use super::{Action, Held, LinkConfig};
+use super::{Action, Binding, LinkConfig};
 use model::{Attachment, Ipv6Net};
 use std::net::Ipv6Addr;
 
-/// A label of a domain name. RFC 1035 §2.3.4.
+/// Maximum length of a domain name label. RFC 1035 §2.3.4.
 const LABEL_OCTETS_MAX: usize = 63;
 
-/// Where a reply goes.
+/// The destination of a reply.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Destination {
-    /// Port, VLANs and the station behind them that the message came from.
+    /// Port, VLANs and source MAC of the request.
     pub attachment: Attachment,
     /// Destination of the IP packet: the client or a relay agent.
     pub ip: Ipv6Addr,
@@ -22,10 +22,10 @@ pub struct Destination {
 }
 
 /// An identity association with a lease in it.
-pub(crate) fn granted(kind: IaKind, held: Held, cfg: &LinkConfig) -> Ia {
+pub(crate) fn granted(kind: IaKind, binding: Binding, cfg: &LinkConfig) -> Ia {
     let (preferred_s, valid_s) = (cfg.preferred_s.min(cfg.valid_s), cfg.valid_s);
-    let lease = IaLease { net: held.net, preferred_s, valid_s };
-    Ia { t1_s: cfg.t1_s(), t2_s: cfg.t2_s(), leases: vec![lease], ..Ia::new(kind, held.iaid) }
+    let lease = IaLease { net: binding.net, preferred_s, valid_s };
+    Ia { t1_s: cfg.t1_s(), t2_s: cfg.t2_s(), leases: vec![lease], ..Ia::new(kind, binding.iaid) }
 }
 
 /// A lease that the client must not use any more. RFC 8415 §18.3.4.
@@ -33,16 +33,16 @@ pub(crate) fn withdrawn(net: Ipv6Net) -> IaLease {
     IaLease { net, preferred_s: 0, valid_s: 0 }
 }
 
-/// ADVERTISE or REPLY with these identity associations, and the settings that the client asked for.
+/// Builds an ADVERTISE or REPLY with these IAs and the options that the client requested.
 pub(crate) fn leases(request: &Request, kind: MessageType, ias: &[Ia], cfg: &LinkConfig) -> Action {
     let mut options = identifiers(request, cfg);
     if kind == MessageType::Reply && request.kind == MessageType::Solicit {
         options.push(code::RAPID_COMMIT, &[]);
     }
-    if let Some(waker) = cfg.waker.as_ref().filter(|_| request.takes_key) {
+    if let Some(signer) = cfg.signer.as_ref().filter(|_| request.accepts_reconfigure) {
         options.push(code::RECONFIGURE_ACCEPT, &[]);
         if kind == MessageType::Reply {
-            options.push(code::AUTHENTICATION, &waker.told(request.from.mac));
+            options.push(code::AUTHENTICATION, &signer.key_option(request.from.mac));
         }
     }
     for ia in ias {
@@ -52,7 +52,7 @@ pub(crate) fn leases(request: &Request, kind: MessageType, ias: &[Ia], cfg: &Lin
     send(request, kind, options)
 }
 
-/// REPLY that says how it went, with these identity associations.
+/// Builds a REPLY with a status code and these IAs.
 pub(crate) fn status(request: &Request, code: StatusCode, ias: &[Ia], cfg: &LinkConfig) -> Action {
     let mut options = identifiers(request, cfg);
     options.push_status(&code.into());
@@ -75,13 +75,13 @@ fn push_settings(options: &mut Options, request: &Request, cfg: &LinkConfig) {
     let dns = cfg.dns.iter().take(LinkConfig::DNS_MAX).flat_map(Ipv6Addr::octets);
     let settings = [(code::DNS, dns.collect()), (code::DOMAINS, domain_name(&cfg.domain))];
     for (code, data) in settings {
-        if request.wanted.contains(&code) && !data.is_empty() {
+        if request.requested_options.contains(&code) && !data.is_empty() {
             options.push(code, &data);
         }
     }
 }
 
-/// A name as RFC 1035 §3.1 writes it; empty for one that cannot be written so.
+/// Encodes a domain name per RFC 1035 §3.1; empty if the name is invalid.
 fn domain_name(name: &str) -> Vec<u8> {
     let mut out = vec![];
     for label in name.split('.') {
@@ -95,7 +95,7 @@ fn domain_name(name: &str) -> Vec<u8> {
     out
 }
 
-/// Back the way the message came: each relay agent gets its interface id again. RFC 8415 §19.3.
+/// Sends the reply back through the same relay agents, echoing each Interface-Id. RFC 8415 §19.3.
 fn send(request: &Request, kind: MessageType, options: Options) -> Action {
     let message = Message { options, ..Message::new(kind, request.relayed.message.xid) };
     let relays: Vec<Relay> = request

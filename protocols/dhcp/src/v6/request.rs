@@ -5,15 +5,15 @@ use crate::ClientKey;
 use model::Attachment;
 use std::net::Ipv6Addr;
 
-/// A DUID has a type of two octets and at most 128 behind it. RFC 8415 §11.1.
+/// A DUID is a two-octet type followed by at most 128 octets. RFC 8415 §11.1.
 const DUID_OCTETS_MAX: usize = 130;
-/// Longest relay agent information that goes into the log, in octets.
+/// Maximum length of relay agent information stored in the Raft log, in octets.
 const RELAY_INFO_OCTETS_MAX: usize = 255;
 
-/// What arrived at the server port.
+/// A datagram received on the server port.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Datagram<'a> {
-    /// Where the frame came from, with the Ethernet source.
+    /// Port, VLANs and source MAC of the frame.
     pub from: Attachment,
     /// Source of the IP packet: the client or a relay agent.
     pub src: Ipv6Addr,
@@ -23,24 +23,24 @@ pub struct Datagram<'a> {
     pub payload: &'a [u8],
 }
 
-/// A client's message after all checks that need no lease: what an answer is made from.
+/// A parsed client message that has passed all checks that need no lease state.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Request {
     pub(crate) kind: MessageType,
     pub(crate) from: Attachment,
     pub(crate) src: Ipv6Addr,
-    /// The message as it came, with its relay agents; the options that are needed again are below.
+    /// The message as received, with its relay encapsulations. The fields below are extracted from it.
     pub(crate) relayed: Relayed,
     /// Its client identifier is the DUID, empty in an INFORMATION-REQUEST without one.
     pub(crate) key: ClientKey,
     pub(crate) relay_info: RelayInfo,
     pub(crate) ias: Vec<Ia>,
-    /// Option codes that the client wants.
-    pub(crate) wanted: Vec<u16>,
+    /// Option codes from the Option Request option.
+    pub(crate) requested_options: Vec<u16>,
     pub(crate) rapid_commit: bool,
-    /// Whether the client takes a RECONFIGURE.
-    pub(crate) takes_key: bool,
-    /// Sent to one address, which only the server may invite to. RFC 8415 §18.4.
+    /// Whether the client accepts Reconfigure.
+    pub(crate) accepts_reconfigure: bool,
+    /// Sent by unicast, which requires the server's permission. RFC 8415 §18.4.
     pub(crate) is_unicast: bool,
 }
 
@@ -52,7 +52,7 @@ impl Request {
         let client_id = options.get(code::CLIENT_ID).unwrap_or_default().to_vec();
         check_identifiers(kind, &client_id, options.get(code::SERVER_ID), cfg)?;
         let is_unicast = relayed.relays.is_empty() && !d.dst.is_multicast();
-        if is_unicast && !names_server(kind) {
+        if is_unicast && !needs_server_id(kind) {
             return Err(DropReason::Unicast);
         }
         if let (Some(link), Some(on_link)) = (relayed.link(), cfg.on_link)
@@ -76,23 +76,23 @@ impl Request {
             key: ClientKey { attachment: d.from, client_id },
             relay_info,
             ias,
-            wanted: options.requested()?,
+            requested_options: options.requested()?,
             rapid_commit: options.get(code::RAPID_COMMIT).is_some(),
-            takes_key: takes_key(&relayed.message),
+            accepts_reconfigure: accepts_reconfigure(&relayed.message),
             is_unicast,
             relayed,
         })
     }
 }
 
-/// Whether the client that sends a message takes a RECONFIGURE.
+/// Whether a client's message has the Reconfigure Accept option.
 #[must_use]
-pub fn takes_key(message: &Message) -> bool {
+pub fn accepts_reconfigure(message: &Message) -> bool {
     message.options.get(code::RECONFIGURE_ACCEPT).is_some()
 }
 
-/// Whether a message of this kind is meant for the one server that it names.
-fn names_server(kind: MessageType) -> bool {
+/// Whether a message of this type must carry a server identifier.
+fn needs_server_id(kind: MessageType) -> bool {
     match kind {
         MessageType::Request | MessageType::Renew | MessageType::Release | MessageType::Decline => {
             true
@@ -114,7 +114,7 @@ fn check_identifiers(
     server_id: Option<&[u8]>,
     cfg: &LinkConfig,
 ) -> Result<(), DropReason> {
-    let is_informal = match kind {
+    let is_information_request = match kind {
         MessageType::Advertise | MessageType::Reply | MessageType::Reconfigure => {
             return Err(DropReason::ServerMessage);
         }
@@ -127,13 +127,13 @@ fn check_identifiers(
         | MessageType::Release
         | MessageType::Decline => false,
     };
-    if client_id.is_empty() && !is_informal || client_id.len() > DUID_OCTETS_MAX {
+    if client_id.is_empty() && !is_information_request || client_id.len() > DUID_OCTETS_MAX {
         return Err(DropReason::ClientId(client_id.len()));
     }
     match server_id {
-        Some(_) if !names_server(kind) && !is_informal => Err(DropReason::ServerId),
+        Some(_) if !needs_server_id(kind) && !is_information_request => Err(DropReason::ServerId),
         Some(id) if id != cfg.server_id => Err(DropReason::OtherServer),
-        None if names_server(kind) => Err(DropReason::ServerId),
+        None if needs_server_id(kind) => Err(DropReason::ServerId),
         Some(_) | None => Ok(()),
     }
 }

@@ -1,4 +1,4 @@
-//! Messages on the wire. RFC 8415 §8, §21. Relay agents' messages are in [`Relayed`](super::Relayed).
+//! DHCPv6 wire format. RFC 8415 §8, §21. For relay messages, see [`Relayed`](super::Relayed).
 //!
 //! ```text
 //!   0 type | 1 transaction id, 3 octets | 4 options: code, 2 octets; length, 2 octets; data ...
@@ -15,9 +15,9 @@ pub use ia::{Ia, IaKind, IaLease, Status, StatusCode};
 pub const SERVER_PORT: u16 = 547;
 /// UDP port of clients.
 pub const CLIENT_PORT: u16 = 546;
-/// All relay agents and servers of a link.
+/// The `All_DHCP_Relay_Agents_and_Servers` multicast address.
 pub const ALL_SERVERS: Ipv6Addr = Ipv6Addr::new(0xff02, 0, 0, 0, 0, 0, 1, 2);
-/// How many identity associations a message may have, and leases each: twice what any known client asks for.
+/// Maximum IAs per message and leases per IA: twice what any known client requests.
 pub const IAS_MAX: usize = 8;
 
 /// Codes of the options that this crate writes or reads. RFC 8415 §21; DNS is RFC 3646.
@@ -30,23 +30,23 @@ pub mod code {
     pub const IA_NA: u16 = 3;
     /// Address in an `IA_NA`.
     pub const IA_ADDRESS: u16 = 5;
-    /// Option codes that the client wants.
+    /// Option codes that the client requests.
     pub const OPTION_REQUEST: u16 = 6;
-    /// Hundredths of a second since the client began.
+    /// Hundredths of a second since the exchange began.
     pub const ELAPSED_TIME: u16 = 8;
-    /// The message that a relay agent passes on.
+    /// The encapsulated message in a relay message.
     pub const RELAY_MESSAGE: u16 = 9;
     /// A key for RECONFIGURE, or a digest made with it.
     pub const AUTHENTICATION: u16 = 11;
-    /// Outcome, with a text.
+    /// Status code and message.
     pub const STATUS_CODE: u16 = 13;
-    /// The client takes a REPLY to its SOLICIT.
+    /// Rapid Commit: a SOLICIT may be answered with a REPLY.
     pub const RAPID_COMMIT: u16 = 14;
     /// The relay agent's interface towards the client.
     pub const INTERFACE_ID: u16 = 18;
-    /// The message with which a RECONFIGURE is to be answered.
+    /// The message type that the client must send after a RECONFIGURE.
     pub const RECONFIGURE_MESSAGE: u16 = 19;
-    /// The client takes a RECONFIGURE, and the server may send one.
+    /// The client accepts RECONFIGURE, or the server may send one.
     pub const RECONFIGURE_ACCEPT: u16 = 20;
     /// DNS servers.
     pub const DNS: u16 = 23;
@@ -56,7 +56,7 @@ pub mod code {
     pub const IA_PD: u16 = 25;
     /// Prefix in an `IA_PD`.
     pub const IA_PREFIX: u16 = 26;
-    /// The relay agent's name for the subscriber, RFC 4649.
+    /// The relay agent's identifier for the subscriber, RFC 4649.
     pub const REMOTE_ID: u16 = 37;
 }
 
@@ -64,16 +64,16 @@ const HEADER_OCTETS: usize = 4;
 const OPTION_HEADER_OCTETS: usize = 4;
 const XID_MASK: u32 = 0x00ff_ffff;
 
-/// What a message between client and server is about. RFC 8415 §7.3.
+/// The type of a client or server message. RFC 8415 §7.3.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum MessageType {
     /// Client looks for servers.
     Solicit,
     /// Server offers leases.
     Advertise,
-    /// Client takes them.
+    /// Client requests leases.
     Request,
-    /// Client asks whether its addresses still fit the link.
+    /// Client checks that its addresses are still on-link.
     Confirm,
     /// Client extends its leases with its server.
     Renew,
@@ -81,13 +81,13 @@ pub enum MessageType {
     Rebind,
     /// Server answers.
     Reply,
-    /// Client gives leases back.
+    /// Client releases leases.
     Release,
     /// Client found an address in use.
     Decline,
-    /// Server asks the client to renew.
+    /// Server makes the client renew.
     Reconfigure,
-    /// Client wants settings only.
+    /// Client requests configuration only.
     InformationRequest,
 }
 
@@ -106,7 +106,7 @@ impl MessageType {
         Self::InformationRequest,
     ];
 
-    /// What a UDP payload is; `None` for what a relay agent passes on.
+    /// Returns the type of a UDP payload; `None` for relay messages and unknown types.
     #[must_use]
     pub fn of(payload: &[u8]) -> Option<Self> {
         Self::from_octet(*payload.first()?)
@@ -133,12 +133,12 @@ impl MessageType {
     }
 }
 
-/// Options in wire order. A code may stand there more than once.
+/// Options in wire order. A code may appear more than once.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Options(Vec<(u16, Vec<u8>)>);
 
 impl Options {
-    /// Adds an option; what exceeds the 65 535 octets that one can have is cut.
+    /// Appends an option, truncating its data to 65,535 octets.
     pub fn push(&mut self, code: u16, data: &[u8]) {
         self.0.push((code, data[..data.len().min(usize::from(u16::MAX))].to_vec()));
     }
@@ -157,7 +157,7 @@ impl Options {
     /// An option that is a list of 16-octet addresses, empty when it is missing.
     ///
     /// # Errors
-    /// [`WireError::OptionLength`] when its length is no multiple of 16.
+    /// [`WireError::OptionLength`] when its length is not a multiple of 16.
     pub fn addresses(&self, code: u16) -> Result<Vec<Ipv6Addr>, WireError> {
         let data = self.get(code).unwrap_or_default();
         let (addresses, rest) = data.as_chunks::<16>();
@@ -168,7 +168,7 @@ impl Options {
         }
     }
 
-    /// The codes that the client wants, empty when it names none.
+    /// Returns the option codes that the client requests, if any.
     ///
     /// # Errors
     /// [`WireError::OptionLength`] for an odd length.
@@ -213,7 +213,7 @@ impl Options {
 /// A message between client and server.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Message {
-    /// What it is about.
+    /// Message type.
     pub kind: MessageType,
     /// Transaction id, chosen by the client; 24 bits.
     pub xid: u32,
@@ -228,10 +228,10 @@ impl Message {
         Self { kind, xid: xid & XID_MASK, options: Options::default() }
     }
 
-    /// Reads a UDP payload that no relay agent wrapped.
+    /// Reads a UDP payload without relay encapsulation.
     ///
     /// # Errors
-    /// [`WireError`] says what is wrong; the message is then to be dropped.
+    /// [`WireError`] if the message is malformed and must be dropped.
     pub fn decode(octets: &[u8]) -> Result<Self, WireError> {
         let Some((&[kind, x0, x1, x2], options)) = octets.split_first_chunk::<HEADER_OCTETS>()
         else {

@@ -2,7 +2,7 @@ use super::*;
 
 const MAC: MacAddr = MacAddr([2, 0, 0, 0, 2, 0xc1]);
 
-/// A DISCOVER up to and with the cookie.
+/// Returns the fixed part of a DISCOVER, including the cookie.
 fn fixed() -> Vec<u8> {
     let mut octets = Message::from_client(MessageType::Discover, 0x1234_5678, MAC).encode();
     octets.truncate(OPTIONS_AT);
@@ -14,7 +14,7 @@ fn with_options(options: &[u8]) -> Vec<u8> {
 }
 
 #[test]
-fn every_field_stands_where_rfc_2131_puts_it() {
+fn fields_follow_the_rfc_2131_layout() {
     let mut message = Message::from_client(MessageType::Request, 0x0102_0304, MAC);
     message.hops = 5;
     message.secs = 0x0607;
@@ -39,7 +39,7 @@ fn every_field_stands_where_rfc_2131_puts_it() {
 }
 
 #[test]
-fn broken_messages_are_refused_with_the_values_that_broke_them() {
+fn malformed_messages_are_rejected_with_details() {
     let patched = |at: usize, octet: u8| {
         let mut octets = with_options(&[53, 1, 1, 255]);
         octets[at] = octet;
@@ -72,13 +72,13 @@ fn broken_messages_are_refused_with_the_values_that_broke_them() {
 }
 
 #[test]
-fn pads_are_skipped_and_a_missing_end_is_forgiven() {
+fn pads_are_skipped_and_a_missing_end_is_tolerated() {
     let message = Message::decode(&with_options(&[0, 0, 53, 1, 1, 0, 12, 1, b'x'])).unwrap();
     assert_eq!(message.options.get(code::HOST_NAME), Some(&b"x"[..]));
 }
 
 #[test]
-fn options_go_on_in_file_then_in_sname_when_option_52_says_so() {
+fn option_52_continues_options_in_file_then_sname() {
     let rows: &[(u8, &[u8])] = &[(1, b"ab"), (2, b"ac"), (3, b"abc")];
     for &(overload, want) in rows {
         let mut octets = with_options(&[53, 1, 1, 52, 1, overload, 12, 1, b'a', 255]);
@@ -105,8 +105,8 @@ fn a_long_option_is_split_and_joined_again() {
 }
 
 #[test]
-fn relay_agent_information_survives_octet_by_octet() {
-    // Sub-options out of order, one of them twice, one of no known kind, one of length zero.
+fn option_82_round_trips_exactly() {
+    // Sub-options out of order, with a duplicate, an unknown one and an empty one.
     let raw = [2, 1, 9, 1, 2, b'd', b'0', 2, 1, 8, 200, 0, 151, 3, 1, 2, 3];
     let mut options = vec![53, 1, 1, 82, 17];
     options.extend(raw);
@@ -117,7 +117,7 @@ fn relay_agent_information_survives_octet_by_octet() {
 }
 
 #[test]
-fn options_of_fixed_length_refuse_others() {
+fn fixed_length_options_reject_other_lengths() {
     let mut options = Options::default();
     options.push(1, &[255, 255, 0]);
     options.push(3, &[10, 0, 0, 1, 10, 0, 0, 2]);

@@ -1,22 +1,22 @@
-//! Folders of recorded cases, and their answers compared or rewritten.
+//! Snapshot helper: compares or rewrites the expected output of recorded cases.
 
 use std::fmt::Write;
 use std::path::{Path, PathBuf};
 
-/// Compares what `answers` gives for each case below `tests/<folder>` with the recorded files; with
-/// `UPDATE_RECORDED=1` it rewrites them.
+/// Compares the output of `replay` for each case in `tests/<dir>` with the recorded files, or rewrites them if
+/// `UPDATE_RECORDED=1`.
 pub(crate) fn compare(
-    folder: &str,
+    dir: &str,
     cases_min: usize,
-    answers: impl Fn(&Path) -> Vec<(PathBuf, String)>,
+    replay: impl Fn(&Path) -> Vec<(PathBuf, String)>,
 ) {
-    let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests").join(folder);
+    let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests").join(dir);
     let cases = sorted(&root, |path| path.is_dir());
     assert!(cases.len() >= cases_min, "cases are missing in {}", root.display());
     let update = std::env::var_os("UPDATE_RECORDED").is_some();
     let mut differences = String::new();
     for case in cases {
-        for (out, got) in answers(&case) {
+        for (out, got) in replay(&case) {
             if update {
                 std::fs::write(&out, &got).unwrap();
             } else if std::fs::read_to_string(&out).unwrap_or_default() != got {

@@ -1,4 +1,4 @@
-//! A lease table in place of the replicated state.
+//! An in-memory lease table that stands in for the replicated state.
 
 use dhcp::{ClientKey, Commit, Lease, Leases, Outcome, PoolConfig};
 use model::{Attachment, DhcpClient, MacAddr, SessionId, Tick, UnixMs};
@@ -8,12 +8,12 @@ use std::net::Ipv4Addr;
 /// Wall time at tick zero.
 const EPOCH_MS: u64 = 1_700_000_000_000;
 
-/// Leases by address, as the log's state machine would keep them.
+/// Leases by address, mirroring the Raft state machine.
 pub(crate) struct LeaseTable {
     cfg: PoolConfig,
     pub(crate) leases: BTreeMap<Ipv4Addr, Lease>,
     declined: BTreeSet<Ipv4Addr>,
-    /// Addresses by the hardware address that has them reserved.
+    /// Reserved addresses by MAC address.
     pub(crate) reserved: BTreeMap<MacAddr, Ipv4Addr>,
     sessions: u64,
 }
@@ -25,7 +25,7 @@ impl LeaseTable {
         Self { cfg, leases, declined, reserved, sessions: 0 }
     }
 
-    /// Ends the leases whose time is over.
+    /// Removes expired leases.
     pub(crate) fn expire(&mut self, now: Tick) {
         self.leases.retain(|_, lease| lease.expires_at > wall(now, 0));
     }
@@ -72,8 +72,8 @@ impl LeaseTable {
         self.sessions += 1;
         let session = SessionId(self.sessions);
         let key = key.clone();
-        let is_told = true;
-        self.leases.insert(address, Lease { session, key, address, router, expires_at, is_told });
+        let is_acked = true;
+        self.leases.insert(address, Lease { session, key, address, router, expires_at, is_acked });
         Outcome::Granted { session, address }
     }
 }
@@ -112,7 +112,7 @@ impl Leases for LeaseTable {
         self.reserved.get(&mac).filter(free).copied()
     }
 
-    fn is_for_another(&self, address: Ipv4Addr, client: &DhcpClient<'_>) -> bool {
+    fn is_reserved_for_other(&self, address: Ipv4Addr, client: &DhcpClient<'_>) -> bool {
         let own = self.reserved.get(&client.attachment.mac) == Some(&address);
         !own && self.reserved.values().any(|r| *r == address)
     }

@@ -1,4 +1,4 @@
-//! A table of DHCPv6 leases in place of the replicated state.
+//! An in-memory DHCPv6 lease table that stands in for the replicated state.
 
 use dhcp::ClientKey;
 use dhcp::v6::wire::IaKind;
@@ -7,7 +7,7 @@ use model::{Ipv6Net, SessionId, Tick};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-/// Leases by session, as the log's state machine would keep them.
+/// Leases by session, mirroring the Raft state machine.
 pub(crate) struct LeaseTable {
     cfg: LinkConfig,
     leases: BTreeMap<u64, (Lease, Tick)>,
@@ -21,7 +21,7 @@ impl LeaseTable {
         Self { cfg, leases: BTreeMap::new(), declined: BTreeSet::new(), sessions: 0 }
     }
 
-    /// Ends the leases whose time is over.
+    /// Removes expired leases.
     pub(crate) fn expire(&mut self, now: Tick) {
         self.leases.retain(|_, (_, until)| *until > now);
     }
@@ -75,7 +75,7 @@ impl LeaseTable {
         Some(())
     }
 
-    /// The lease with this address or prefix in it.
+    /// Returns the lease that contains this address or prefix.
     pub(crate) fn holder(&self, net: Ipv6Net) -> Option<&Lease> {
         self.leases.values().map(|(lease, _)| lease).find(|lease| {
             let Holding { address, prefix } = lease.holding;

@@ -1,6 +1,6 @@
-//! MS-CHAPv2, RFC 2759 §8: what proves to each end that the other knows the password.
+//! MS-CHAPv2 mutual authentication. RFC 2759 §8.
 //!
-//! MD4, DES and SHA-1 are broken; they are here because the clients that speak this have nothing better.
+//! MD4, DES and SHA-1 are broken. They are used only because the protocol requires them.
 
 use super::is_equal;
 use des::Des;
@@ -14,10 +14,10 @@ use std::fmt::Write as _;
 const VALUE_OCTETS: usize = 49;
 const NT_RESPONSE_AT: usize = 24;
 
-/// The octets that an MS-CHAPv2 peer answers a challenge with.
+/// An MS-CHAPv2 peer's response to a challenge.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct MsChapResponse {
-    /// The peer's own challenge, to us.
+    /// The peer's challenge to the authenticator.
     pub peer_challenge: [u8; 16],
     /// Proof that the peer knows the password.
     pub nt_response: [u8; 24],
@@ -40,32 +40,32 @@ impl MsChapResponse {
         value
     }
 
-    /// Answers `challenge` as a peer does.
+    /// Computes a peer's response.
     pub(crate) fn make(exchange: &Exchange<'_>, password: &str) -> Self {
         let nt_response = exchange.nt_response(&nt_password_hash(password));
         Self { peer_challenge: *exchange.peer_challenge, nt_response }
     }
 }
 
-/// What both proofs are made of, besides the password.
+/// The inputs of both responses, apart from the password.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Exchange<'a> {
-    /// Ours, the authenticator's.
+    /// The authenticator's challenge.
     pub(crate) challenge: &'a [u8; 16],
     pub(crate) peer_challenge: &'a [u8; 16],
     pub(crate) username: &'a [u8],
 }
 
 impl Exchange<'_> {
-    /// Whether the peer knows `password`; if so, the text that shows it that we do: `S=` and 40
-    /// hexadecimal digits. RFC 2759 §8.7, §8.8.
+    /// Verifies the peer's response. If it is valid, returns the authenticator response: `S=` and 40 hexadecimal
+    /// digits. RFC 2759 §8.7, §8.8.
     pub(crate) fn prove(&self, response: &MsChapResponse, password: &str) -> Option<String> {
         let hash = nt_password_hash(password);
         is_equal(&self.nt_response(&hash), &response.nt_response)
             .then(|| self.authenticator_response(&hash, &response.nt_response))
     }
 
-    /// RFC 2759 §8.2. Windows puts its domain before the name but leaves it out here.
+    /// RFC 2759 §8.2. Windows prefixes the user name with a domain, which is excluded from the hash.
     fn challenge_hash(&self) -> [u8; 8] {
         let domain_end = self.username.iter().rposition(|octet| *octet == b'\\');
         let name = domain_end.map_or(self.username, |at| &self.username[at + 1..]);
@@ -77,7 +77,7 @@ impl Exchange<'_> {
         std::array::from_fn(|n| digest[n])
     }
 
-    /// RFC 2759 §8.5: the challenge under three DES keys out of the password's hash.
+    /// RFC 2759 §8.5: encrypts the challenge hash with three DES keys derived from the password hash.
     fn nt_response(&self, hash: &[u8; 16]) -> [u8; 24] {
         let challenge = self.challenge_hash();
         let mut keys = [0; 21];
@@ -125,15 +125,15 @@ fn des_key(key: [u8; 7]) -> [u8; 8] {
 
 fn hex(octets: &[u8]) -> String {
     octets.iter().fold(String::new(), |mut text, octet| {
-        write!(text, "{octet:02X}").expect("a String takes all that is written");
+        write!(text, "{octet:02X}").expect("writing to a String cannot fail");
         text
     })
 }
 
-/// The text of a Failure: `E=691 R=0 C=<challenge> V=3 M=<message>`. RFC 2759 §6.
+/// Formats the message of a Failure: `E=691 R=0 C=<challenge> V=3 M=<message>`. RFC 2759 §6.
 ///
-/// `message` is a text for people, or what a RADIUS server sent as MS-CHAP-Error: its error code
-/// and text then stay, but whether the peer may try again, and upon which challenge, is ours to say.
+/// `message` is either plain text or a RADIUS server's MS-CHAP-Error. In the latter case its error code and text are
+/// kept, but the retry flag and challenge are ours.
 pub(crate) fn failure(message: &str, retry: bool, challenge: &[u8; 16]) -> String {
     let (code, text) = match message.strip_prefix("E=") {
         Some(error) => {
@@ -159,7 +159,7 @@ mod tests {
     }
 
     #[test]
-    fn the_values_of_rfc_2759_section_9_2_come_out() {
+    fn matches_the_test_vectors_of_rfc_2759_section_9_2() {
         let challenge = octets("5b5d7c7d7b3f2f3e3c2c602132262628");
         let peer_challenge = octets("21402324255e262a28295f2b3a337c7e");
         for username in ["User", "BIGCO\\User"] {

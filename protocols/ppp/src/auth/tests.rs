@@ -11,7 +11,7 @@ fn started(protocol: AuthProtocol) -> (Authenticator, Option<Output>) {
     (auth, out)
 }
 
-fn hears(
+fn receive(
     auth: &mut Authenticator,
     protocol: AuthProtocol,
     frame: &[u8],
@@ -24,7 +24,7 @@ fn response(id: u8, challenge: &[u8]) -> Vec<u8> {
 }
 
 #[test]
-fn the_digest_is_that_of_a_recorded_exchange() {
+fn digest_matches_a_recorded_exchange() {
     let challenge = hex::decode("60eac2dd003ac3cfd02c37ee8f2d6ee9").unwrap();
     assert_eq!(hex::encode(chap_md5(1, "secret1", &challenge)), "a82bcaff0be49dddc3a1ce9ea97cd465");
 }
@@ -52,7 +52,7 @@ fn only_the_right_password_verifies() {
 }
 
 #[test]
-fn an_unanswered_challenge_is_repeated_and_then_given_up() {
+fn unanswered_challenge_is_retransmitted_until_timeout() {
     let cfg = ServerConfig { max_configure: 3, ..ServerConfig::default() };
     let mut auth = Authenticator::new(SEED);
     let want = Some(Output::Send(chap_value(chap::CHALLENGE, 7, &SEED.challenge, "bng1")));
@@ -75,24 +75,25 @@ fn a_repeated_chap_response_gets_the_same_outcome_again() {
     for accepted in [true, false] {
         let (mut auth, _) = started(AuthProtocol::ChapMd5);
         let frame = response(7, &SEED.challenge);
-        let Ok(Output::Ask(asked)) = hears(&mut auth, AuthProtocol::ChapMd5, &frame) else {
-            panic!("no question")
+        let Ok(Output::Check(credentials)) = receive(&mut auth, AuthProtocol::ChapMd5, &frame)
+        else {
+            panic!("no credential check")
         };
-        assert!(asked.verify("secret1") && asked.username() == "user1@isp");
-        assert_eq!(hears(&mut auth, AuthProtocol::ChapMd5, &frame), Err(WireError::Busy));
+        assert!(credentials.verify("secret1") && credentials.username() == "user1@isp");
+        assert_eq!(receive(&mut auth, AuthProtocol::ChapMd5, &frame), Err(WireError::Busy));
         let (username, outcome) = auth.decide(accepted, "hello").unwrap();
         assert_eq!(username, "user1@isp");
         assert_eq!(outcome[2], if accepted { chap::SUCCESS } else { chap::FAILURE });
-        let again = hears(&mut auth, AuthProtocol::ChapMd5, &frame);
+        let again = receive(&mut auth, AuthProtocol::ChapMd5, &frame);
         assert_eq!(again, Ok(Output::Send(outcome)), "accepted: {accepted}");
         let wrong = chap_value(chap::RESPONSE, 7, &[0; 16], "somebody-else");
-        assert_eq!(hears(&mut auth, AuthProtocol::ChapMd5, &wrong), again);
+        assert_eq!(receive(&mut auth, AuthProtocol::ChapMd5, &wrong), again);
         assert_eq!(auth.decide(!accepted, ""), None, "decided once");
     }
 }
 
 #[test]
-fn names_and_passwords_are_octets_whatever_they_mean_to_people() {
+fn names_and_passwords_need_not_be_utf8() {
     let (mut auth, _) = started(AuthProtocol::Pap);
     // Latin-1.
     let request = [
@@ -114,10 +115,10 @@ fn names_and_passwords_are_octets_whatever_they_mean_to_people() {
         b'n',
         0xe4,
     ];
-    let Ok(Output::Ask(Credentials::Pap { username, password })) =
-        hears(&mut auth, AuthProtocol::Pap, &request)
+    let Ok(Output::Check(Credentials::Pap { username, password })) =
+        receive(&mut auth, AuthProtocol::Pap, &request)
     else {
-        panic!("no question")
+        panic!("no credential check")
     };
     assert_eq!((username.as_str(), octets_of(&username)), ("0x4afc7267", b"J\xfcrg".to_vec()));
     assert_eq!(password.expose(), b"Gr\xfcn\xe4");
@@ -126,25 +127,25 @@ fn names_and_passwords_are_octets_whatever_they_mean_to_people() {
 #[test]
 fn a_repeated_pap_request_gets_the_same_outcome_under_its_own_identifier() {
     let (mut auth, out) = started(AuthProtocol::Pap);
-    assert_eq!(out, None, "the peer speaks first");
+    assert_eq!(out, None, "the peer sends first");
     let request = |id| pap_request(id, "user1@isp", &Secret::new("secret1"));
-    let asked = hears(&mut auth, AuthProtocol::Pap, &request(1));
-    assert!(matches!(asked, Ok(Output::Ask(Credentials::Pap { .. }))), "{asked:?}");
-    assert_eq!(hears(&mut auth, AuthProtocol::Pap, &request(2)), Err(WireError::Busy));
+    let credentials = receive(&mut auth, AuthProtocol::Pap, &request(1));
+    assert!(matches!(credentials, Ok(Output::Check(Credentials::Pap { .. }))), "{credentials:?}");
+    assert_eq!(receive(&mut auth, AuthProtocol::Pap, &request(2)), Err(WireError::Busy));
     let (_, outcome) = auth.decide(true, "hi").unwrap();
     assert_eq!(outcome, [0xc0, 0x23, 2, 1, 0, 7, 2, b'h', b'i']);
-    let Ok(Output::Send(again)) = hears(&mut auth, AuthProtocol::Pap, &request(2)) else {
+    let Ok(Output::Send(again)) = receive(&mut auth, AuthProtocol::Pap, &request(2)) else {
         panic!("no answer")
     };
     assert_eq!(again, [0xc0, 0x23, 2, 2, 0, 7, 2, b'h', b'i']);
 }
 
 #[test]
-fn an_answer_from_before_a_new_negotiation_does_not_count() {
+fn result_from_before_a_renegotiation_is_discarded() {
     let cfg = ServerConfig::default();
     let (mut auth, _) = started(AuthProtocol::ChapMd5);
     let first = response(7, &SEED.challenge);
-    assert!(matches!(hears(&mut auth, AuthProtocol::ChapMd5, &first), Ok(Output::Ask(_))));
+    assert!(matches!(receive(&mut auth, AuthProtocol::ChapMd5, &first), Ok(Output::Check(_))));
     auth.reset();
     let Some(Output::Send(challenge)) =
         auth.begin(AuthProtocol::ChapMd5, "bng1", Tick::ZERO, &cfg.policy())
@@ -155,10 +156,10 @@ fn an_answer_from_before_a_new_negotiation_does_not_count() {
     let value: [u8; 16] = challenge[7..23].try_into().unwrap();
     assert_ne!(value, SEED.challenge, "another challenge");
     let second = response(8, &value);
-    assert_eq!(hears(&mut auth, AuthProtocol::ChapMd5, &second), Err(WireError::Busy));
-    assert_eq!(auth.decide(true, ""), None, "the old answer is used up");
-    assert_eq!(hears(&mut auth, AuthProtocol::ChapMd5, &first).unwrap_err().label(), "stale");
-    assert!(matches!(hears(&mut auth, AuthProtocol::ChapMd5, &second), Ok(Output::Ask(_))));
+    assert_eq!(receive(&mut auth, AuthProtocol::ChapMd5, &second), Err(WireError::Busy));
+    assert_eq!(auth.decide(true, ""), None, "the stale result is discarded");
+    assert_eq!(receive(&mut auth, AuthProtocol::ChapMd5, &first).unwrap_err().label(), "stale");
+    assert!(matches!(receive(&mut auth, AuthProtocol::ChapMd5, &second), Ok(Output::Check(_))));
     assert!(auth.decide(true, "").is_some());
 }
 
@@ -174,25 +175,25 @@ fn malformed_and_foreign_packets_are_dropped() {
         (long_name, "name_too_long"),
     ] {
         let (mut auth, _) = started(AuthProtocol::ChapMd5);
-        let got = hears(&mut auth, AuthProtocol::ChapMd5, &chap_frame(&data));
+        let got = receive(&mut auth, AuthProtocol::ChapMd5, &chap_frame(&data));
         assert_eq!(got.unwrap_err().label(), label, "{data:?}");
     }
     let (mut auth, _) = started(AuthProtocol::ChapMd5);
     let pap = pap_request(1, "u", &Secret::new("p"));
-    let got = hears(&mut auth, AuthProtocol::Pap, &pap);
+    let got = receive(&mut auth, AuthProtocol::Pap, &pap);
     assert_eq!(got.unwrap_err().label(), "out_of_phase", "not what was negotiated");
     let success = frame(protocol::CHAP, chap::SUCCESS, 7, b"");
-    let got = hears(&mut auth, AuthProtocol::ChapMd5, &success);
+    let got = receive(&mut auth, AuthProtocol::ChapMd5, &success);
     assert_eq!(got.unwrap_err().label(), "unexpected");
     let (mut auth, _) = started(AuthProtocol::Pap);
     let short = frame(protocol::PAP, pap::REQUEST, 1, &[1, b'u', 9, b'p']);
-    assert_eq!(hears(&mut auth, AuthProtocol::Pap, &short).unwrap_err().label(), "truncated");
+    assert_eq!(receive(&mut auth, AuthProtocol::Pap, &short).unwrap_err().label(), "truncated");
 }
 
 #[test]
-fn a_long_message_is_cut_at_a_character() {
+fn long_message_is_truncated_at_a_character_boundary() {
     let (mut auth, _) = started(AuthProtocol::Pap);
-    let _ = hears(&mut auth, AuthProtocol::Pap, &pap_request(1, "u", &Secret::new("p")));
+    let _ = receive(&mut auth, AuthProtocol::Pap, &pap_request(1, "u", &Secret::new("p")));
     let (_, outcome) = auth.decide(false, &"ä".repeat(500)).unwrap();
     assert_eq!(usize::from(outcome[6]), MESSAGE_MAX_OCTETS);
     assert!(std::str::from_utf8(&outcome[7..]).is_ok());
@@ -206,15 +207,15 @@ fn ms_chap(id: u8, challenge: [u8; 16], password: &str) -> Vec<u8> {
 }
 
 #[test]
-fn a_wrong_ms_chap_password_may_be_corrected_as_often_as_configured() {
+fn ms_chap_allows_the_configured_number_of_retries() {
     let cfg = ServerConfig { auth_retries: 1, ..ServerConfig::default() };
     let mut auth = Authenticator::new(SEED);
     let _ = auth.begin(AuthProtocol::MsChapV2, "bng1", Tick::ZERO, &cfg.policy());
-    let ask = |auth: &mut Authenticator, frame: &[u8]| {
-        let Ok(Output::Ask(asked)) = hears(auth, AuthProtocol::MsChapV2, frame) else {
-            panic!("no question")
+    let check = |auth: &mut Authenticator, frame: &[u8]| {
+        let Ok(Output::Check(credentials)) = receive(auth, AuthProtocol::MsChapV2, frame) else {
+            panic!("no credential check")
         };
-        let (accepted, message) = match asked.check(Some("secret1")) {
+        let (accepted, message) = match credentials.check(Some("secret1")) {
             AuthOutcome::Accepted { message } => (true, message),
             AuthOutcome::Rejected { message } => (false, message),
         };
@@ -222,20 +223,20 @@ fn a_wrong_ms_chap_password_may_be_corrected_as_often_as_configured() {
         (frame[2], frame[3], String::from_utf8(frame[6..].to_vec()).unwrap())
     };
     let first = ms_chap(7, SEED.challenge, "wrong");
-    let (code, id, text) = ask(&mut auth, &first);
+    let (code, id, text) = check(&mut auth, &first);
     assert_eq!((code, id), (chap::FAILURE, 7));
     assert!(text.starts_with("E=691 R=1 C=") && auth.may_retry(), "{text}");
-    let Ok(Output::Send(again)) = hears(&mut auth, AuthProtocol::MsChapV2, &first) else {
+    let Ok(Output::Send(again)) = receive(&mut auth, AuthProtocol::MsChapV2, &first) else {
         panic!("a lost Failure is not repeated")
     };
     assert_eq!(again[6..], *text.as_bytes());
     let challenge = hex::decode(&text[12..44]).unwrap().try_into().unwrap();
     assert_ne!(challenge, SEED.challenge);
     let mut other = auth.clone();
-    let (code, id, text) = ask(&mut auth, &ms_chap(8, challenge, "secret1"));
+    let (code, id, text) = check(&mut auth, &ms_chap(8, challenge, "secret1"));
     assert_eq!((code, id), (chap::SUCCESS, 8));
     assert!(text.starts_with("S=") && text.ends_with(" M=accepted"), "{text}");
-    let (code, _, text) = ask(&mut other, &ms_chap(8, challenge, "wrong"));
+    let (code, _, text) = check(&mut other, &ms_chap(8, challenge, "wrong"));
     assert_eq!(code, chap::FAILURE);
     assert!(text.starts_with("E=691 R=0 C=") && !other.may_retry(), "{text}");
 }
@@ -250,7 +251,7 @@ fn a_radius_servers_texts_reach_an_ms_chap_peer() {
         let mut auth = Authenticator::new(SEED);
         let _ = auth.begin(AuthProtocol::MsChapV2, "bng1", Tick::ZERO, &cfg.policy());
         let response = ms_chap(7, SEED.challenge, "x");
-        assert!(hears(&mut auth, AuthProtocol::MsChapV2, &response).is_ok());
+        assert!(receive(&mut auth, AuthProtocol::MsChapV2, &response).is_ok());
         let (_, frame) = auth.decide(accepted, message).unwrap();
         assert_eq!(frame[2], code);
         assert!(frame[6..].starts_with(start.as_bytes()), "{frame:?}");

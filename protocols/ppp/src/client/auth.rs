@@ -1,4 +1,4 @@
-//! The password, and what the server says to it.
+//! Client side of PAP, CHAP and MS-CHAPv2.
 
 use super::{Attempt, Cause, Client, Phase, Run};
 use crate::auth::{self, Exchange, MsChapResponse, chap, chap_md5, pap};
@@ -65,14 +65,14 @@ impl Client {
         let (protocol, code, id) = (protocol::CHAP, packet.code, packet.id);
         let agreed = match self.lcp.options.auth {
             Auth::Agreed(agreed) => agreed.filter(|agreed| *agreed != AuthProtocol::Pap),
-            Auth::Demanded(_) => None,
+            Auth::Required(_) => None,
         };
         let agreed = agreed.ok_or(WireError::OutOfPhase { protocol })?;
         if !matches!(self.phase, Phase::Authenticate | Phase::Network) {
             return Err(WireError::OutOfPhase { protocol });
         }
         if code == chap::CHALLENGE {
-            // Also after the Success: the server may ask again at any time. RFC 1994 §2.
+            // The server may challenge again at any time, even after a Success. RFC 1994 §2.
             let (challenge, _) = auth::take_counted(packet.data, "CHAP value")?;
             let (value, proof) = self.answer(agreed, id, challenge, run)?;
             let response = auth::chap_value(chap::RESPONSE, id, &value, &run.cfg.username);
@@ -87,7 +87,7 @@ impl Client {
             chap::SUCCESS => {
                 let proof = self.attempt.as_ref().and_then(|attempt| attempt.proof.as_ref());
                 if proof.is_some_and(|proof| !packet.data.starts_with(proof.as_bytes())) {
-                    // RFC 2759 §5: it only says that it knows us.
+                    // RFC 2759 §5: the authenticator response is wrong, so the server is not authenticated.
                     self.auth_failed(b"the server does not know the password", run);
                 } else {
                     self.authenticated(run);
@@ -102,7 +102,7 @@ impl Client {
         }
     }
 
-    /// The value that answers a challenge, and the proof that an MS-CHAPv2 server owes for it.
+    /// Returns the response value for a challenge and, for MS-CHAPv2, the expected authenticator response.
     fn answer(
         &self,
         agreed: AuthProtocol,
@@ -116,8 +116,8 @@ impl Client {
         }
         let bad = WireError::ChapValue { have: challenge.len() };
         let challenge: &[u8; 16] = challenge.try_into().map_err(|_| bad)?;
-        // Anybody can compute this one. A simulated subscriber has nothing to protect from a false
-        // server; what it must do is to challenge anew each time.
+        // This challenge is predictable. A simulated subscriber needs no protection from a rogue server, only a
+        // different challenge each time.
         let peer_challenge = &chap_md5(id, &self.lcp.options.magic.to_string(), challenge);
         let exchange = Exchange { challenge, peer_challenge, username: username.as_bytes() };
         let response = MsChapResponse::make(&exchange, password);

@@ -1,4 +1,4 @@
-//! The network phase: IPCP and IPv6CP, either of which may end while the other goes on.
+//! Client network phase: IPCP and IPv6CP. Either may end while the other stays up.
 
 use super::{Action, Cause, Client, Phase, Run};
 use crate::automaton::Output;
@@ -89,10 +89,10 @@ impl Client {
                 run.actions.push(up);
             }
         }
-        self.tell_networks(run);
+        self.report_networks(run);
     }
 
-    /// Goes on with the other one, if there is one.
+    /// Handles the end of one NCP. The link stays up if the other is alive.
     fn ncp_ended(&mut self, ended: u16, cause: Cause, message: &str, run: &mut Run<'_>) {
         let ipv6cp = self.ipv6cp.as_ref().is_some_and(|ipv6cp| ipv6cp.state().is_alive());
         let other = if ended == protocol::IPCP { ipv6cp } else { self.ipcp.state().is_alive() };
@@ -111,16 +111,16 @@ impl Client {
                 run.send(frame);
             }
         }
-        self.tell_networks(run);
+        self.report_networks(run);
     }
 
-    /// The server's Protocol-Reject names IPCP or IPv6CP.
+    /// Handles the server's Protocol-Reject of IPCP or IPv6CP.
     pub(super) fn ncp_rejected(&mut self, rejected: u16, run: &mut Run<'_>) {
         match &mut self.ipv6cp {
             Some(ipv6cp) if rejected == protocol::IPV6CP => {
                 ipv6cp.lower_down(run.now, &run.policy, &mut Vec::new());
             }
-            // Never spoken.
+            // IPv6CP was never started.
             None if rejected == protocol::IPV6CP => return,
             Some(_) | None => self.ipcp.lower_down(run.now, &run.policy, &mut Vec::new()),
         }
@@ -128,9 +128,9 @@ impl Client {
         self.ncp_ended(rejected, Cause::NegotiationFailed, message, run);
     }
 
-    fn tell_networks(&mut self, run: &mut Run<'_>) {
+    fn report_networks(&mut self, run: &mut Run<'_>) {
         let Some(ipv6cp) = &self.ipv6cp else { return };
-        let open = self.open.now(self.ipcp.state(), ipv6cp);
+        let open = self.open.updated(self.ipcp.state(), ipv6cp);
         if open != self.open {
             self.open = open;
             run.actions.push(Action::Networks(open));

@@ -10,7 +10,7 @@ fn cfg() -> ClientConfig {
     }
 }
 
-/// What the client sends upon these frames.
+/// Feeds these frames to a new client and returns its actions.
 fn play(frames: &[&str]) -> Vec<String> {
     let mut client = Client::new(0x3aab_5b9c);
     let mut actions = client.step(Event::Start, Tick::ZERO, &cfg());
@@ -71,7 +71,7 @@ fn a_later_challenge_is_answered_without_leaving_ipcp() {
 }
 
 #[test]
-fn an_unanswered_password_is_repeated_and_then_given_up() {
+fn unanswered_pap_request_is_retransmitted_until_timeout() {
     let mut client = Client::new(1);
     let cfg = ClientConfig { max_configure: 2, ..cfg() };
     let _ = client.step(Event::Start, Tick::ZERO, &cfg);

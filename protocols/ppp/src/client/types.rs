@@ -7,25 +7,25 @@ use std::time::Duration;
 /// Settings of [`super::Client`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ClientConfig {
-    /// Who dials in.
+    /// User name.
     pub username: String,
     /// Its password.
     pub password: Secret,
-    /// The MRU to ask for, and the most to send, in octets.
+    /// The MRU to request, and the upper limit of the MTU, in octets.
     pub mru_octets: u16,
-    /// What the server may demand, best first.
+    /// Accepted authentication protocols, in order of preference.
     pub auth: Vec<AuthProtocol>,
-    /// Whether to ask for an IPv4 address.
+    /// Whether to request an IPv4 address.
     pub ipv4: bool,
-    /// The interface identifier to propose in IPv6CP; `None` speaks no IPv6.
+    /// The interface identifier to propose in IPv6CP; `None` disables IPv6.
     pub ipv6: Option<u64>,
     /// Time between LCP echoes; zero sends none.
     pub echo_interval: Duration,
-    /// Echoes in a row that may stay unanswered.
+    /// Number of consecutive echoes that may go unanswered.
     pub echo_unanswered_max: u8,
     /// RFC 1661 §4.6 Restart timer, also between PAP requests.
     pub restart: Duration,
-    /// RFC 1661 §4.6 Max-Configure, also the most PAP requests.
+    /// RFC 1661 §4.6 Max-Configure; also limits PAP requests.
     pub max_configure: u8,
     /// RFC 1661 §4.6 Max-Terminate.
     pub max_terminate: u8,
@@ -69,58 +69,58 @@ impl ClientConfig {
     }
 }
 
-/// What happens to the engine.
+/// An input to the client.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Event<'a> {
     /// The PPPoE session exists: PADS has arrived.
     Start,
     /// A received frame, from the two-octet PPP protocol field on.
     Frame(&'a [u8]),
-    /// The time that [`super::Client::deadline`] told has come.
+    /// [`super::Client::deadline`] was reached.
     Deadline,
-    /// Hang up.
+    /// Disconnect.
     Close,
 }
 
-/// What the driver shall do, in this order.
+/// An output for the driver. Actions must be executed in order.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Action {
     /// Send this frame, from the PPP protocol field on.
     Send(Vec<u8>),
-    /// IPCP is open. Comes again only if the server negotiated anew and something changed.
+    /// IPCP is open. Emitted again only if a renegotiation changes a value.
     Up {
         /// Our address.
         local: Ipv4Addr,
-        /// The server's address, unspecified when it told none.
+        /// The server's address; unspecified if it sent none.
         peer: Ipv4Addr,
         /// DNS servers, at most two.
         dns: Vec<Ipv4Addr>,
-        /// The most to send, in octets.
+        /// MTU in octets.
         mtu: u16,
     },
-    /// Which network protocols are open has changed; only where [`ClientConfig::ipv6`] asks for IPv6.
+    /// The set of open network protocols changed. Emitted only if [`ClientConfig::ipv6`] is set.
     Networks(OpenNetworks),
     /// The engine is finished. Emitted once.
     Down(Cause),
 }
 
-/// Why the link ended.
+/// The reason the link ended.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Cause {
-    /// The driver asked for it.
+    /// The driver closed it.
     Closed,
     /// The server sent a Terminate-Request.
     PeerTerminated {
         /// The request's text.
         message: String,
     },
-    /// The server did not take the credentials.
+    /// The server rejected the credentials.
     AuthFailed {
         /// The server's text.
         message: String,
     },
     /// LCP echoes unanswered.
     LostCarrier,
-    /// LCP, authentication, IPCP or IPv6CP came to no end.
+    /// LCP, authentication, IPCP or IPv6CP did not complete.
     NegotiationFailed,
 }

@@ -75,7 +75,7 @@ fn act(name: &str) -> Act {
 }
 
 #[test]
-fn every_cell_is_that_of_the_rfc() {
+fn transitions_match_the_rfc_table() {
     let mut cells = 0;
     for row in TABLE.lines().filter(|line| !line.is_empty()) {
         let mut columns = row.split_whitespace();

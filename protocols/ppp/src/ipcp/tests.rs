@@ -14,7 +14,7 @@ fn server(dns: &[[u8; 4]]) -> ServerOptions {
 const DNS: [[u8; 4]; 2] = [[192, 0, 2, 53], [192, 0, 2, 54]];
 
 #[test]
-fn a_request_is_judged_option_by_option() {
+fn request_is_evaluated_option_by_option() {
     let two = server(&DNS);
     let one = server(&DNS[..1]);
     let nak = |s: &str| Reply::Nak(hex::decode(s).unwrap());
@@ -44,17 +44,17 @@ fn a_request_is_judged_option_by_option() {
         ("broken address", &two, "03050a0909", reject("03050a0909")),
     ] {
         let request = hex::decode(request).unwrap();
-        let got = options.clone().judge(&request, true, &ServerConfig::default().policy());
+        let got = options.clone().evaluate(&request, true, &ServerConfig::default().policy());
         assert_eq!(got, Ok(want), "{name}");
     }
 }
 
 #[test]
-fn a_peer_that_insists_on_another_address_is_given_up() {
+fn negotiation_fails_if_the_peer_insists_on_another_address() {
     let cfg = ServerConfig::default();
     for request in ["03060a090909", ""] {
         let request = hex::decode(request).unwrap();
-        let got = server(&DNS).judge(&request, false, &cfg.policy());
+        let got = server(&DNS).evaluate(&request, false, &cfg.policy());
         assert_eq!(got, Ok(Reply::GiveUp), "{request:?}");
     }
 }
@@ -66,17 +66,17 @@ fn dns_servers_beyond_the_second_are_not_kept() {
 }
 
 #[test]
-fn the_server_keeps_its_address_whatever_the_peer_says() {
+fn server_never_changes_its_own_address() {
     let mut options = server(&DNS);
     let whole = hex::decode("03060a000001").unwrap();
     let nak = ConfigOption { kind: 3, data: &whole[2..], whole: &whole };
-    assert_eq!(options.naked(nak, &ServerConfig::default().policy()), Next::Retry);
+    assert_eq!(options.on_nak(nak, &ServerConfig::default().policy()), Next::Retry);
     let mut out = Vec::new();
-    options.wanted(&mut out);
+    options.write_request(&mut out);
     assert_eq!(out, [3, 6, 100, 64, 0, 1]);
-    assert_eq!(options.rejected(3), Next::Retry);
+    assert_eq!(options.on_reject(3), Next::Retry);
     out.clear();
-    options.wanted(&mut out);
+    options.write_request(&mut out);
     assert_eq!(out, []);
 }
 
@@ -86,12 +86,12 @@ fn the_client_adopts_what_it_is_offered_and_drops_what_is_rejected() {
     let mut options = ClientOptions::new();
     let offer = hex::decode("0306644000028106c0000235").unwrap();
     for option in ConfigOptions::new(&offer) {
-        assert_eq!(options.naked(option.unwrap(), &cfg.policy()), Next::Retry);
+        assert_eq!(options.on_nak(option.unwrap(), &cfg.policy()), Next::Retry);
     }
-    assert_eq!(options.rejected(SECONDARY_DNS), Next::Retry);
+    assert_eq!(options.on_reject(SECONDARY_DNS), Next::Retry);
     let mut out = Vec::new();
-    options.wanted(&mut out);
+    options.write_request(&mut out);
     assert_eq!(out, offer);
     assert_eq!(options.dns(), [Ipv4Addr::new(192, 0, 2, 53)]);
-    assert_eq!(options.rejected(IP_ADDRESS), Next::GiveUp);
+    assert_eq!(options.on_reject(IP_ADDRESS), Next::GiveUp);
 }

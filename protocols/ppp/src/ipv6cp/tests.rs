@@ -3,14 +3,14 @@ use crate::ServerConfig;
 
 const OURS: u64 = 1;
 
-fn judged(options: &mut Options, asked: &[u8], may_nak: bool) -> Reply {
-    options.judge(asked, may_nak, &ServerConfig::default().policy()).unwrap()
+fn evaluate(options: &mut Options, requested: &[u8], may_nak: bool) -> Reply {
+    options.evaluate(requested, may_nak, &ServerConfig::default().policy()).unwrap()
 }
 
 #[test]
-fn an_identifier_is_taken_unless_it_is_zero_or_ours() {
+fn identifier_is_accepted_unless_zero_or_ours() {
     let rows: &[(u64, Vec<u8>, bool, Reply)] = &[
-        // granted, asked,                            may nak, reply
+        // granted, requested, may nak, reply
         (7, option(0x847f), true, Reply::Ack),
         (7, option(0), true, Reply::Nak(option(7))),
         (7, option(OURS), true, Reply::Nak(option(7))),
@@ -22,31 +22,35 @@ fn an_identifier_is_taken_unless_it_is_zero_or_ours() {
         (7, vec![2, 4, 0, 0x4f], true, Reply::Reject(vec![2, 4, 0, 0x4f])),
         (7, vec![1, 4, 0, 1], true, Reply::Reject(vec![1, 4, 0, 1])),
     ];
-    for (granted, asked, may_nak, want) in rows {
+    for (granted, requested, may_nak, want) in rows {
         let mut options = Options::server(InterfaceIds { local: OURS, peer: *granted });
-        assert_eq!(judged(&mut options, asked, *may_nak), *want, "{granted} {asked:?} {may_nak}");
+        assert_eq!(
+            evaluate(&mut options, requested, *may_nak),
+            *want,
+            "{granted} {requested:?} {may_nak}"
+        );
         let peer = if *want == Reply::Ack { 0x847f } else { *granted };
-        assert_eq!(options.ids().peer, peer, "{asked:?}");
+        assert_eq!(options.ids().peer, peer, "{requested:?}");
     }
 }
 
 #[test]
-fn a_subscriber_leaves_a_shared_identifier_to_the_server() {
+fn client_acks_a_colliding_server_identifier() {
     let mut options = Options::client(OURS);
-    assert_eq!(judged(&mut options, &option(OURS), true), Reply::Ack);
-    assert_eq!(judged(&mut options, &option(0), true), Reply::Nak(option(OURS + 1)));
+    assert_eq!(evaluate(&mut options, &option(OURS), true), Reply::Ack);
+    assert_eq!(evaluate(&mut options, &option(0), true), Reply::Nak(option(OURS + 1)));
 }
 
 #[test]
-fn a_subscriber_takes_the_identifier_of_a_nak_and_a_server_keeps_its_own() {
+fn client_adopts_a_suggested_identifier_and_server_does_not() {
     let cfg = ServerConfig::default();
-    let wish = option(99);
-    let wish = ConfigOptions::new(&wish).next().unwrap().unwrap();
+    let suggestion = option(99);
+    let suggestion = ConfigOptions::new(&suggestion).next().unwrap().unwrap();
     for (mut options, want) in
         [(Options::client(5), 99), (Options::server(InterfaceIds { local: 5, peer: 6 }), 5)]
     {
-        assert_eq!(options.naked(wish, &cfg.policy()), Next::Retry);
+        assert_eq!(options.on_nak(suggestion, &cfg.policy()), Next::Retry);
         assert_eq!(options.ids().local, want);
-        assert_eq!(options.rejected(INTERFACE_ID), Next::GiveUp);
+        assert_eq!(options.on_reject(INTERFACE_ID), Next::GiveUp);
     }
 }

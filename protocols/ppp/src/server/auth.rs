@@ -1,6 +1,6 @@
-//! Who the peer is: authentication, from the challenge to the request for a session.
+//! Server authentication phase, from the challenge to the session request.
 
-use super::{Action, AuthOutcome, DIAL_AGAIN, Phase, Run, Server};
+use super::{Action, AuthOutcome, Phase, RECONNECT_MESSAGE, Run, Server};
 use crate::auth::{self, Authenticator};
 use crate::error::WireError;
 use crate::wire::Packet;
@@ -18,11 +18,11 @@ impl Server {
         }
         let packet = Packet::parse(information)?;
         let Some(auth) = &mut self.auth else {
-            // The peer was authenticated, or there would be no session to resume; it only missed
-            // the outcome. RFC 1994 §4.2: a repeated response gets it again, whatever it says.
+            // A resumed session was already authenticated, so the peer only missed the outcome. RFC 1994 §4.2: a
+            // repeated response gets it again, whatever its contents.
             match auth::repeat_accepted(protocol, packet)? {
                 Some(frame) => run.send(frame),
-                None => self.close(DownReason::NegotiationFailed, DIAL_AGAIN, run),
+                None => self.close(DownReason::NegotiationFailed, RECONNECT_MESSAGE, run),
             }
             return Ok(());
         };
@@ -35,7 +35,7 @@ impl Server {
         match output {
             None => {}
             Some(auth::Output::Send(frame)) => run.send(frame),
-            Some(auth::Output::Ask(credentials)) => {
+            Some(auth::Output::Check(credentials)) => {
                 run.actions.push(Action::Authenticate(credentials));
             }
             Some(auth::Output::GiveUp) => {
@@ -50,7 +50,7 @@ impl Server {
             AuthOutcome::Rejected { message } => (false, message),
         };
         let decided = self.auth.as_mut().and_then(|auth| auth.decide(accepted, message));
-        // `None`: the question is from before LCP went down, or there was none.
+        // `None`: no check is pending, or it predates an LCP restart.
         let Some((username, frame)) = decided else { return };
         run.send(frame);
         if accepted {
@@ -76,10 +76,10 @@ impl Server {
         }
     }
 
-    /// Says again that the peer is authenticated, before a network protocol speaks again.
+    /// Resends the Ack or Success before an NCP retransmission.
     ///
-    /// Common clients do not repeat their CHAP response, so one lost Success would leave both ends
-    /// waiting for each other. A client that knows already ignores it.
+    /// Common clients do not retransmit their CHAP response, so one lost Success would deadlock both ends. A client
+    /// that already has it ignores the duplicate.
     pub(super) fn repeat_success(&mut self, run: &mut Run<'_>) {
         if let Some(frame) = self.auth.as_ref().and_then(Authenticator::success) {
             run.send(frame);

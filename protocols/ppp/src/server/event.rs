@@ -3,88 +3,86 @@ use crate::ipcp::Addresses;
 use crate::networks::{Networks, OpenNetworks};
 use model::DownReason;
 
-/// What happens to the engine.
+/// An input to the server engine.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Event<'a> {
-    /// The PPPoE session exists: PADS leaves now.
+    /// The PPPoE session exists and its PADS is being sent.
     Start,
     /// A received frame, from the two-octet PPP protocol field on.
     Frame(&'a [u8]),
-    /// The time that [`crate::Server::deadline`] told has come.
+    /// [`crate::Server::deadline`] was reached.
     Deadline,
-    /// The peer's datagrams, which never come here, have shown that it is there: instead of an echo that is due
-    /// ([`crate::Server::is_echo_due`]).
-    Heard,
-    /// The answer to [`Action::Authenticate`].
+    /// The data plane saw traffic from the peer. This replaces an echo that is due ([`crate::Server::is_echo_due`]).
+    TrafficSeen,
+    /// The result of [`Action::Authenticate`].
     Auth(AuthOutcome),
-    /// The answer to [`Action::RequestSession`].
+    /// The result of [`Action::RequestSession`].
     Session(SessionOutcome),
     /// End the session, for this reason.
     Close(DownReason),
 }
 
-/// Whether the credentials were good.
+/// The result of a credential check.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum AuthOutcome {
-    /// They were.
+    /// The credentials are valid.
     Accepted {
         /// Text for the peer. An MS-CHAPv2 peer expects `S=<proof> M=<text>` (RFC 2759 §5), which
         /// [`Credentials::check`] makes and a RADIUS server sends in MS-CHAP2-Success.
         message: String,
     },
-    /// They were not.
+    /// The credentials are invalid.
     Rejected {
         /// Text for the peer, or what a RADIUS server sent as MS-CHAP-Error (`E=...`).
         message: String,
     },
 }
 
-/// Whether the cluster took the session.
+/// The cluster's decision on a session request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum SessionOutcome {
-    /// The session is committed, with these addresses and IPv4 alone.
+    /// The session is committed for IPv4 only, with these addresses.
     Granted(Addresses),
     /// The session is committed, with these network protocols.
     GrantedNetworks(Networks),
-    /// It is not.
+    /// The session was refused.
     Refused {
         /// Text for the peer.
         message: String,
     },
 }
 
-/// What the driver shall do, in this order.
+/// An output for the driver. Actions must be executed in order.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Action {
     /// Send this frame, from the PPP protocol field on.
     Send(Vec<u8>),
-    /// Check these, by [`Credentials::check`] or by a RADIUS server, and answer with [`Event::Auth`]. At
-    /// most one question is open, and it may stay so until `auth_timeout` ends the link.
+    /// Check these credentials with [`Credentials::check`] or a RADIUS server, and report the result as
+    /// [`Event::Auth`]. At most one check is pending, possibly until `auth_timeout` ends the link.
     Authenticate(Credentials),
-    /// Propose the session and answer with [`Event::Session`]. Asked once.
+    /// Propose the session and report the result as [`Event::Session`]. Emitted once.
     RequestSession(LinkParameters),
-    /// IPCP, or IPv6CP where granted, is open: the subscriber may send. Comes again only if the peer
-    /// negotiated LCP anew and a parameter changed.
+    /// IPCP or a granted IPv6CP is open, so the subscriber may send. Emitted again only if an LCP renegotiation changes
+    /// a parameter.
     Up(LinkParameters),
-    /// Which network protocols are open has changed; only for sessions that were granted IPv6. The
-    /// interface identifiers are to be kept for [`crate::Server::resume`].
+    /// The set of open network protocols changed. Emitted only for sessions that were granted IPv6. Store the interface
+    /// identifiers for [`crate::Server::resume`].
     Networks(OpenNetworks),
-    /// The engine is finished. Emitted once; a PADT should follow, because from now on the engine
-    /// answers nothing, not even a repeated Terminate-Request. A peer that failed to authenticate
-    /// gives `NegotiationFailed`.
+    /// The engine is finished. Emitted once. Send a PADT, since the engine no longer replies, not even to a repeated
+    /// Terminate-Request. Failed authentication is reported as `NegotiationFailed`.
     Down(DownReason),
 }
 
-/// What LCP and authentication found out.
+/// The results of LCP negotiation and authentication.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LinkParameters {
-    /// Who was authenticated.
+    /// The authenticated user.
     pub username: String,
     /// Our magic number, 0 when the peer rejected the option.
     pub local_magic: u32,
     /// The peer's magic number, 0 when it has none.
     pub peer_magic: u32,
-    /// The most to send, in octets: the smaller of the peer's MRU and our limit.
+    /// MTU in octets: the smaller of the peer's MRU and our limit.
     pub mtu: u16,
     /// Our MRU, in octets.
     pub mru: u16,

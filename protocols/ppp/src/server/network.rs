@@ -1,4 +1,4 @@
-//! The network phase: the grant, IPCP and IPv6CP, and protocols that are not spoken here.
+//! Server network phase: the session grant, IPCP, IPv6CP and unsupported protocols.
 
 use super::{Action, Phase, Run, Server, SessionOutcome};
 use crate::automaton::{Automaton, Output};
@@ -11,28 +11,28 @@ use crate::networks::{InterfaceIds, Networks, OpenNetworks};
 use crate::wire::{self, Packet, code, protocol};
 use model::DownReason;
 
-/// IPv6CP of one session, boxed by the server: most sessions of an IPv4 network never have it.
+/// IPv6CP state of one session. The server boxes it, since most sessions in an IPv4 network never use it.
 #[derive(Clone, Debug)]
 pub(super) struct Ipv6 {
     pub(super) ncp: Automaton<ipv6cp::Options>,
     /// As [`Server::early_request`], for IPv6CP.
     early_request: Option<Box<[u8]>>,
-    /// What the driver was told last.
-    told: OpenNetworks,
+    /// The state last reported to the driver.
+    reported: OpenNetworks,
 }
 
 impl Ipv6 {
-    /// IPv6CP before the grant, which replaces the identifiers.
+    /// Creates the state before the grant, with placeholder identifiers.
     pub(super) fn new() -> Self {
         let options = ipv6cp::Options::server(InterfaceIds { local: 1, peer: 0 });
-        let (ncp, told) = (Automaton::new(options), OpenNetworks::default());
-        Self { ncp, early_request: None, told }
+        let (ncp, reported) = (Automaton::new(options), OpenNetworks::default());
+        Self { ncp, early_request: None, reported }
     }
 
     /// IPv6CP that another node opened.
     pub(super) fn opened(ids: InterfaceIds, ipv4: bool, id: u8, p: &Policy<'_>) -> Self {
         let ncp = Automaton::opened(ipv6cp::Options::server(ids), id, p);
-        Self { ncp, early_request: None, told: OpenNetworks { ipv4, ipv6: Some(ids) } }
+        Self { ncp, early_request: None, reported: OpenNetworks { ipv4, ipv6: Some(ids) } }
     }
 
     /// LCP went down.
@@ -69,7 +69,7 @@ impl Server {
             }
             None => self.ipv6.take().and_then(|ipv6| ipv6.early_request),
         };
-        // Else LCP is being negotiated anew; the networks follow the next authentication.
+        // Otherwise LCP is renegotiating, and the NCPs start after the next authentication.
         if self.phase == Phase::Authorize {
             self.start_networks(run);
             self.early_frame(protocol::IPV6CP, early_ipv6, run);
@@ -77,6 +77,7 @@ impl Server {
     }
 
     pub(super) fn start_networks(&mut self, run: &mut Run<'_>) {
+        debug_assert!(self.granted, "NCPs start only after the grant");
         self.phase = Phase::Network;
         if self.ipcp.options.addresses().is_some() {
             let mut out = Vec::new();
@@ -100,7 +101,7 @@ impl Server {
         if let Some(information) = early
             && let Err(error) = self.ncp_frame(protocol, &information, run)
         {
-            self.dropped.note(error);
+            self.dropped.record(error);
         }
     }
 
@@ -111,9 +112,9 @@ impl Server {
         information: &[u8],
         run: &mut Run<'_>,
     ) -> Result<(), WireError> {
-        let speaks_ipv4 = !self.granted || self.ipcp.options.addresses().is_some();
-        let is_spoken = if protocol == protocol::IPCP { speaks_ipv4 } else { self.ipv6.is_some() };
-        if !is_spoken {
+        let has_ipv4 = !self.granted || self.ipcp.options.addresses().is_some();
+        let is_enabled = if protocol == protocol::IPCP { has_ipv4 } else { self.ipv6.is_some() };
+        if !is_enabled {
             return self.foreign_frame(protocol, information, run);
         }
         let packet = Packet::parse(information)?;
@@ -128,7 +129,7 @@ impl Server {
                         self.ipcp.receive(packet, run.now, &run.policy, &mut out)?;
                     }
                 }
-                self.peer_speaks_network = true;
+                self.peer_started_ncp = true;
                 self.ncp_outputs(protocol, out, run);
                 if packet.code == code::TERMINATE_REQUEST {
                     self.ncp_ended(protocol, DownReason::UserRequest, "", run);
@@ -188,18 +189,17 @@ impl Server {
             run.actions.push(Action::Up(link.clone()));
         }
         self.link = Some(link);
-        self.tell_networks(run);
+        self.report_networks(run);
     }
 
-    /// IPCP or IPv6CP came to an end: the other one goes on alone, and without another the link has no
-    /// use.
+    /// Handles the end of one NCP. The link stays up if the other is alive, and is closed otherwise.
     fn ncp_ended(&mut self, ended: u16, reason: DownReason, message: &str, run: &mut Run<'_>) {
         let ipv6 = self.ipv6.as_ref().is_some_and(|ipv6| ipv6.ncp.state().is_alive());
         let other = if ended == protocol::IPCP { ipv6 } else { self.ipcp.state().is_alive() };
         if !other {
             return self.close(reason, message, run);
         }
-        // After a failed negotiation the peer is told; else this does nothing.
+        // After a failed negotiation this sends a Terminate-Request; otherwise it does nothing.
         let mut out = Vec::new();
         match &mut self.ipv6 {
             Some(ipv6) if ended == protocol::IPV6CP => {
@@ -212,16 +212,16 @@ impl Server {
                 run.send(frame);
             }
         }
-        self.tell_networks(run);
+        self.report_networks(run);
     }
 
-    /// The peer's Protocol-Reject names IPCP or IPv6CP, or packets of theirs.
+    /// Handles the peer's Protocol-Reject of IPCP, IPv6CP or their datagrams.
     pub(super) fn ncp_rejected(&mut self, rejected: u16, run: &mut Run<'_>) {
         match &mut self.ipv6 {
             Some(ipv6) if rejected == protocol::IPV6CP => {
                 ipv6.lower_down(run);
             }
-            // Never spoken.
+            // IPv6CP was never started.
             None if rejected == protocol::IPV6CP => return,
             Some(_) | None => self.ipcp.lower_down(run.now, &run.policy, &mut Vec::new()),
         }
@@ -229,17 +229,17 @@ impl Server {
         self.ncp_ended(rejected, DownReason::NegotiationFailed, message, run);
     }
 
-    /// Says which protocols are open, if that changed. With IPv4 alone, `Up` and `Down` say it all.
-    fn tell_networks(&mut self, run: &mut Run<'_>) {
+    /// Reports a change in the open protocols. IPv4-only sessions need only `Up` and `Down`.
+    fn report_networks(&mut self, run: &mut Run<'_>) {
         let Some(ipv6) = &mut self.ipv6 else { return };
-        let open = ipv6.told.now(self.ipcp.state(), &ipv6.ncp);
-        if open != ipv6.told {
-            ipv6.told = open;
+        let open = ipv6.reported.updated(self.ipcp.state(), &ipv6.ncp);
+        if open != ipv6.reported {
+            ipv6.reported = open;
             run.actions.push(Action::Networks(open));
         }
     }
 
-    /// A protocol that is not ours. RFC 1661 §3.4, §5.7.
+    /// Handles a frame of any other protocol. RFC 1661 §3.4, §5.7.
     pub(super) fn foreign_frame(
         &mut self,
         protocol: u16,
@@ -249,7 +249,7 @@ impl Server {
         let is_datagram =
             protocol == protocol::IPV4 || protocol == protocol::IPV6 && self.ipv6.is_some();
         match self.phase {
-            // A datagram that is early or late; the data plane takes the others.
+            // A datagram before or after the session is up; the data plane forwards the others.
             Phase::Authorize | Phase::Network if is_datagram => {
                 Err(WireError::OutOfPhase { protocol })
             }

@@ -73,7 +73,7 @@ fn client_and_server_open_and_close_a_session() {
 }
 
 #[test]
-fn padi_is_repeated_with_doubled_waits_and_then_given_up() {
+fn padi_is_retransmitted_with_backoff_until_timeout() {
     let mut client = client();
     let padi = [format!("Padi to {}", MacAddr::BROADCAST)];
     assert_eq!(codes(&client.step(Event::Start, ms(1000))), padi);
@@ -95,7 +95,7 @@ fn padi_is_repeated_with_doubled_waits_and_then_given_up() {
 }
 
 #[test]
-fn padr_is_repeated_with_the_same_cookie_and_then_given_up() {
+fn padr_is_retransmitted_with_the_same_cookie_until_timeout() {
     let mut client = client();
     let _ = client.step(Event::Start, ms(0));
     let offer =
@@ -113,21 +113,21 @@ fn padr_is_repeated_with_the_same_cookie_and_then_given_up() {
 }
 
 #[test]
-fn offers_that_do_not_suit_are_passed_over() {
+fn unsuitable_offers_are_ignored() {
     let cfg = Config { ac_name: Some("bng1".into()), ..Config::new(b"internet", b"me") };
     let service = (tag::SERVICE_NAME, b"internet".as_slice());
     let mine = (tag::HOST_UNIQ, b"me".as_slice());
-    for (tags, suits) in [
+    for (tags, is_acceptable) in [
         (vec![service, mine], true),
-        (vec![service], false), // not to me
+        (vec![service], false), // no Host-Uniq
         (vec![service, (tag::HOST_UNIQ, b"you".as_slice())], false),
-        (vec![mine], false), // not the service
+        (vec![mine], false), // wrong service
         (vec![service, mine, (tag::GENERIC_ERROR, b"no".as_slice())], false),
     ] {
         let mut client = Client::new(cfg.clone());
         let _ = client.step(Event::Start, ms(0));
         let got = receive(&mut client, SERVER, &pado(&tags), ms(1));
-        assert_eq!(!got.is_empty(), suits, "{tags:?}");
+        assert_eq!(!got.is_empty(), is_acceptable, "{tags:?}");
     }
     let mut client = Client::new(Config { ac_name: Some("bng2".into()), ..cfg });
     let _ = client.step(Event::Start, ms(0));
@@ -135,7 +135,7 @@ fn offers_that_do_not_suit_are_passed_over() {
 }
 
 #[test]
-fn a_refusal_is_told_with_its_reason() {
+fn error_pads_is_reported_with_its_reason() {
     let server = ServerConfig::new("bng1", [3; 32]);
     let request = crate::Padr { host_uniq: Some(b"me".to_vec()), ..crate::Padr::default() };
     for (error, kind) in [
@@ -173,7 +173,7 @@ fn only_the_servers_padt_for_this_session_closes_it() {
 }
 
 #[test]
-fn closing_while_looking_stops_the_search() {
+fn close_aborts_discovery() {
     let mut client = client();
     let _ = client.step(Event::Start, ms(0));
     assert_eq!(client.step(Event::Close, ms(1)), [Action::Closed]);

@@ -3,8 +3,8 @@ use model::{PortId, Vlans};
 use std::time::Duration;
 
 const KEY: [u8; 32] = [0x5a; 32];
-const US: MacAddr = MacAddr([0, 0, 0x5e, 0, 1, 51]);
-const ALL: MacAddr = MacAddr::BROADCAST;
+const SERVER: MacAddr = MacAddr([0, 0, 0x5e, 0, 1, 51]);
+const BROADCAST: MacAddr = MacAddr::BROADCAST;
 const WALL: UnixMs = UnixMs(1_800_000_000_000);
 
 fn cfg() -> ServerConfig {
@@ -30,7 +30,7 @@ fn one(actions: Vec<Action>) -> Action {
     action
 }
 
-/// What a fresh server does with one packet.
+/// Returns a new server's action for one packet.
 fn handle(from: Attachment, to: MacAddr, packet: &Packet<'_>, cfg: &ServerConfig) -> Action {
     one(Server::new().on_frame(from, to, packet, Tick::from_ms(1000), WALL, cfg))
 }
@@ -40,20 +40,20 @@ fn replied(action: &Action) -> Packet<'_> {
     Packet::parse(payload).unwrap()
 }
 
-/// The cookie that `from` is given at `wall`.
+/// Returns the cookie issued to `from` at `wall`.
 fn cookie_of(from: Attachment, wall: UnixMs, cfg: &ServerConfig) -> Vec<u8> {
     let mut server = Server::new();
-    let pado = one(server.on_frame(from, ALL, &padi(), Tick::from_ms(1), wall, cfg));
+    let pado = one(server.on_frame(from, BROADCAST, &padi(), Tick::from_ms(1), wall, cfg));
     replied(&pado).tag(tag::AC_COOKIE).unwrap().to_vec()
 }
 
 fn padr_at(from: Attachment, cookie: &[u8], wall: UnixMs, cfg: &ServerConfig) -> Action {
     let padr = packet(Code::Padr, &[(tag::SERVICE_NAME, b""), (tag::AC_COOKIE, cookie)]);
-    one(Server::new().on_frame(from, US, &padr, Tick::from_ms(7), wall, cfg))
+    one(Server::new().on_frame(from, SERVER, &padr, Tick::from_ms(7), wall, cfg))
 }
 
 #[test]
-fn a_padi_is_answered_with_what_it_asked_for() {
+fn pado_echoes_the_padi_tags() {
     let padi = packet(
         Code::Padi,
         &[
@@ -63,7 +63,7 @@ fn a_padi_is_answered_with_what_it_asked_for() {
             (tag::PPP_MAX_PAYLOAD, b"\x05\xdc"),
         ],
     );
-    let action = handle(host(1), ALL, &padi, &ServerConfig { mtu: 1600, ..cfg() });
+    let action = handle(host(1), BROADCAST, &padi, &ServerConfig { mtu: 1600, ..cfg() });
     let Action::Reply { to, .. } = &action else { panic!("{action:?}") };
     assert_eq!(*to, host(1));
     let pado = replied(&action);
@@ -79,65 +79,74 @@ fn a_padi_is_answered_with_what_it_asked_for() {
 
 #[test]
 fn a_large_payload_is_agreed_on_only_when_both_ends_have_room() {
-    for (mtu, asked, want) in [
+    for (mtu, requested, want) in [
         (1500, Some(1500_u16), None),
         (1600, None, None),
         (1600, Some(1492), None),
         (1600, Some(1400), None),
         (1600, Some(1500), Some(1500)),
-        (1508, Some(1500), Some(1496)), // the inner tag takes its room, too
+        (1508, Some(1500), Some(1496)), // the inner tag counts against the MTU
         (1512, Some(1500), Some(1500)),
         (9000, Some(9000), Some(1500)),
     ] {
-        let octets = asked.map(u16::to_be_bytes);
+        let octets = requested.map(u16::to_be_bytes);
         let mut tags = vec![(tag::SERVICE_NAME, b"".as_slice())];
         tags.extend(octets.iter().map(|o| (tag::PPP_MAX_PAYLOAD, o.as_slice())));
         let action =
-            handle(host(1), ALL, &packet(Code::Padi, &tags), &ServerConfig { mtu, ..cfg() });
-        assert_eq!(replied(&action).max_payload(), want, "mtu {mtu}, asked {asked:?}");
+            handle(host(1), BROADCAST, &packet(Code::Padi, &tags), &ServerConfig { mtu, ..cfg() });
+        assert_eq!(replied(&action).max_payload(), want, "mtu {mtu}, requested {requested:?}");
     }
     let outer = Attachment { vlans: Vlans { outer: 200, inner: 0 }, ..host(1) };
     let tags = [(tag::SERVICE_NAME, b"".as_slice()), (tag::PPP_MAX_PAYLOAD, b"\x05\xdc")];
     let padi = packet(Code::Padi, &tags);
-    let action = handle(outer, ALL, &padi, &ServerConfig { mtu: 1508, ..cfg() });
+    let action = handle(outer, BROADCAST, &padi, &ServerConfig { mtu: 1508, ..cfg() });
     assert_eq!(replied(&action).max_payload(), Some(1500), "the outer tag is beyond the MTU");
 }
 
 #[test]
-fn who_may_not_call_and_who_names_nothing_meet_silence_where_it_is_so_set() {
+fn filtered_hosts_and_blank_services_are_dropped_if_configured() {
     let deny = [host(1).mac.0.to_vec()].into();
     let hosts = crate::HostFilter { deny, ..crate::HostFilter::default() };
     let filtered = ServerConfig { hosts, ..cfg() };
-    assert_eq!(handle(host(1), ALL, &padi(), &filtered), Action::Drop(DropReason::HostFilter));
-    assert!(matches!(handle(host(2), ALL, &padi(), &filtered), Action::Reply { .. }));
+    assert_eq!(
+        handle(host(1), BROADCAST, &padi(), &filtered),
+        Action::Drop(DropReason::HostFilter)
+    );
+    assert!(matches!(handle(host(2), BROADCAST, &padi(), &filtered), Action::Reply { .. }));
     let padt = Packet { session_id: 7, ..packet(Code::Padt, &[]) };
-    assert!(matches!(handle(host(1), US, &padt, &filtered), Action::Close { .. }));
+    assert!(matches!(handle(host(1), SERVER, &padt, &filtered), Action::Close { .. }));
     let strict = ServerConfig { accept_blank: false, ..cfg() };
-    assert_eq!(handle(host(1), ALL, &padi(), &strict), Action::Drop(DropReason::UnknownService));
+    assert_eq!(
+        handle(host(1), BROADCAST, &padi(), &strict),
+        Action::Drop(DropReason::UnknownService)
+    );
     let named = packet(Code::Padi, &[(tag::SERVICE_NAME, b"internet")]);
-    assert!(matches!(handle(host(1), ALL, &named, &strict), Action::Reply { .. }));
+    assert!(matches!(handle(host(1), BROADCAST, &named, &strict), Action::Reply { .. }));
 }
 
 #[test]
 fn a_flood_in_one_vlan_does_not_use_up_the_share_of_another() {
     let cfg = ServerConfig { padi_per_vlan_per_s: Some(2), ..cfg() };
     let mut server = Server::new();
-    let mut call = |n: u8, outer: u16| {
+    let mut send_padi = |n: u8, outer: u16| {
         let from = Attachment { vlans: Vlans { outer, inner: 0 }, ..host(n) };
-        match one(server.on_frame(from, ALL, &padi(), Tick::from_ms(1000), WALL, &cfg)) {
+        match one(server.on_frame(from, BROADCAST, &padi(), Tick::from_ms(1000), WALL, &cfg)) {
             Action::Reply { .. } => "pado",
             Action::Drop(reason) => reason.label(),
             other @ (Action::Open { .. } | Action::Close { .. }) => panic!("{other:?}"),
         }
     };
-    assert_eq!([call(1, 7), call(2, 7), call(3, 7)], ["pado", "pado", "pppoe_vlan_rate"]);
-    assert_eq!(call(3, 8), "pado");
+    assert_eq!(
+        [send_padi(1, 7), send_padi(2, 7), send_padi(3, 7)],
+        ["pado", "pado", "pppoe_vlan_rate"]
+    );
+    assert_eq!(send_padi(3, 8), "pado");
     // Untagged hosts have the port's limit only.
-    assert_eq!([call(4, 0), call(5, 0), call(6, 0)], ["pado"; 3]);
+    assert_eq!([send_padi(4, 0), send_padi(5, 0), send_padi(6, 0)], ["pado"; 3]);
 }
 
 #[test]
-fn unusable_packets_are_dropped_by_name() {
+fn invalid_packets_are_dropped_with_a_reason() {
     let empty = packet(Code::Padi, &[]);
     let with_sid = |code, session_id| Packet { session_id, ..packet(code, &[]) };
     let no_cookie = packet(Code::Padr, &[(tag::SERVICE_NAME, b"")]);
@@ -149,18 +158,18 @@ fn unusable_packets_are_dropped_by_name() {
     let group = Attachment { mac: MacAddr([1, 0, 0x5e, 0, 0, 1]), ..host(1) };
     let multicast = MacAddr([1, 0, 0x5e, 0, 0, 1]);
     for (from, to, packet, want) in [
-        (host(1), US, packet(Code::Pado, &[]), DropReason::NotForServer),
-        (host(1), US, packet(Code::Pads, &[]), DropReason::NotForServer),
-        (group, ALL, padi(), DropReason::GroupSource),
+        (host(1), SERVER, packet(Code::Pado, &[]), DropReason::NotForServer),
+        (host(1), SERVER, packet(Code::Pads, &[]), DropReason::NotForServer),
+        (group, BROADCAST, padi(), DropReason::GroupSource),
         (host(1), multicast, padi(), DropReason::Destination),
-        (host(1), ALL, packet(Code::Padr, &[]), DropReason::Destination),
-        (host(1), ALL, with_sid(Code::Padt, 9), DropReason::Destination),
-        (host(1), ALL, with_sid(Code::Padi, 9), DropReason::SessionId(9)),
-        (host(1), US, with_sid(Code::Padr, 9), DropReason::SessionId(9)),
-        (host(1), US, with_sid(Code::Padt, 0), DropReason::SessionId(0)),
-        (host(1), ALL, empty, DropReason::NoServiceName),
-        (host(1), US, no_cookie, DropReason::NoCookie),
-        (host(1), ALL, huge, DropReason::AnswerTooLong(1514)),
+        (host(1), BROADCAST, packet(Code::Padr, &[]), DropReason::Destination),
+        (host(1), BROADCAST, with_sid(Code::Padt, 9), DropReason::Destination),
+        (host(1), BROADCAST, with_sid(Code::Padi, 9), DropReason::SessionId(9)),
+        (host(1), SERVER, with_sid(Code::Padr, 9), DropReason::SessionId(9)),
+        (host(1), SERVER, with_sid(Code::Padt, 0), DropReason::SessionId(0)),
+        (host(1), BROADCAST, empty, DropReason::NoServiceName),
+        (host(1), SERVER, no_cookie, DropReason::NoCookie),
+        (host(1), BROADCAST, huge, DropReason::AnswerTooLong(1514)),
     ] {
         let got = handle(from, to, &packet, &cfg());
         assert_eq!(got, Action::Drop(want), "{:?} to {to}", packet.code);
@@ -168,27 +177,28 @@ fn unusable_packets_are_dropped_by_name() {
 }
 
 #[test]
-fn a_padi_for_a_service_of_someone_else_meets_silence() {
+fn padi_for_an_unknown_service_is_dropped() {
     let cfg = ServerConfig { services: vec!["internet".into(), "iptv".into()], ..cfg() };
-    let ask = |service| handle(host(1), ALL, &packet(Code::Padi, &[(0x0101, service)]), &cfg);
-    assert_eq!(ask(b"voice"), Action::Drop(DropReason::UnknownService));
+    let request =
+        |service| handle(host(1), BROADCAST, &packet(Code::Padi, &[(0x0101, service)]), &cfg);
+    assert_eq!(request(b"voice"), Action::Drop(DropReason::UnknownService));
     let services = |action: &Action| -> Vec<Vec<u8>> {
         let tags = replied(action).tags;
         tags.iter().filter(|t| t.kind == 0x0101).map(|t| t.value.to_vec()).collect()
     };
-    assert_eq!(services(&ask(b"iptv")), [b"iptv".to_vec()]);
-    assert_eq!(services(&ask(b"")), [b"".to_vec(), b"internet".to_vec(), b"iptv".to_vec()]);
+    assert_eq!(services(&request(b"iptv")), [b"iptv".to_vec()]);
+    assert_eq!(services(&request(b"")), [b"".to_vec(), b"internet".to_vec(), b"iptv".to_vec()]);
 }
 
 #[test]
-fn a_padr_for_an_unknown_service_is_refused_by_name() {
+fn padr_for_an_unknown_service_gets_service_name_error() {
     let cfg = ServerConfig { services: vec!["internet".into()], ..cfg() };
     let cookie = cookie_of(host(1), WALL, &cfg);
     let padr = packet(
         Code::Padr,
         &[(tag::SERVICE_NAME, b"voice"), (tag::HOST_UNIQ, b"abc"), (tag::AC_COOKIE, &cookie)],
     );
-    let action = handle(host(1), US, &padr, &cfg);
+    let action = handle(host(1), SERVER, &padr, &cfg);
     let pads = replied(&action);
     assert_eq!((pads.code, pads.session_id), (Code::Pads, 0));
     assert_eq!(pads.error().unwrap().0, tag::SERVICE_NAME_ERROR);
@@ -196,21 +206,21 @@ fn a_padr_for_an_unknown_service_is_refused_by_name() {
 }
 
 #[test]
-fn each_repetition_of_a_padr_opens_again() {
+fn each_retransmitted_padr_yields_open() {
     let cookie = cookie_of(host(1), WALL, &cfg());
     let padr = packet(Code::Padr, &[(tag::SERVICE_NAME, b""), (tag::AC_COOKIE, &cookie)]);
     let mut server = Server::new();
     for at_ms in [1000, 6000, 16_000] {
         let now = Tick::from_ms(at_ms);
         let wall = UnixMs(WALL.0 + at_ms);
-        let action = one(server.on_frame(host(1), US, &padr, now, wall, &cfg()));
+        let action = one(server.on_frame(host(1), SERVER, &padr, now, wall, &cfg()));
         let request = Padr { offered_at: WALL, ..Padr::default() };
         assert_eq!(action, Action::Open { from: host(1), request }, "{at_ms}");
     }
 }
 
 #[test]
-fn a_cookie_is_good_only_where_it_was_given() {
+fn cookie_is_valid_only_for_its_attachment_and_key() {
     let cookie = cookie_of(host(1), WALL, &cfg());
     let mut other_port = host(1);
     other_port.port = PortId(2);
@@ -236,7 +246,7 @@ fn a_cookie_is_good_only_where_it_was_given() {
 }
 
 #[test]
-fn a_cookie_of_the_previous_owner_is_good_although_the_clocks_differ() {
+fn cookie_tolerates_clock_skew_between_nodes() {
     let lifetime_ms = u64::try_from(cfg().cookie_lifetime.as_millis()).unwrap();
     let cookie = cookie_of(host(1), WALL, &cfg());
     for (wall_ms, good) in [
@@ -265,7 +275,7 @@ fn a_flooding_host_is_limited_and_its_neighbours_are_not() {
     let mut server = Server::new();
     let mut send = |n: u8, at_ms: u64| match one(server.on_frame(
         host(n),
-        ALL,
+        BROADCAST,
         &padi(),
         Tick::from_ms(at_ms),
         WALL,
@@ -296,7 +306,7 @@ fn forged_padrs_of_one_host_are_limited() {
     let mut server = Server::new();
     let padr = packet(Code::Padr, &[(tag::SERVICE_NAME, b""), (tag::AC_COOKIE, &[0; 24])]);
     let got: Vec<Action> = (0..4)
-        .map(|_| one(server.on_frame(host(1), US, &padr, Tick::from_ms(5), WALL, &cfg())))
+        .map(|_| one(server.on_frame(host(1), SERVER, &padr, Tick::from_ms(5), WALL, &cfg())))
         .collect();
     assert_eq!(got[2], Action::Drop(DropReason::BadCookie));
     assert_eq!(got[3], Action::Drop(DropReason::HostRate));
@@ -306,7 +316,7 @@ fn forged_padrs_of_one_host_are_limited() {
 fn a_padt_closes_whatever_tags_it_has() {
     for tags in [&[][..], &[(tag::GENERIC_ERROR, b"bye".as_slice())][..]] {
         let padt = Packet { session_id: 7, ..packet(Code::Padt, tags) };
-        let got = handle(host(1), US, &padt, &cfg());
+        let got = handle(host(1), SERVER, &padt, &cfg());
         assert_eq!(got, Action::Close { from: host(1), sid: 7 });
     }
     let octets = padt(7, Some("session unknown"));
@@ -316,7 +326,7 @@ fn a_padt_closes_whatever_tags_it_has() {
 }
 
 #[test]
-fn a_padr_brings_the_line_along() {
+fn padr_carries_tr_101_line_attributes() {
     let mut vendor = 0x0de9_u32.to_be_bytes().to_vec();
     vendor.extend_from_slice(b"\x01\x07olt 1\n7\x02\x04line\x81\x04\x00\x00\x04\x00");
     let cookie = cookie_of(host(1), WALL, &cfg());
@@ -329,7 +339,7 @@ fn a_padr_brings_the_line_along() {
             (tag::VENDOR_SPECIFIC, &vendor),
         ],
     );
-    let Action::Open { request, .. } = handle(host(1), US, &padr, &cfg()) else { panic!() };
+    let Action::Open { request, .. } = handle(host(1), SERVER, &padr, &cfg()) else { panic!() };
     assert_eq!(request.service, b"any");
     assert_eq!(request.circuit_id.as_deref(), Some(b"olt 1\n7".as_slice()));
     assert_eq!(request.remote_id.as_deref(), Some(b"line".as_slice()));
@@ -344,7 +354,7 @@ fn a_padr_whose_answer_would_not_fit_is_dropped_before_it_opens() {
         Code::Padr,
         &[(tag::SERVICE_NAME, b""), (tag::HOST_UNIQ, &unique), (tag::AC_COOKIE, &cookie)],
     );
-    let got = handle(host(1), US, &padr, &cfg());
+    let got = handle(host(1), SERVER, &padr, &cfg());
     assert_eq!(got, Action::Drop(DropReason::AnswerTooLong(1502)));
 }
 

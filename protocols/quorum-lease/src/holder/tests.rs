@@ -12,10 +12,10 @@ fn three() -> Membership {
     Membership::uniform(5, [1, 2, 3].map(NodeId))
 }
 
-/// A holder whose membership has settled, that has acquired epoch 4 at 1,000 ms.
+/// Returns a holder with a settled membership that acquired epoch 4 at 1,000 ms.
 fn acquired() -> Holder {
     let mut holder = Holder::new(NodeId(1), TIMING, three());
-    assert_eq!(holder.next_wakeup(), Some(Tick::ZERO), "wants to know the time first");
+    assert_eq!(holder.next_wakeup(), Some(Tick::ZERO), "needs a first timestamp");
     assert!(holder.step(at(0)).is_empty());
     assert_eq!(holder.next_wakeup(), None);
     assert!(holder.acquire(G, Epoch(4), at(1_000)));
@@ -42,7 +42,7 @@ fn until(ms: u64) -> Vec<Event> {
 }
 
 #[test]
-fn the_deadline_counts_from_sending_what_a_quorum_acknowledged() {
+fn deadline_counts_from_the_send_time_of_the_acknowledged_renewal() {
     let mut h = acquired();
     let a = send(&mut h, 1_000);
     let b = send(&mut h, 1_010);
@@ -51,11 +51,11 @@ fn the_deadline_counts_from_sending_what_a_quorum_acknowledged() {
     let script = [
         (1, b, 1_021, vec![]),
         (1, b, 1_022, vec![]),       // The same voter twice is no quorum.
-        (9, a, 1_023, vec![]),       // Nor is a stranger.
+        (9, a, 1_023, vec![]),       // Nor does a non-member count.
         (2, a, 1_030, until(1_190)), // Both agreed to a or something newer.
         (3, c, 1_031, until(1_200)), // Two agreed to b or something newer.
         (2, b, 1_032, vec![]),       // Still two.
-        (2, a, 1_033, vec![]),       // A late one takes nothing back.
+        (2, a, 1_033, vec![]),       // A late acknowledgement does not move the deadline back.
         (2, c, 1_034, until(1_210)),
         (2, c + 1, 1_035, vec![]), // Never sent.
     ];
@@ -66,7 +66,7 @@ fn the_deadline_counts_from_sending_what_a_quorum_acknowledged() {
 }
 
 #[test]
-fn an_acknowledgement_too_late_to_matter_opens_nothing() {
+fn expired_acknowledgement_does_not_open_the_fence() {
     let mut h = acquired();
     let a = send(&mut h, 1_000);
     assert_eq!(h.on_ack(NodeId(1), &promised(a), at(1_001)), vec![]);
@@ -75,7 +75,7 @@ fn an_acknowledgement_too_late_to_matter_opens_nothing() {
 }
 
 #[test]
-fn renewals_are_eager_until_a_quorum_agrees_and_not_for_ever() {
+fn renewals_are_eager_until_a_quorum_or_a_timeout() {
     let mut h = acquired();
     let a = send(&mut h, 1_000);
     assert_eq!(h.next_wakeup(), Some(at(1_000) + TIMING.eager()));
@@ -85,13 +85,13 @@ fn renewals_are_eager_until_a_quorum_agrees_and_not_for_ever() {
     }
     send(&mut h, 1_004);
     assert_eq!(h.next_wakeup(), Some(at(1_029)));
-    let mut lonely = acquired();
-    send(&mut lonely, 1_700);
-    assert_eq!(lonely.next_wakeup(), Some(at(1_725)));
+    let mut without_quorum = acquired();
+    send(&mut without_quorum, 1_700);
+    assert_eq!(without_quorum.next_wakeup(), Some(at(1_725)));
 }
 
 #[test]
-fn one_renewal_carries_the_groups_that_are_nearly_due_too() {
+fn renewal_batches_groups_that_are_nearly_due() {
     let mut h = acquired();
     send(&mut h, 1_000);
     for group in 2..=50 {
@@ -120,7 +120,7 @@ fn a_voter_with_a_newer_membership_does_not_count() {
 }
 
 #[test]
-fn a_joint_membership_needs_both_majorities_and_an_open_fence_goes_on() {
+fn joint_membership_needs_both_majorities_and_keeps_the_fence_open() {
     let mut h = acquired();
     let a = send(&mut h, 1_000);
     for from in [1, 2] {
@@ -128,7 +128,7 @@ fn a_joint_membership_needs_both_majorities_and_an_open_fence_goes_on() {
     }
     let voters = vec![[1, 2, 3].map(NodeId).to_vec(), [3, 4, 5].map(NodeId).to_vec()];
     h.set_membership(Membership { log_index: 6, voters });
-    assert_eq!(h.deadline(G), Some(at(1_190)), "what was promised stays");
+    assert_eq!(h.deadline(G), Some(at(1_190)), "the granted deadline stays");
     let b = send(&mut h, 1_030);
     let script = [(1, vec![]), (2, vec![]), (4, vec![]), (5, until(1_220))];
     for (from, want) in script {
@@ -138,7 +138,7 @@ fn a_joint_membership_needs_both_majorities_and_an_open_fence_goes_on() {
 }
 
 #[test]
-fn a_shut_fence_opens_only_a_quarantine_after_a_membership_was_learnt() {
+fn closed_fence_opens_only_one_quarantine_after_a_membership_change() {
     let mut h = Holder::new(NodeId(1), TIMING, three());
     h.step(at(0));
     h.set_membership(Membership::uniform(6, [1, 4, 5].map(NodeId)));
@@ -161,7 +161,7 @@ fn a_release_is_final() {
     let Some(Message::Release { seq, group: G, epoch: Epoch(4) }) = release else {
         panic!("{release:?}");
     };
-    assert!(seq > a, "so that voters know it as the newer");
+    assert!(seq > a, "the release must be newer than the renewal");
     assert_eq!(h.deadline(G), None);
     assert_eq!(h.on_ack(NodeId(3), &promised(a), at(1_003)), vec![]);
     assert_eq!(h.release(G, at(1_004)), None);
@@ -207,12 +207,12 @@ fn a_group_is_lost_when_the_remaining_voters_are_no_quorum() {
     for (from, seen, want) in script {
         assert_eq!(h.on_ack(NodeId(from), &low(seen), at(1_031)), want, "voter {from}");
     }
-    assert_eq!(h.deadline(G), Some(at(1_190)), "what was promised stays");
+    assert_eq!(h.deadline(G), Some(at(1_190)), "the granted deadline stays");
     assert!(h.step(at(1_100)).is_empty(), "but nothing is renewed");
 }
 
 #[test]
-fn refusals_that_pass_leave_the_group_alone() {
+fn temporary_rejections_do_not_lose_the_group() {
     let mut h = acquired();
     let a = send(&mut h, 1_000);
     for from in 1..=3 {
@@ -239,7 +239,7 @@ fn remembered_send_times_are_bounded() {
 fn only_another_node_at_a_newer_epoch_is_the_next_owner() {
     let renew =
         |epoch| Message::Renew { seq: 1, grants: vec![(GroupId(2), Epoch(9)), (G, Epoch(epoch))] };
-    // A seal may come to nothing.
+    // A seal does not always lead to a takeover.
     let seal = Message::Seal { seq: 1, group: G, epoch: Epoch(5) };
     for (from, message, want) in [
         (2, renew(5), vec![G]),
@@ -249,7 +249,7 @@ fn only_another_node_at_a_newer_epoch_is_the_next_owner() {
         (2, seal, vec![]),
     ] {
         assert_eq!(
-            acquired().overhear(NodeId(from), &message, at(1_001)),
+            acquired().snoop(NodeId(from), &message, at(1_001)),
             want,
             "{from}: {message:?}"
         );
@@ -257,17 +257,17 @@ fn only_another_node_at_a_newer_epoch_is_the_next_owner() {
 }
 
 #[test]
-fn the_former_owners_release_brings_one_renewal_at_once() {
+fn release_by_the_previous_owner_triggers_one_immediate_renewal() {
     let release = |epoch| Message::Release { seq: 1, group: G, epoch: Epoch(epoch) };
     let mut h = acquired();
     send(&mut h, 1_000);
-    h.overhear(NodeId(2), &release(4), at(1_001));
-    assert!(h.step(at(1_001)).is_empty(), "that one is not from before");
-    h.overhear(NodeId(2), &release(3), at(1_001));
+    h.snoop(NodeId(2), &release(4), at(1_001));
+    assert!(h.step(at(1_001)).is_empty(), "not an older epoch");
+    h.snoop(NodeId(2), &release(3), at(1_001));
     let seq = send(&mut h, 1_001);
     assert!(h.step(at(1_001)).is_empty());
     h.on_ack(NodeId(1), &promised(seq), at(1_002));
     assert_eq!(h.on_ack(NodeId(2), &promised(seq), at(1_002)), until(1_191));
-    h.overhear(NodeId(2), &release(3), at(1_003));
-    assert!(h.step(at(1_003)).is_empty(), "it came twice");
+    h.snoop(NodeId(2), &release(3), at(1_003));
+    assert!(h.step(at(1_003)).is_empty(), "duplicate release");
 }

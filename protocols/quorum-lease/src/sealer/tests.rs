@@ -33,7 +33,7 @@ fn refused(seen: u64) -> Message {
 #[test]
 fn a_takeover_waits_for_the_promises_of_a_quorum() {
     use SealState::{Ready, Superseded, WaitUntil, Waiting};
-    // Time left counts for 2 % more, as the voter's clock may be slow.
+    // The remaining time is extended by 2 %, since the voter's clock may be slow.
     let rows = [
         ("free", vec![(1, left(0)), (2, left(0))], vec![Waiting, Ready]),
         ("held", vec![(1, left(50)), (2, left(100))], vec![Waiting, WaitUntil(at(1_104))]),
@@ -43,7 +43,7 @@ fn a_takeover_waits_for_the_promises_of_a_quorum() {
             vec![Waiting, WaitUntil(at(1_104)), WaitUntil(at(1_053))],
         ),
         (
-            "twice the same voter, and a stranger",
+            "a duplicate and a non-member",
             vec![(1, left(0)), (1, left(0)), (9, left(0))],
             vec![Waiting, Waiting, Waiting],
         ),
@@ -72,7 +72,7 @@ fn a_takeover_waits_for_the_promises_of_a_quorum() {
 }
 
 #[test]
-fn the_time_left_passes() {
+fn seal_is_ready_once_the_promises_expire() {
     let mut s = new(three());
     s.on_ack(NodeId(1), &left(50), at(1_002));
     s.on_ack(NodeId(2), &left(50), at(1_002));
@@ -91,7 +91,7 @@ fn a_joint_membership_is_sealed_in_both_majorities() {
 }
 
 #[test]
-fn requests_are_repeated_to_those_that_did_not_answer() {
+fn requests_are_retransmitted_to_voters_that_did_not_reply() {
     let mut s = new(three());
     s.on_ack(NodeId(1), &left(0), at(1_001));
     assert_eq!(s.unanswered(), [2, 3].map(NodeId));

@@ -20,7 +20,7 @@ fn release(seq: u64, epoch: u64) -> Message {
     Message::Release { seq, group: G, epoch: Epoch(epoch) }
 }
 
-fn answered(reply: Option<Message>) -> String {
+fn describe(reply: Option<Message>) -> String {
     match reply {
         Some(Message::RenewAck { results, .. }) => match results[0].2 {
             Answer::Promised => "promised".to_owned(),
@@ -34,7 +34,7 @@ fn answered(reply: Option<Message>) -> String {
         Some(Message::SealAck { outcome: SealOutcome::Refused { seen }, .. }) => {
             format!("refused, {seen} seen")
         }
-        Some(other) => panic!("a voter does not say {other:?}"),
+        Some(other) => panic!("unexpected reply from a voter: {other:?}"),
         None => String::new(),
     }
 }
@@ -43,7 +43,7 @@ fn play(name: &str, script: &[(u64, u64, Message, &str)]) -> Voter {
     let mut voter = Voter::new(at(1_000), TIMING);
     for (ms, from, message, want) in script {
         let reply = voter.on_message(NodeId(*from), message, at(*ms));
-        assert_eq!(answered(reply), *want, "{name}: {message:?} of {from} at {ms} ms");
+        assert_eq!(describe(reply), *want, "{name}: {message:?} of {from} at {ms} ms");
     }
     voter
 }
@@ -74,7 +74,7 @@ fn a_voter_promises_to_one_node_at_a_time() {
         ],
     );
     play(
-        "the same node goes on at a newer epoch",
+        "the same node continues at a newer epoch",
         &[
             (1_200, 1, renew(1, 1), "promised"),
             (1_210, 1, renew(2, 3), "promised"),
@@ -93,11 +93,11 @@ fn a_voter_promises_to_one_node_at_a_time() {
 }
 
 #[test]
-fn a_seal_ends_an_epoch_and_tells_the_time_left() {
+fn seal_ends_an_epoch_and_reports_the_remaining_time() {
     play(
         "seal",
         &[
-            (1_150, 9, seal(2), ""), // Quarantine has nothing to tell, but notes the epoch.
+            (1_150, 9, seal(2), ""), // No reply in quarantine, but the epoch is recorded.
             (1_200, 1, renew(1, 1), "too low, 2 seen"),
             (1_210, 1, renew(2, 2), "promised"),
             (1_260, 9, seal(3), "sealed, 150 ms left"),
@@ -106,7 +106,7 @@ fn a_seal_ends_an_epoch_and_tells_the_time_left() {
             (1_300, 8, seal(2), "refused, 3 seen"),
             (1_409, 2, renew(1, 3), "held"),
             (1_410, 2, renew(2, 3), "promised"),
-            (1_420, 9, seal(3), "refused, 3 seen"), // Its owner renews already.
+            (1_420, 9, seal(3), "refused, 3 seen"), // The new owner is already renewing.
         ],
     );
     play("nothing to wait for", &[(1_300, 9, seal(1), "sealed, 0 ms left")]);
@@ -168,7 +168,7 @@ fn a_release_frees_the_voter_at_once() {
 }
 
 #[test]
-fn suspicion_is_the_lapse_of_the_own_promise() {
+fn voter_suspects_the_owner_once_its_promise_expires() {
     let voter = play("renewed once", &[(1_300, 1, renew(1, 4), "promised")]);
     let promise = Promise { holder: NodeId(1), epoch: Epoch(4), expires_at: at(1_500) };
     assert_eq!(voter.promise(G), Some(promise));
@@ -179,11 +179,11 @@ fn suspicion_is_the_lapse_of_the_own_promise() {
     }
     let mut voter = voter;
     voter.on_message(NodeId(1), &release(2, 4), at(1_310));
-    assert!(voter.suspects(G, at(1_310)), "a release leaves no doubt");
+    assert!(voter.suspects(G, at(1_310)), "a release expires the promise");
 }
 
 #[test]
-fn a_voter_that_heard_nobody_listens_for_a_lease_after_quarantine() {
+fn voter_without_renewals_waits_one_lease_after_quarantine() {
     let voter = Voter::new(at(1_000), TIMING);
     assert_eq!(voter.promise(G), None);
     assert!(!voter.suspects(G, at(1_399)));
@@ -202,9 +202,9 @@ fn an_acknowledgement_names_the_newest_membership() {
 }
 
 #[test]
-fn groups_beyond_the_bound_push_out_lapsed_ones_only() {
+fn full_table_evicts_only_expired_groups() {
     let mut voter = Voter::new(at(0), TIMING);
-    let mut ask = |group: u32, ms: u64| {
+    let mut request = |group: u32, ms: u64| {
         let message = Message::Renew { seq: 1, grants: vec![(GroupId(group), Epoch(1))] };
         match voter.on_message(NodeId(1), &message, at(ms)) {
             Some(Message::RenewAck { results, .. }) => results.len(),
@@ -213,8 +213,8 @@ fn groups_beyond_the_bound_push_out_lapsed_ones_only() {
     };
     let full = u32::try_from(GROUPS_MAX).unwrap();
     for group in 0..full {
-        assert_eq!(ask(group, 1_000), 1);
+        assert_eq!(request(group, 1_000), 1);
     }
-    assert_eq!(ask(full, 1_100), 0, "all promises are live: no answer");
-    assert_eq!(ask(full, 1_200), 1, "one has lapsed");
+    assert_eq!(request(full, 1_100), 0, "all promises are live: no answer");
+    assert_eq!(request(full, 1_200), 1, "one has lapsed");
 }

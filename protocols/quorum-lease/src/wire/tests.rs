@@ -44,14 +44,14 @@ fn unhex(hex: &str) -> Vec<u8> {
 }
 
 #[test]
-fn the_octets_of_each_message_stay_as_they_are() {
+fn message_encodings_are_frozen() {
     for (name, message, hex) in examples() {
         assert_eq!(message.encode(), unhex(hex), "{name}");
     }
 }
 
 #[test]
-fn a_message_cut_short_or_followed_by_more_is_refused() {
+fn truncated_or_overlong_messages_are_rejected() {
     for (name, message, _) in examples() {
         let octets = message.encode();
         for len in 0..octets.len() {
@@ -64,7 +64,7 @@ fn a_message_cut_short_or_followed_by_more_is_refused() {
 }
 
 #[test]
-fn octets_of_another_version_or_out_of_bounds_are_refused() {
+fn unknown_versions_and_out_of_range_values_are_rejected() {
     let sealed = "0104 0000000000000009 00000007 0000000000000102 01 ffffffff";
     let rows = [
         ("another version", "02010000000000000005 00", WireError::Version(2)),
@@ -147,12 +147,12 @@ fn any_message() -> impl Strategy<Value = Message> {
 
 proptest! {
     #[test]
-    fn a_message_survives_the_wire(message in any_message()) {
+    fn messages_round_trip(message in any_message()) {
         prop_assert_eq!(Message::decode(&message.encode()), Ok(message));
     }
 
     #[test]
-    fn octets_that_decode_are_the_ones_that_would_be_sent(
+    fn decoded_messages_encode_to_the_same_octets(
         mut octets in prop::collection::vec(any::<u8>(), 0..80),
         kind in 0u8..7,
     ) {

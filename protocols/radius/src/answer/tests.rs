@@ -15,7 +15,7 @@ fn text(text: &str) -> Vec<u8> {
 }
 
 #[test]
-fn an_accept_gives_what_its_attributes_say() {
+fn accept_attributes_are_parsed() {
     let v4 = Ipv4Addr::new(192, 0, 2, 11);
     let v6: Ipv6Addr = "2001:db8::53".parse().unwrap();
     let net = |text: &str| text.parse::<Ipv6Net>().unwrap();
@@ -85,55 +85,59 @@ fn a_bad_value_is_reported_and_not_used() {
         (
             attr::FRAMED_IP_ADDRESS,
             &[192, 0, 2],
-            "Framed-IP-Address: 3 octets are no value of this type",
+            "Framed-IP-Address: 3 octets is an invalid length for this type",
         ),
         (
             attr::FRAMED_IP_ADDRESS,
             &[0, 0, 0, 0],
-            "Framed-IP-Address: \"0.0.0.0\" has not the form of this attribute",
+            "Framed-IP-Address: \"0.0.0.0\" is not valid for this attribute",
         ),
         (
             attr::FRAMED_IP_ADDRESS,
             &[224, 0, 0, 1],
-            "Framed-IP-Address: \"224.0.0.1\" has not the form of this attribute",
+            "Framed-IP-Address: \"224.0.0.1\" is not valid for this attribute",
         ),
         (attr::SESSION_TIMEOUT, &[0, 0, 0, 0], "Session-Timeout: 0 is outside 1 to 4294967295"),
         (attr::FRAMED_MTU, &[0, 1, 0, 0], "Framed-MTU: 65536 is outside 64 to 65535"),
         (attr::FRAMED_POOL, &[0xff], "Framed-Pool: the text is not UTF-8 or has a NUL"),
         (attr::FRAMED_POOL, b"gold\0", "Framed-Pool: the text is not UTF-8 or has a NUL"),
-        (attr::FRAMED_POOL, b"", "Framed-Pool: 0 octets are no value of this type"),
+        (attr::FRAMED_POOL, b"", "Framed-Pool: 0 octets is an invalid length for this type"),
         (
             attr::DELEGATED_IPV6_PREFIX,
             &[0, 129, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0],
-            "Delegated-IPv6-Prefix: 129 bits are no prefix of its address",
+            "Delegated-IPv6-Prefix: 129 bits is an invalid prefix length for this address",
         ),
         (
             attr::DELEGATED_IPV6_PREFIX,
             &[0, 8, 0x20, 1],
-            "Delegated-IPv6-Prefix: 8 bits are no prefix of its address",
+            "Delegated-IPv6-Prefix: 8 bits is an invalid prefix length for this address",
         ),
         (
             attr::DELEGATED_IPV6_PREFIX,
             &[0, 56, 0x20, 1],
-            "Delegated-IPv6-Prefix: 4 octets are no value of this type",
+            "Delegated-IPv6-Prefix: 4 octets is an invalid length for this type",
         ),
         (
             attr::MIKROTIK_RATE_LIMIT,
             b"fast",
             "Mikrotik-Rate-Limit: \"fast\" is not a rate such as 100M, 1.5G, 64k, 100mbit or unlimited",
         ),
-        (attr::MS_CHAP2_SUCCESS, b"", "MS-CHAP2-Success: 0 octets are no value of this type"),
+        (
+            attr::MS_CHAP2_SUCCESS,
+            b"",
+            "MS-CHAP2-Success: 0 octets is an invalid length for this type",
+        ),
         (
             attr::WISPR_BANDWIDTH_MAX_DOWN,
             &[0, 0, 0, 100],
-            "WISPr-Bandwidth-Max-Down: 100 bits per second are no line: this attribute counts bits",
+            "WISPr-Bandwidth-Max-Down: 100 bits per second is implausibly low: the unit of this attribute is bits per second",
         ),
     ];
-    rows.iter().for_each(|(id, octets, want)| does_nothing_but_report(*id, octets, want));
+    rows.iter().for_each(|(id, octets, want)| assert_only_reported(*id, octets, want));
 }
 
 #[track_caller]
-fn does_nothing_but_report(id: AttributeId, octets: &[u8], want: &str) {
+fn assert_only_reported(id: AttributeId, octets: &[u8], want: &str) {
     let got = read(&[(id, octets.to_vec())]);
     let problems: Vec<_> = got.problems.iter().map(ToString::to_string).collect();
     assert_eq!(problems, [want]);
@@ -141,7 +145,7 @@ fn does_nothing_but_report(id: AttributeId, octets: &[u8], want: &str) {
 }
 
 #[test]
-fn a_network_without_a_length_has_that_of_its_class() {
+fn route_without_a_length_is_classful() {
     let got = read(&[(attr::FRAMED_ROUTE, text("192.0.2.0"))]);
     let networks: Vec<_> = got.routes.iter().map(|route| route.network.to_string()).collect();
     assert_eq!(
@@ -153,30 +157,30 @@ fn a_network_without_a_length_has_that_of_its_class() {
         (attr::FRAMED_ROUTE, "Framed-Route", "192.0.2.64"),
     ];
     for (id, name, route) in rows {
-        let want = format!("{name}: {route:?} has not the form of this attribute");
-        does_nothing_but_report(id, route.as_bytes(), &want);
+        let want = format!("{name}: {route:?} is not valid for this attribute");
+        assert_only_reported(id, route.as_bytes(), &want);
     }
 }
 
 #[test]
-fn what_has_no_effect_is_told_but_for_habits() {
-    does_nothing_but_report(attr::PORT_LIMIT, &[0, 0, 0, 1], "Port-Limit: has no effect here");
+fn unsupported_attributes_are_reported_except_harmless_ones() {
+    assert_only_reported(attr::PORT_LIMIT, &[0, 0, 0, 1], "Port-Limit: has no effect here");
     let unknown = AttributeId { vendor: 9, number: 1 };
-    does_nothing_but_report(unknown, b"x", "Attr-26.9.1: has no effect here");
+    assert_only_reported(unknown, b"x", "Attr-26.9.1: has no effect here");
     let route = "Framed-IPv6-Route: has no effect here";
-    does_nothing_but_report(attr::FRAMED_IPV6_ROUTE, b"2001:db8:2::/48", route);
+    assert_only_reported(attr::FRAMED_IPV6_ROUTE, b"2001:db8:2::/48", route);
     let mask = "Framed-IP-Netmask: has no effect here";
-    does_nothing_but_report(attr::FRAMED_IP_NETMASK, &[255, 255, 255, 0], mask);
-    let habits = [
+    assert_only_reported(attr::FRAMED_IP_NETMASK, &[255, 255, 255, 0], mask);
+    let ignored = [
         (attr::SERVICE_TYPE, 2_u32.write()),
         (attr::FRAMED_COMPRESSION, 1_u32.write()),
         (attr::FRAMED_IP_NETMASK, vec![255; 4]),
     ];
-    assert_eq!(read(&habits), Accept::default());
+    assert_eq!(read(&ignored), Accept::default());
 }
 
 #[test]
-fn what_may_stand_once_counts_once_and_too_short_an_interval_is_raised() {
+fn first_duplicate_wins_and_a_short_interim_interval_is_raised() {
     let got = read(&[
         (attr::SESSION_TIMEOUT, 10_u32.write()),
         (attr::SESSION_TIMEOUT, 20_u32.write()),
@@ -187,14 +191,14 @@ fn what_may_stand_once_counts_once_and_too_short_an_interval_is_raised() {
     assert_eq!(
         problems,
         [
-            "Session-Timeout: the attribute is there 2 times",
+            "Session-Timeout: the attribute appears 2 times",
             "Acct-Interim-Interval: 4 is outside 60 to 4294967295"
         ]
     );
 }
 
 #[test]
-fn each_direction_has_the_rate_of_the_first_form_that_names_it() {
+fn each_direction_uses_the_highest_priority_rate_attribute() {
     let all = [
         (attr::WISPR_BANDWIDTH_MAX_UP, 3_000_u32.write()),
         (attr::WISPR_BANDWIDTH_MAX_DOWN, 4_000_u32.write()),

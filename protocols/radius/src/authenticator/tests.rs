@@ -1,4 +1,4 @@
-//! The packets of RFC 2865 §7, octet by octet, and what RFC 5176 and 2869 add.
+//! The example packets of RFC 2865 §7, and the additions of RFC 5176 and 2869.
 
 use super::*;
 
@@ -16,7 +16,7 @@ const PASSWORD: Example = Example {
     answer: "0200002686fe220e7624ba2a1005f6bf9b55e0b20606000000010f06000000000e06c0a80103",
 };
 
-/// §7.2: flopsy comes by PPP with CHAP.
+/// §7.2: flopsy logs in over PPP with CHAP.
 const CHAP: Example = Example {
     request: "010100472aee86f08d0d55969ca5978e0d3367a20108666c6f707379031316e97557c316185895f293ff6344\
               0772750406c0a80110050600000014060600000002070600000001",
@@ -24,7 +24,7 @@ const CHAP: Example = Example {
              0d06000000010c06000005dc",
 };
 
-/// §7.3: mopsy is asked for more.
+/// §7.3: mopsy receives an Access-Challenge.
 const CHALLENGE: Example = Example {
     request: "01020039f3a47a1f6a6d76710b947ab93041a03901076d6f7073790212336575737782\
               89b570885e15084825c50406c0a80110050600000007",
@@ -49,18 +49,18 @@ fn the_examples_of_rfc_2865_are_read_written_and_checked() {
         }
         let authenticator = Packet::decode(&request).unwrap().authenticator;
         assert_eq!(
-            check_answer(&answer, &authenticator, &secret(), false),
+            verify_response(&answer, &authenticator, &secret(), false),
             Ok(()),
             "example {row}"
         );
-        // They are older than the attack that Message-Authenticator is for.
-        for must in [
-            check_answer(&answer, &authenticator, &secret(), true),
-            check_request(&request, Code::AccessRequest, &secret()),
+        // The examples predate the Message-Authenticator.
+        for result in [
+            verify_response(&answer, &authenticator, &secret(), true),
+            verify_request(&request, Code::AccessRequest, &secret()),
         ] {
-            assert_eq!(must, Err(DropReason::NoMessageAuthenticator), "example {row}");
+            assert_eq!(result, Err(DropReason::NoMessageAuthenticator), "example {row}");
         }
-        let forged = check_answer(&answer, &authenticator, &Secret::new("xyzzy5462"), false);
+        let forged = verify_response(&answer, &authenticator, &Secret::new("xyzzy5462"), false);
         assert_eq!(forged, Err(DropReason::Forged), "example {row}");
     }
 }
@@ -77,13 +77,13 @@ fn passwords_are_hidden_as_in_rfc_2865() {
     }
     let packet = Packet::decode(&octets(CHAP.request)).unwrap();
     let proof = packet.attributes.get(attr::CHAP_PASSWORD).unwrap();
-    assert!(is_chap_proof(proof, &packet.authenticator, "arctangent"));
-    assert!(!is_chap_proof(proof, &packet.authenticator, "arctangenT"));
-    assert!(!is_chap_proof(&proof[..16], &packet.authenticator, "arctangent"));
+    assert!(verify_chap(proof, &packet.authenticator, "arctangent"));
+    assert!(!verify_chap(proof, &packet.authenticator, "arctangenT"));
+    assert!(!verify_chap(&proof[..16], &packet.authenticator, "arctangent"));
 }
 
 #[test]
-fn passwords_of_every_length_come_back() {
+fn passwords_of_every_length_round_trip() {
     let authenticator = [9; 16];
     for length in 0..=128 {
         let password = "x".repeat(length);
@@ -101,7 +101,7 @@ fn passwords_of_every_length_come_back() {
 }
 
 #[test]
-fn each_kind_of_packet_is_accepted_by_the_other_side_and_no_octet_may_change() {
+fn each_packet_type_verifies_and_any_corruption_is_detected() {
     let mut attributes = Attributes::default();
     attributes.push(attr::USER_NAME, &"user1@isp".to_owned());
     attributes.push(attr::PROXY_STATE, &vec![80, 18]);
@@ -113,35 +113,39 @@ fn each_kind_of_packet_is_accepted_by_the_other_side_and_no_octet_may_change() {
         (Code::DisconnectRequest, Code::DisconnectNak),
     ];
     for (request, answer) in kinds {
-        let must = request != Code::AccountingRequest;
+        let require_ma = request != Code::AccountingRequest;
         let (sent, authenticator) =
-            seal_request(request, 7, &[5; 16], &attributes, &secret()).unwrap();
-        assert_eq!(check_request(&sent, request, &secret()), Ok(()), "{request:?}");
-        let back = seal_answer(answer, 7, &authenticator, &attributes, &secret()).unwrap();
-        assert_eq!(check_answer(&back, &authenticator, &secret(), must), Ok(()), "{answer:?}");
+            sign_request(request, 7, &[5; 16], &attributes, &secret()).unwrap();
+        assert_eq!(verify_request(&sent, request, &secret()), Ok(()), "{request:?}");
+        let back = sign_response(answer, 7, &authenticator, &attributes, &secret()).unwrap();
+        assert_eq!(
+            verify_response(&back, &authenticator, &secret(), require_ma),
+            Ok(()),
+            "{answer:?}"
+        );
         for at in 0..sent.len() {
             let mut bad = sent.clone();
             bad[at] ^= 0x10;
-            assert!(check_request(&bad, request, &secret()).is_err(), "{request:?}, octet {at}");
+            assert!(verify_request(&bad, request, &secret()).is_err(), "{request:?}, octet {at}");
         }
         for at in 0..back.len() {
             let mut bad = back.clone();
             bad[at] ^= 0x10;
-            let checked = check_answer(&bad, &authenticator, &secret(), must);
+            let checked = verify_response(&bad, &authenticator, &secret(), require_ma);
             assert!(checked.is_err(), "{answer:?}, octet {at}");
         }
     }
 }
 
 #[test]
-fn a_second_message_authenticator_or_one_of_another_length_is_refused() {
+fn duplicate_or_short_message_authenticator_is_rejected() {
     let bad = Err(DropReason::BadMessageAuthenticator);
     let (good, _) =
-        seal_request(Code::AccessRequest, 7, &[5; 16], &Attributes::default(), &secret()).unwrap();
+        sign_request(Code::AccessRequest, 7, &[5; 16], &Attributes::default(), &secret()).unwrap();
     let mut twice = [&good[..], &good[20..]].concat();
     twice[3] += 18;
-    assert_eq!(check_request(&twice, Code::AccessRequest, &secret()), bad);
+    assert_eq!(verify_request(&twice, Code::AccessRequest, &secret()), bad);
     let mut short = good[..37].to_vec();
     (short[3], short[21]) = (37, 17);
-    assert_eq!(check_request(&short, Code::AccessRequest, &secret()), bad);
+    assert_eq!(verify_request(&short, Code::AccessRequest, &secret()), bad);
 }

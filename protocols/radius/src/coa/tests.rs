@@ -1,5 +1,5 @@
 use super::*;
-use crate::authenticator::{check_answer, seal_request};
+use crate::authenticator::{sign_request, verify_response};
 use crate::limits::RateLimit;
 use crate::session::PortType;
 
@@ -27,14 +27,14 @@ fn request(code: Code, rows: &[(AttributeId, &[u8])], secret: &str) -> Vec<u8> {
     for (id, octets) in rows {
         attributes.push_raw(*id, octets);
     }
-    seal_request(code, 9, &[0; 16], &attributes, &Secret::new(secret)).unwrap().0
+    sign_request(code, 9, &[0; 16], &attributes, &Secret::new(secret)).unwrap().0
 }
 
-/// The code and Error-Cause of a reply that its request's sender accepts.
+/// Verifies a reply as its request's sender would, and returns its code and Error-Cause.
 fn reply(action: &Action, request: &[u8], secret: &str) -> (Code, Option<u32>) {
     let Action::Reply { payload, .. } = action else { panic!("{action:?}") };
     let authenticator = Packet::decode(request).unwrap().authenticator;
-    check_answer(payload, &authenticator, &Secret::new(secret), true).unwrap();
+    verify_response(payload, &authenticator, &Secret::new(secret), true).unwrap();
     let packet = Packet::decode(payload).unwrap();
     (packet.code, Reader::new(&packet.attributes).one(attr::ERROR_CAUSE))
 }
@@ -42,7 +42,7 @@ fn reply(action: &Action, request: &[u8], secret: &str) -> (Code, Option<u32>) {
 const SESSION: (AttributeId, &[u8]) = (attr::ACCT_SESSION_ID, b"a7");
 
 #[test]
-fn a_disconnect_is_carried_out_once_however_often_it_comes() {
+fn retransmitted_disconnect_is_executed_once() {
     let (cfg, mut server) = (config(), Server::new());
     let octets = request(Code::DisconnectRequest, &[SESSION], "first");
     let at = |ms, server: &mut Server, host| {
@@ -57,14 +57,14 @@ fn a_disconnect_is_carried_out_once_however_often_it_comes() {
     assert_eq!(server.on_outcome(Token(1), Ok(())), None);
     assert_eq!(at(2_000, &mut server, 10), done);
     assert_eq!(at(30_000, &mut server, 10), done);
-    // Without a time in it, it is meant anew by then.
+    // Without a timestamp, it now counts as a new request.
     assert!(matches!(at(30_001, &mut server, 10), Action::Perform { token: Token(2), .. }));
     assert_eq!(at(30_001, &mut server, 11), Action::Drop(DropReason::Forged));
     assert_eq!(at(30_001, &mut server, 12), Action::Drop(DropReason::UnknownSource(from(12))));
 }
 
 #[test]
-fn a_change_names_what_is_new_and_a_refusal_why() {
+fn coa_yields_the_new_limits_and_a_nak_has_an_error_cause() {
     let (cfg, mut server) = (config(), Server::new());
     let rows: [(AttributeId, &[u8]); 3] =
         [SESSION, (attr::MIKROTIK_RATE_LIMIT, b"1M/2M"), (attr::SESSION_TIMEOUT, &[0, 0, 1, 0])];
@@ -81,7 +81,7 @@ fn a_change_names_what_is_new_and_a_refusal_why() {
 }
 
 #[test]
-fn a_request_that_cannot_be_carried_out_as_a_whole_is_refused_as_a_whole() {
+fn partly_invalid_request_is_rejected_completely() {
     let rate: (AttributeId, &[u8]) = (attr::MIKROTIK_RATE_LIMIT, b"1M");
     let called: (AttributeId, &[u8]) = (attr::CALLED_STATION_ID, b"isp");
     type Row<'a> = (Code, &'a [(AttributeId, &'a [u8])], u32);
@@ -104,12 +104,12 @@ fn a_request_that_cannot_be_carried_out_as_a_whole_is_refused_as_a_whole() {
         let action = server.on_datagram(from(10), &octets, Tick::ZERO, WALL, &config());
         let (_, cause) = reply(&action, &octets, "first");
         assert_eq!(cause, Some(*want), "{code:?} {attributes:?}");
-        assert_eq!(server.working, 0);
+        assert_eq!(server.in_progress, 0);
     }
 }
 
 #[test]
-fn an_old_request_is_not_carried_out() {
+fn stale_request_is_dropped() {
     let mut cfg = config();
     let stamp = |s: u32| {
         let at = u32::try_from(WALL.as_secs()).unwrap() - s;
@@ -135,36 +135,36 @@ fn an_old_request_is_not_carried_out() {
 }
 
 #[test]
-fn memory_is_bounded_and_forgets_the_oldest() {
+fn cache_is_bounded_and_evicts_the_oldest() {
     let (cfg, mut server) = (config(), Server::new());
     let send = |server: &mut Server, n: u32| {
         let octets =
             request(Code::DisconnectRequest, &[(attr::NAS_PORT, &n.to_be_bytes())], "first");
         server.on_datagram(from(10), &octets, Tick::ZERO, WALL, &cfg)
     };
-    let (working, all) =
-        (u32::try_from(WORKING_MAX).unwrap(), u32::try_from(REMEMBERED_MAX).unwrap());
-    for n in 0..working {
+    let (in_progress, all) =
+        (u32::try_from(IN_PROGRESS_MAX).unwrap(), u32::try_from(CACHE_MAX).unwrap());
+    for n in 0..in_progress {
         assert!(matches!(send(&mut server, n), Action::Perform { .. }));
     }
-    assert_eq!(send(&mut server, working), Action::Drop(DropReason::Busy));
-    for n in 0..working {
+    assert_eq!(send(&mut server, in_progress), Action::Drop(DropReason::Busy));
+    for n in 0..in_progress {
         assert!(server.on_outcome(Token(u64::from(n) + 1), Ok(())).is_some());
     }
-    for n in working..all + 10 {
+    for n in in_progress..all + 10 {
         let Action::Perform { token, .. } = send(&mut server, n) else { panic!("request {n}") };
         let _ = server.on_outcome(token, Ok(()));
     }
-    assert_eq!((server.known.len(), server.by_request.len()), (REMEMBERED_MAX, REMEMBERED_MAX));
+    assert_eq!((server.cache.len(), server.by_request.len()), (CACHE_MAX, CACHE_MAX));
     assert!(matches!(send(&mut server, all + 9), Action::Reply { .. }));
     assert!(matches!(send(&mut server, 0), Action::Perform { .. }));
 }
 
 #[test]
-fn an_answer_that_cannot_be_written_is_counted_and_harms_nothing() {
+fn oversized_response_is_counted_as_a_drop() {
     let (cfg, mut server) = (config(), Server::new());
     let state = [7; 253];
-    // 15 of them leave no room for an Error-Cause beside the rest.
+    // These Proxy-State attributes leave no room for an Error-Cause.
     let mut rows: Vec<(AttributeId, &[u8])> = vec![(attr::PROXY_STATE, &state); 15];
     rows.push((attr::PROXY_STATE, &state[..231]));
     let octets = request(Code::DisconnectRequest, &rows, "first");
@@ -172,11 +172,11 @@ fn an_answer_that_cannot_be_written_is_counted_and_harms_nothing() {
         let action = server.on_datagram(from(10), &octets, Tick::ZERO, WALL, &cfg);
         assert!(matches!(action, Action::Drop(DropReason::Unanswerable(_))), "{action:?}");
     }
-    assert_eq!(server.working, 0);
+    assert_eq!(server.in_progress, 0);
 }
 
 #[test]
-fn a_session_is_meant_when_all_that_is_said_is_true_of_it() {
+fn selector_matches_only_if_all_attributes_match() {
     let identity = Identity {
         nas: Nas::default(),
         username: "user1@isp".into(),
@@ -204,6 +204,6 @@ fn a_session_is_meant_when_all_that_is_said_is_true_of_it() {
         (by(Some("a8"), Some(11), None), false),
         (by(Some("a7"), None, Some("2001:db8::/64")), false),
     ] {
-        assert_eq!(selector.fits(&identity, &addresses), want, "{selector:?}");
+        assert_eq!(selector.matches(&identity, &addresses), want, "{selector:?}");
     }
 }

@@ -1,8 +1,7 @@
-//! Walks `tests/recorded/`: datagrams between real programs, and what this crate makes of them.
+//! Replays the datagrams of real implementations in `tests/recorded/` and compares the results.
 //!
-//! A request is given to the server's side, and a CoA- or Disconnect-Request to the gateway's engine.
-//! An answer is given to a client that has sent the recorded request. `UPDATE_RECORDED=1` rewrites
-//! the outcomes; review the difference.
+//! Requests go to the server side, CoA and Disconnect requests to the CoA server, and responses to a client that has
+//! sent the recorded request. `UPDATE_RECORDED=1` rewrites the expected output; review the diff.
 
 use super::*;
 use crate::answer::Accept;
@@ -14,7 +13,7 @@ use model::{Secret, UnixMs};
 use std::fmt::Write as _;
 use std::path::{Path, PathBuf};
 
-/// When the exchanges were recorded, within the window of an Event-Timestamp.
+/// The capture time, within the Event-Timestamp window.
 const WALL: UnixMs = UnixMs(1_795_322_940_000);
 
 #[test]
@@ -51,7 +50,7 @@ struct Datagram {
     packet: Packet,
 }
 
-/// Plays one case: the names of its outcome files with their contents.
+/// Replays one case and returns the path and contents of each output file.
 fn outcomes(case: &Path) -> Vec<(PathBuf, String)> {
     let setup = setup(case);
     let mut gateway = coa::Server::new();
@@ -126,7 +125,7 @@ fn to_server(text: &mut String, datagram: &Datagram, setup: &Setup) {
     }
     if datagram.packet.code == Code::AccessRequest {
         let packet = datagram.packet.clone();
-        let is_proven = Received { packet }.proves(&setup.password, &setup.secret);
+        let is_proven = Received { packet }.verify_password(&setup.password, &setup.secret);
         writeln!(text, "password {} is proven: {is_proven}", setup.password).unwrap();
     }
 }
@@ -155,7 +154,7 @@ fn to_gateway(text: &mut String, gateway: &mut coa::Server, datagram: &Datagram,
     }
 }
 
-/// Delivers an answer to a client that waits for it, as if the recorded request had been its own.
+/// Delivers a response to a client that is set up as if it had sent the recorded request.
 fn to_client(text: &mut String, request: &Datagram, answer: &Datagram, setup: &Setup) {
     let (token, id, sent) = (Token(1), request.packet.id, &request.packet);
     let server = Server { address: answer.from, secret: setup.secret.clone() };
@@ -165,12 +164,12 @@ fn to_client(text: &mut String, request: &Datagram, answer: &Datagram, setup: &S
     let peer = &mut client.peers[0];
     let (slot, _) = peer.identifiers.find(0, id).unwrap();
     let is_probe = sent.code == Code::StatusServer;
-    let waits = if is_probe {
-        Use::Probe(sent.authenticator)
+    let state = if is_probe {
+        SlotState::Probe(sent.authenticator)
     } else {
-        Use::Request(token, sent.authenticator)
+        SlotState::Request(token, sent.authenticator)
     };
-    peer.identifiers.set(slot, waits);
+    peer.identifiers.set(slot, state);
     let event = Event::Datagram { socket: 0, from: answer.from, octets: &answer.octets };
     for action in client.step(event, answer.now) {
         match &action {
@@ -189,8 +188,8 @@ fn to_client(text: &mut String, request: &Datagram, answer: &Datagram, setup: &S
         }
     }
     if is_probe {
-        let is_heard = client.peers[0].identifiers.find(0, id).unwrap().1 == Use::Answered;
-        writeln!(text, "the server lives: {is_heard}").unwrap();
+        let is_alive = client.peers[0].identifiers.find(0, id).unwrap().1 == SlotState::Answered;
+        writeln!(text, "the server lives: {is_alive}").unwrap();
     }
 }
 

@@ -47,25 +47,25 @@ fn record(at: UnixMs, now: UnixMs) -> Request {
 }
 
 /// A client and the servers' view of what it has sent.
-struct Bench {
+struct Fixture {
     client: Client,
     now: Tick,
     /// Newest last: server, socket, request.
     sent: Vec<(usize, u8, Received)>,
 }
 
-impl Bench {
+impl Fixture {
     fn new(cfg: Config) -> Self {
         Self { client: Client::new(cfg), now: Tick::ZERO, sent: vec![] }
     }
 
-    /// Gives the client an event; returns its actions in short, without the drops' values.
+    /// Feeds an event to the client and returns a summary of each action.
     fn step(&mut self, event: Event<'_>) -> Vec<String> {
         let actions = self.client.step(event, self.now);
-        actions.into_iter().map(|action| self.see(action)).collect()
+        actions.into_iter().map(|action| self.record_action(action)).collect()
     }
 
-    fn see(&mut self, action: Action) -> String {
+    fn record_action(&mut self, action: Action) -> String {
         match action {
             Action::Send { socket, to, payload } => {
                 let server = (0..9).find(|n| address(*n) == to).unwrap();
@@ -92,9 +92,9 @@ impl Bench {
         self.step(Event::Submit { token: Token(token), request, random: [3; 16] })
     }
 
-    /// The next deadline comes; the client was woken too early before.
+    /// Advances to the next deadline, after checking that an early wake-up does nothing.
     fn wait(&mut self) -> Vec<String> {
-        let at = self.client.deadline().expect("something is awaited");
+        let at = self.client.deadline().expect("a timer is set");
         self.now = at - Duration::from_nanos(1);
         assert_eq!(self.step(Event::Deadline), [""; 0], "woken early");
         self.now = at;
@@ -116,46 +116,46 @@ impl Bench {
 }
 
 #[test]
-fn a_login_is_repeated_as_it_is_and_answered_once() {
-    let mut bench = Bench::new(config(1));
-    assert_eq!(bench.submit(1, login()), ["send AccessRequest to 0"]);
-    assert_eq!(bench.wait(), ["send AccessRequest to 0"]);
-    assert_eq!(bench.sent[0], bench.sent[1]);
-    assert!(bench.sent[0].2.proves("secret1", &secret(0)));
-    assert!(!bench.sent[0].2.proves("secret2", &secret(0)));
-    let first = bench.sent[0].2.packet.attributes.iter().next().unwrap().0;
+fn access_request_is_retransmitted_unchanged_and_answered_once() {
+    let mut fixture = Fixture::new(config(1));
+    assert_eq!(fixture.submit(1, login()), ["send AccessRequest to 0"]);
+    assert_eq!(fixture.wait(), ["send AccessRequest to 0"]);
+    assert_eq!(fixture.sent[0], fixture.sent[1]);
+    assert!(fixture.sent[0].2.verify_password("secret1", &secret(0)));
+    assert!(!fixture.sent[0].2.verify_password("secret2", &secret(0)));
+    let first = fixture.sent[0].2.packet.attributes.iter().next().unwrap().0;
     assert_eq!(first, attr::MESSAGE_AUTHENTICATOR);
-    let accept = bench.answer(0, Code::AccessAccept, "hello");
-    assert_eq!(bench.deliver(accept.clone()), ["1 accepted hello"]);
-    assert_eq!(bench.deliver(accept), ["drop duplicate"]);
-    assert!(bench.client.is_idle());
-    assert_eq!(bench.client.deadline(), None);
+    let accept = fixture.answer(0, Code::AccessAccept, "hello");
+    assert_eq!(fixture.deliver(accept.clone()), ["1 accepted hello"]);
+    assert_eq!(fixture.deliver(accept), ["drop duplicate"]);
+    assert!(fixture.client.is_idle());
+    assert_eq!(fixture.client.deadline(), None);
 }
 
 #[test]
-fn waits_grow_and_no_two_are_alike() {
+fn timeouts_back_off_with_jitter() {
     let mut cfg = config(1);
     (cfg.attempts, cfg.give_up_after) = (5, Duration::from_secs(60));
-    let mut bench = Bench::new(cfg);
+    let mut fixture = Fixture::new(cfg);
     let mut before = Tick::ZERO;
-    let _ = bench.submit(1, login());
+    let _ = fixture.submit(1, login());
     for want_s in [2, 4, 8, 8, 8] {
-        let actions = bench.wait();
-        let waited = bench.now.since(before);
+        let actions = fixture.wait();
+        let waited = fixture.now.since(before);
         let want = Duration::from_secs(want_s);
         assert!((want * 9 / 10..=want * 11 / 10).contains(&waited), "{waited:?} for {want:?}");
         assert_ne!(waited, want, "no jitter");
-        before = bench.now;
-        assert_eq!(actions.len(), if bench.client.is_idle() { 2 } else { 1 }, "{actions:?}");
+        before = fixture.now;
+        assert_eq!(actions.len(), if fixture.client.is_idle() { 2 } else { 1 }, "{actions:?}");
     }
-    assert!(bench.client.is_idle());
+    assert!(fixture.client.is_idle());
 }
 
 #[test]
-fn what_is_not_a_good_answer_is_dropped_and_the_request_goes_on() {
-    let mut bench = Bench::new(config(2));
-    let _ = bench.submit(1, login());
-    let good = || bench.answer(0, Code::AccessAccept, "hello");
+fn invalid_responses_are_dropped_and_the_request_stays_open() {
+    let mut fixture = Fixture::new(config(2));
+    let _ = fixture.submit(1, login());
+    let good = || fixture.answer(0, Code::AccessAccept, "hello");
     let change = |at: usize| {
         let (socket, from, mut octets) = good();
         octets[at] ^= 1;
@@ -163,9 +163,9 @@ fn what_is_not_a_good_answer_is_dropped_and_the_request_goes_on() {
     };
     let (socket, from, octets) = good();
     let cut = octets[..octets.len() - 1].to_vec();
-    let request = &bench.sent[0].2.packet;
+    let request = &fixture.sent[0].2.packet;
     let (id, authenticator) = (request.id, request.authenticator);
-    let foreign = crate::authenticator::seal_answer(
+    let foreign = crate::authenticator::sign_response(
         Code::AccessAccept,
         id,
         &authenticator,
@@ -185,108 +185,108 @@ fn what_is_not_a_good_answer_is_dropped_and_the_request_goes_on() {
         ("changed attribute", change(octets.len() - 1), "drop forged"),
         (
             "another kind",
-            bench.answer(0, Code::AccountingResponse, ""),
+            fixture.answer(0, Code::AccountingResponse, ""),
             "drop no_message_authenticator",
         ),
-        ("still another kind", bench.answer(0, Code::CoaAck, ""), "drop unexpected_code"),
+        ("still another kind", fixture.answer(0, Code::CoaAck, ""), "drop unexpected_code"),
     ];
     for (row, datagram, want) in rows {
-        assert_eq!(bench.deliver(datagram), [want], "{row}");
+        assert_eq!(fixture.deliver(datagram), [want], "{row}");
     }
-    let reject = bench.answer(0, Code::AccessReject, "blocked");
-    assert_eq!(bench.deliver(reject), ["1 rejected blocked"]);
+    let reject = fixture.answer(0, Code::AccessReject, "blocked");
+    assert_eq!(fixture.deliver(reject), ["1 rejected blocked"]);
 }
 
 #[test]
-fn an_answer_with_a_fitting_digest_but_no_message_authenticator_is_refused() {
-    let mut bench = Bench::new(config(1));
-    let _ = bench.submit(1, login());
-    // What an attacker gets by a collision of MD5: the Response Authenticator fits.
-    let (socket, from, good) = bench.answer(0, Code::AccessAccept, "hello");
+fn response_without_message_authenticator_is_dropped() {
+    let mut fixture = Fixture::new(config(1));
+    let _ = fixture.submit(1, login());
+    // Simulates an MD5 collision attack: the Response Authenticator is valid.
+    let (socket, from, good) = fixture.answer(0, Code::AccessAccept, "hello");
     let mut octets = [&good[..20], &good[38..]].concat();
     octets[3] -= 18;
-    octets[4..20].copy_from_slice(&bench.sent[0].2.packet.authenticator);
+    octets[4..20].copy_from_slice(&fixture.sent[0].2.packet.authenticator);
     let digest = {
         use md5::{Digest as _, Md5};
         Md5::new().chain_update(&octets).chain_update(secret(0).expose()).finalize()
     };
     octets[4..20].copy_from_slice(&digest);
-    assert_eq!(bench.deliver((socket, from, octets)), ["drop no_message_authenticator"]);
+    assert_eq!(fixture.deliver((socket, from, octets)), ["drop no_message_authenticator"]);
 }
 
 #[test]
-fn a_silent_server_is_left_and_tried_again_by_one_request() {
+fn dead_server_is_skipped_and_later_tried_by_one_request() {
     let mut cfg = config(2);
     (cfg.dead_after, cfg.attempts) = (2, 2);
-    let mut bench = Bench::new(cfg);
-    let _ = bench.submit(1, login());
-    assert_eq!(bench.wait(), ["send AccessRequest to 0"]);
-    assert_eq!(bench.wait(), ["192.0.2.1:1812 down", "send AccessRequest to 1"]);
-    let (old, new) = (&bench.sent[0].2.packet, &bench.sent[2].2.packet);
-    assert_ne!(old.authenticator, new.authenticator, "a password is hidden anew for each server");
-    assert!(bench.sent[2].2.proves("secret1", &secret(1)));
-    let late = bench.answer(0, Code::AccessAccept, "");
-    assert_eq!(bench.deliver(late), ["drop late"]);
-    let accept = bench.answer(2, Code::AccessAccept, "");
-    assert_eq!(bench.deliver(accept), ["1 accepted "]);
-    // The others go to the second server at once, until the dead time is over.
-    assert_eq!(bench.submit(2, login()), ["send AccessRequest to 1"]);
-    let accept = bench.answer(3, Code::AccessAccept, "");
-    assert_eq!(bench.deliver(accept), ["2 accepted "]);
-    assert_eq!(bench.wait(), [""; 0]);
-    assert_eq!(bench.submit(3, login()), ["send AccessRequest to 0"]);
-    assert_eq!(bench.submit(4, login()), ["send AccessRequest to 1"]);
-    let accept = bench.answer(4, Code::AccessAccept, "");
-    assert_eq!(bench.deliver(accept), ["3 accepted ", "192.0.2.1:1812 up"]);
-    assert_eq!(bench.submit(5, login()), ["send AccessRequest to 0"]);
+    let mut fixture = Fixture::new(cfg);
+    let _ = fixture.submit(1, login());
+    assert_eq!(fixture.wait(), ["send AccessRequest to 0"]);
+    assert_eq!(fixture.wait(), ["192.0.2.1:1812 down", "send AccessRequest to 1"]);
+    let (old, new) = (&fixture.sent[0].2.packet, &fixture.sent[2].2.packet);
+    assert_ne!(old.authenticator, new.authenticator, "each server gets a new authenticator");
+    assert!(fixture.sent[2].2.verify_password("secret1", &secret(1)));
+    let late = fixture.answer(0, Code::AccessAccept, "");
+    assert_eq!(fixture.deliver(late), ["drop late"]);
+    let accept = fixture.answer(2, Code::AccessAccept, "");
+    assert_eq!(fixture.deliver(accept), ["1 accepted "]);
+    // Further requests go directly to the second server until the dead time ends.
+    assert_eq!(fixture.submit(2, login()), ["send AccessRequest to 1"]);
+    let accept = fixture.answer(3, Code::AccessAccept, "");
+    assert_eq!(fixture.deliver(accept), ["2 accepted "]);
+    assert_eq!(fixture.wait(), [""; 0]);
+    assert_eq!(fixture.submit(3, login()), ["send AccessRequest to 0"]);
+    assert_eq!(fixture.submit(4, login()), ["send AccessRequest to 1"]);
+    let accept = fixture.answer(4, Code::AccessAccept, "");
+    assert_eq!(fixture.deliver(accept), ["3 accepted ", "192.0.2.1:1812 up"]);
+    assert_eq!(fixture.submit(5, login()), ["send AccessRequest to 0"]);
 }
 
 #[test]
-fn status_server_finds_out_instead_of_a_subscriber() {
+fn status_server_probes_a_dead_server() {
     let mut cfg = config(2);
     (cfg.dead_after, cfg.attempts, cfg.status_server) = (1, 1, true);
-    let mut bench = Bench::new(cfg);
-    let _ = bench.submit(1, login());
-    assert_eq!(bench.wait(), ["192.0.2.1:1812 down", "send AccessRequest to 1"]);
-    let accept = bench.answer(1, Code::AccessAccept, "");
-    assert_eq!(bench.deliver(accept), ["1 accepted "]);
+    let mut fixture = Fixture::new(cfg);
+    let _ = fixture.submit(1, login());
+    assert_eq!(fixture.wait(), ["192.0.2.1:1812 down", "send AccessRequest to 1"]);
+    let accept = fixture.answer(1, Code::AccessAccept, "");
+    assert_eq!(fixture.deliver(accept), ["1 accepted "]);
     for _ in 0..300 {
-        assert_eq!(bench.wait(), ["send StatusServer to 0"]);
+        assert_eq!(fixture.wait(), ["send StatusServer to 0"]);
     }
-    assert_eq!(bench.submit(2, login()), ["send AccessRequest to 1"]);
-    let old = bench.answer(2, Code::AccessAccept, "");
-    assert_eq!(bench.deliver(old), ["drop late"]);
-    let alive = bench.answer(301, Code::AccessAccept, "");
-    assert_eq!(bench.deliver(alive), ["192.0.2.1:1812 up"]);
-    assert_eq!(bench.submit(3, login()), ["send AccessRequest to 0"]);
+    assert_eq!(fixture.submit(2, login()), ["send AccessRequest to 1"]);
+    let old = fixture.answer(2, Code::AccessAccept, "");
+    assert_eq!(fixture.deliver(old), ["drop late"]);
+    let alive = fixture.answer(301, Code::AccessAccept, "");
+    assert_eq!(fixture.deliver(alive), ["192.0.2.1:1812 up"]);
+    assert_eq!(fixture.submit(3, login()), ["send AccessRequest to 0"]);
 }
 
 #[test]
-fn with_all_servers_silent_a_request_ends_and_says_so() {
+fn request_gives_up_when_no_server_responds() {
     for servers in 0..4 {
-        let mut bench = Bench::new(config(servers));
-        let mut actions = bench.submit(1, login());
-        while !bench.client.is_idle() {
-            actions = bench.wait();
+        let mut fixture = Fixture::new(config(servers));
+        let mut actions = fixture.submit(1, login());
+        while !fixture.client.is_idle() {
+            actions = fixture.wait();
         }
         let why = if servers == 0 { "no_server" } else { "no_answer" };
         assert_eq!(actions.last().unwrap(), &format!("1 gave up: {why}"), "{servers} servers");
-        assert_eq!(bench.sent.len(), 2 * servers);
-        assert!(bench.now <= Tick::from_ms(30_000), "{:?}", bench.now);
+        assert_eq!(fixture.sent.len(), 2 * servers);
+        assert!(fixture.now <= Tick::from_ms(30_000), "{:?}", fixture.now);
     }
 }
 
 #[test]
-fn an_accounting_record_ages_with_each_transmission() {
+fn acct_delay_time_grows_with_each_transmission() {
     let mut cfg = config(1);
     cfg.attempts = 3;
-    let mut bench = Bench::new(cfg);
+    let mut fixture = Fixture::new(cfg);
     let (at, now) = (UnixMs(1_700_000_000_000), UnixMs(1_700_000_100_000));
-    assert_eq!(bench.submit(1, record(at, now)), ["send AccountingRequest to 0"]);
-    let _ = bench.wait();
-    let _ = bench.wait();
+    assert_eq!(fixture.submit(1, record(at, now)), ["send AccountingRequest to 0"]);
+    let _ = fixture.wait();
+    let _ = fixture.wait();
     let value = |n: usize, id| {
-        let packet: &Packet = &bench.sent[n].2.packet;
+        let packet: &Packet = &fixture.sent[n].2.packet;
         packet.attributes.get(id).map(|octets| octets.iter().fold(0, |n, o| n << 8 | u64::from(*o)))
     };
     let delays: Vec<_> = (0..3).map(|n| value(n, attr::ACCT_DELAY_TIME).unwrap()).collect();
@@ -297,96 +297,96 @@ fn an_accounting_record_ages_with_each_transmission() {
         assert_eq!(value(n, attr::ACCT_SESSION_TIME), Some(90));
         assert_eq!(value(n, attr::ACCT_INPUT_GIGAWORDS), Some(7));
         assert_eq!(value(n, attr::ACCT_INPUT_OCTETS), Some(5));
-        let class: Vec<_> = bench.sent[n].2.packet.attributes.all(attr::CLASS).collect();
+        let class: Vec<_> = fixture.sent[n].2.packet.attributes.all(attr::CLASS).collect();
         assert_eq!(class, [b"one", b"two"]);
     }
-    let place = |n: usize| (bench.sent[n].1, bench.sent[n].2.packet.id);
-    assert!(place(0) != place(1) && place(1) != place(2), "each is a packet of its own");
+    let slot = |n: usize| (fixture.sent[n].1, fixture.sent[n].2.packet.id);
+    assert!(slot(0) != slot(1) && slot(1) != slot(2), "each is a packet of its own");
     // A slow server answers the first one.
-    let response = bench.answer(0, Code::AccountingResponse, "");
-    assert_eq!(bench.deliver(response), ["1 Recorded"]);
-    let response = bench.answer(1, Code::AccountingResponse, "");
-    assert_eq!(bench.deliver(response), ["drop duplicate"]);
+    let response = fixture.answer(0, Code::AccountingResponse, "");
+    assert_eq!(fixture.deliver(response), ["1 Recorded"]);
+    let response = fixture.answer(1, Code::AccountingResponse, "");
+    assert_eq!(fixture.deliver(response), ["drop duplicate"]);
 }
 
 #[test]
-fn more_requests_than_a_server_is_asked_at_a_time_wait_within_a_bound() {
+fn requests_beyond_the_in_flight_limit_use_a_bounded_queue() {
     let mut cfg = config(1);
     (cfg.in_flight_max, cfg.queue_max) = (2, 2);
-    let mut bench = Bench::new(cfg);
+    let mut fixture = Fixture::new(cfg);
     let sent = ["send AccessRequest to 0"];
     let rows: [(u64, &[&str]); 5] =
         [(1, &sent), (2, &sent), (3, &[]), (4, &[]), (5, &["5 gave up: queue_full"])];
     for (token, want) in rows {
-        assert_eq!(bench.submit(token, login()), want, "request {token}");
+        assert_eq!(fixture.submit(token, login()), want, "request {token}");
     }
-    assert_eq!(bench.client.waiting(), 2);
-    assert_eq!(bench.step(Event::Cancel(Token(3))), [""; 0]);
-    let accept = bench.answer(0, Code::AccessAccept, "");
-    assert_eq!(bench.deliver(accept), ["1 accepted ", "send AccessRequest to 0"]);
-    assert_eq!(bench.step(Event::Cancel(Token(2))), [""; 0]);
-    let late = bench.answer(1, Code::AccessAccept, "");
-    assert_eq!(bench.deliver(late), ["drop late"]);
-    let accept = bench.answer(2, Code::AccessAccept, "");
-    assert_eq!(bench.deliver(accept), ["4 accepted "]);
-    assert!(bench.client.is_idle());
+    assert_eq!(fixture.client.waiting(), 2);
+    assert_eq!(fixture.step(Event::Cancel(Token(3))), [""; 0]);
+    let accept = fixture.answer(0, Code::AccessAccept, "");
+    assert_eq!(fixture.deliver(accept), ["1 accepted ", "send AccessRequest to 0"]);
+    assert_eq!(fixture.step(Event::Cancel(Token(2))), [""; 0]);
+    let late = fixture.answer(1, Code::AccessAccept, "");
+    assert_eq!(fixture.deliver(late), ["drop late"]);
+    let accept = fixture.answer(2, Code::AccessAccept, "");
+    assert_eq!(fixture.deliver(accept), ["4 accepted "]);
+    assert!(fixture.client.is_idle());
 }
 
 #[test]
-fn a_request_that_never_has_its_turn_ends_in_time() {
+fn queued_request_times_out() {
     let mut cfg = config(1);
     (cfg.in_flight_max, cfg.attempts, cfg.give_up_after) = (1, 9, Duration::from_secs(5));
-    let mut bench = Bench::new(cfg);
-    let _ = bench.submit(1, login());
-    assert_eq!(bench.submit(2, login()), [""; 0]);
-    let _ = bench.wait();
-    assert_eq!(bench.wait(), ["2 gave up: never_sent"]);
-    assert_eq!(bench.now, Tick::from_ms(5_000));
+    let mut fixture = Fixture::new(cfg);
+    let _ = fixture.submit(1, login());
+    assert_eq!(fixture.submit(2, login()), [""; 0]);
+    let _ = fixture.wait();
+    assert_eq!(fixture.wait(), ["2 gave up: never_sent"]);
+    assert_eq!(fixture.now, Tick::from_ms(5_000));
 }
 
 #[test]
-fn a_new_request_with_the_same_name_replaces_the_old_one() {
-    let mut bench = Bench::new(config(1));
+fn request_with_the_same_token_replaces_the_old_one() {
+    let mut fixture = Fixture::new(config(1));
     let now = UnixMs(1_700_000_000_000);
-    let _ = bench.submit(1, record(now, now));
-    assert_eq!(bench.submit(1, record(now, now)), ["send AccountingRequest to 0"]);
-    let old = bench.answer(0, Code::AccountingResponse, "");
-    assert_eq!(bench.deliver(old), ["drop late"]);
-    let new = bench.answer(1, Code::AccountingResponse, "");
-    assert_eq!(bench.deliver(new), ["1 Recorded"]);
+    let _ = fixture.submit(1, record(now, now));
+    assert_eq!(fixture.submit(1, record(now, now)), ["send AccountingRequest to 0"]);
+    let old = fixture.answer(0, Code::AccountingResponse, "");
+    assert_eq!(fixture.deliver(old), ["drop late"]);
+    let new = fixture.answer(1, Code::AccountingResponse, "");
+    assert_eq!(fixture.deliver(new), ["1 Recorded"]);
 }
 
 #[test]
-fn what_cannot_be_written_is_given_up_at_once() {
-    let mut bench = Bench::new(config(1));
+fn unencodable_request_fails_immediately() {
+    let mut fixture = Fixture::new(config(1));
     let password = Secret::new("p".repeat(129)).into();
     let request = Request::access(&identity(), Credentials::Pap { password });
-    assert_eq!(bench.submit(1, request), ["1 gave up: unsendable"]);
-    assert!(bench.client.is_idle() && bench.client.deadline().is_none());
-    assert_eq!(bench.submit(2, login()), ["send AccessRequest to 0"]);
+    assert_eq!(fixture.submit(1, request), ["1 gave up: unsendable"]);
+    assert!(fixture.client.is_idle() && fixture.client.deadline().is_none());
+    assert_eq!(fixture.submit(2, login()), ["send AccessRequest to 0"]);
 }
 
 #[test]
-fn a_thousand_requests_find_identifiers_on_all_ports() {
+fn identifiers_are_allocated_across_all_sockets() {
     let mut cfg = config(1);
     (cfg.in_flight_max, cfg.attempts) = (usize::MAX, 1);
-    let mut bench = Bench::new(cfg);
+    let mut fixture = Fixture::new(cfg);
     for token in 0..2000 {
-        let _ = bench.submit(token, login());
+        let _ = fixture.submit(token, login());
     }
-    assert_eq!((bench.sent.len(), bench.client.waiting()), (1023, 977));
-    let places: BTreeSet<_> = bench.sent.iter().map(|(_, s, r)| (*s, r.packet.id)).collect();
-    assert_eq!(places.len(), 1023);
+    assert_eq!((fixture.sent.len(), fixture.client.waiting()), (1023, 977));
+    let slots: BTreeSet<_> = fixture.sent.iter().map(|(_, s, r)| (*s, r.packet.id)).collect();
+    assert_eq!(slots.len(), 1023);
     for n in 0..2000 {
-        let accept = bench.answer(n, Code::AccessAccept, "");
-        assert_eq!(bench.deliver(accept)[0], format!("{n} accepted "));
+        let accept = fixture.answer(n, Code::AccessAccept, "");
+        assert_eq!(fixture.deliver(accept)[0], format!("{n} accepted "));
     }
-    assert!(bench.client.is_idle());
+    assert!(fixture.client.is_idle());
 }
 
 #[test]
-fn a_datagram_that_is_no_packet_is_counted_by_its_fault() {
-    let mut bench = Bench::new(config(1));
+fn malformed_datagram_is_counted_by_its_error() {
+    let mut fixture = Fixture::new(config(1));
     let reason = DropReason::from(WireError::Truncated { have: 1, need: 20 });
-    assert_eq!(bench.deliver((0, address(0), vec![2])), [format!("drop {}", reason.label())]);
+    assert_eq!(fixture.deliver((0, address(0), vec![2])), [format!("drop {}", reason.label())]);
 }

@@ -9,8 +9,8 @@ fn announcer() -> Announcer {
     Announcer::new(AnnouncerConfig::new(51, SRC, vec![VIP]))
 }
 
-/// One word per frame: `advert PRIORITY` or `garp`.
-fn words(frames: &[Vec<u8>]) -> Vec<String> {
+/// Describes each frame as `advert PRIORITY` or `garp`.
+fn describe(frames: &[Vec<u8>]) -> Vec<String> {
     frames
         .iter()
         .map(|octets| match parse_frame(octets).unwrap() {
@@ -33,10 +33,10 @@ fn words(frames: &[Vec<u8>]) -> Vec<String> {
 }
 
 #[test]
-fn an_owner_speaks_at_once_and_again_and_then_each_interval() {
+fn announces_immediately_then_repeats_then_advertises_periodically() {
     let mut announcer = announcer();
     assert_eq!(announcer.deadline(), None);
-    assert_eq!(words(&announcer.start(Tick::from_ms(1000))), ["advert 255", "garp"]);
+    assert_eq!(describe(&announcer.start(Tick::from_ms(1000))), ["advert 255", "garp"]);
     let script: &[(u64, &[&str])] = &[
         (1019, &[]), // woken early
         (1020, &["advert 255", "garp"]),
@@ -46,7 +46,7 @@ fn an_owner_speaks_at_once_and_again_and_then_each_interval() {
         (2000, &["advert 255"]),
         (3000, &["advert 255", "garp"]),
         (3999, &[]),
-        (9000, &["advert 255"]), // after a pause there is nothing to catch up with
+        (9000, &["advert 255"]), // no burst after a stall
         (9001, &[]),
         (10_000, &["advert 255"]),
     ];
@@ -54,12 +54,12 @@ fn an_owner_speaks_at_once_and_again_and_then_each_interval() {
         let at = Tick::from_ms(at_ms);
         let is_due = announcer.deadline().is_some_and(|due| due <= at);
         assert_eq!(is_due, !want.is_empty(), "at {at_ms} ms");
-        assert_eq!(words(&announcer.step(at)), want, "at {at_ms} ms");
+        assert_eq!(describe(&announcer.step(at)), want, "at {at_ms} ms");
     }
 }
 
 #[test]
-fn a_fallen_fence_silences_without_a_farewell() {
+fn stop_sends_no_priority_0_advert() {
     let mut announcer = announcer();
     let _ = announcer.start(Tick::from_ms(1000));
     announcer.stop();
@@ -68,7 +68,7 @@ fn a_fallen_fence_silences_without_a_farewell() {
 }
 
 #[test]
-fn an_interval_is_rounded_to_what_the_wire_can_tell() {
+fn interval_is_rounded_and_clamped_to_the_wire_range() {
     for (ms, want_cs) in
         [(0, 1), (1, 1), (10, 1), (11, 2), (100, 10), (40_950, 4095), (99_999, 4095)]
     {

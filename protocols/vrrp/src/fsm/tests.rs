@@ -11,7 +11,7 @@ const VIP: Ipv4Addr = Ipv4Addr::new(10, 80, 0, 100);
 enum In {
     Up,
     Down,
-    Late,
+    Timer,
     From(Ipv4Addr, u8),
 }
 
@@ -22,7 +22,7 @@ fn router(priority: u8, preempt: bool) -> Router {
     Router::new(cfg)
 }
 
-fn word(action: &Action) -> String {
+fn describe(action: &Action) -> String {
     match action {
         Action::Became(state) => format!("{state:?}"),
         Action::Send(octets) => match parse_frame(octets).unwrap() {
@@ -40,11 +40,11 @@ fn run(mut router: Router, script: &[(u64, In, &[&str], StateName)]) {
         let event = match input {
             In::Up => Event::Startup,
             In::Down => Event::Shutdown,
-            In::Late => Event::Deadline,
+            In::Timer => Event::Deadline,
             In::From(src_ip, _) => Event::Advert { src_ip, advert: &advert },
         };
         let got = router.step(&event, Tick::from_ns(at_us * 1000));
-        let got: Vec<String> = got.iter().map(word).collect();
+        let got: Vec<String> = got.iter().map(describe).collect();
         assert_eq!(got, want, "row {row}: {input:?} at {at_us} us");
         assert_eq!(router.state(), state, "row {row}: {input:?} at {at_us} us");
     }
@@ -55,64 +55,64 @@ fn a_backup_takes_over_after_three_intervals_and_the_skew() {
     run(
         router(100, true),
         &[
-            (0, In::Late, &[], Initialize),
+            (0, In::Timer, &[], Initialize),
             (1_000_000, In::Up, &["Backup"], Backup),
             (1_300_000, In::From(LOW, 150), &[], Backup),
-            (1_660_937, In::Late, &[], Backup),
-            (1_660_938, In::Late, &["advert 100", "garp", "Active"], Active),
-            (1_760_937, In::Late, &[], Active),
-            (1_760_938, In::Late, &["advert 100"], Active),
+            (1_660_937, In::Timer, &[], Backup),
+            (1_660_938, In::Timer, &["advert 100", "garp", "Active"], Active),
+            (1_760_937, In::Timer, &[], Active),
+            (1_760_938, In::Timer, &["advert 100"], Active),
         ],
     );
 }
 
 #[test]
-fn a_farewell_shortens_the_wait_to_the_skew() {
+fn priority_0_shortens_the_wait_to_the_skew_time() {
     run(
         router(100, true),
         &[
             (1_000_000, In::Up, &["Backup"], Backup),
             (1_100_000, In::From(LOW, 150), &[], Backup),
             (1_150_000, In::From(LOW, 0), &[], Backup),
-            (1_210_937, In::Late, &[], Backup),
-            (1_210_938, In::Late, &["advert 100", "garp", "Active"], Active),
+            (1_210_937, In::Timer, &[], Backup),
+            (1_210_938, In::Timer, &["advert 100", "garp", "Active"], Active),
         ],
     );
 }
 
 #[test]
-fn a_stronger_backup_ignores_a_weaker_active_router() {
+fn higher_priority_backup_preempts() {
     run(
         router(100, true),
         &[
             (1_000_000, In::Up, &["Backup"], Backup),
             (1_300_000, In::From(HIGH, 99), &[], Backup),
-            (1_360_938, In::Late, &["advert 100", "garp", "Active"], Active),
+            (1_360_938, In::Timer, &["advert 100", "garp", "Active"], Active),
         ],
     );
 }
 
 #[test]
-fn without_preemption_a_stronger_backup_waits() {
+fn higher_priority_backup_waits_without_preemption() {
     run(
         router(100, false),
         &[
             (1_000_000, In::Up, &["Backup"], Backup),
             (1_300_000, In::From(HIGH, 99), &[], Backup),
-            (1_360_938, In::Late, &[], Backup),
+            (1_360_938, In::Timer, &[], Backup),
         ],
     );
 }
 
 #[test]
-fn an_active_router_yields_to_the_stronger_and_answers_the_weaker() {
+fn active_router_yields_to_higher_priority_and_advertises_to_lower() {
     let start: &[(u64, In, &[&str], StateName)] = &[
         (1_000_000, In::Up, &["Backup"], Backup),
-        (1_400_000, In::Late, &["advert 100", "garp", "Active"], Active),
+        (1_400_000, In::Timer, &["advert 100", "garp", "Active"], Active),
     ];
     let cases: &[(In, &[&str], StateName)] = &[
         (In::From(LOW, 101), &["Backup"], Backup),
-        (In::From(HIGH, 100), &["Backup"], Backup), // the higher address wins a draw
+        (In::From(HIGH, 100), &["Backup"], Backup), // the higher address wins a tie
         (In::From(LOW, 100), &["advert 100"], Active),
         (In::From(HIGH, 99), &["advert 100"], Active),
         (In::From(HIGH, 0), &["advert 100"], Active),
@@ -126,25 +126,25 @@ fn an_active_router_yields_to_the_stronger_and_answers_the_weaker() {
 }
 
 #[test]
-fn an_address_owner_is_active_at_once_and_listens_to_nobody() {
+fn address_owner_is_active_immediately_and_ignores_adverts() {
     run(
         router(255, true),
         &[
             (1_000_000, In::Up, &["advert 255", "garp", "Active"], Active),
             (1_050_000, In::From(HIGH, 255), &[], Active),
-            (1_100_000, In::Late, &["advert 255"], Active),
+            (1_100_000, In::Timer, &["advert 255"], Active),
         ],
     );
 }
 
 #[test]
-fn a_backup_that_stops_says_nothing() {
+fn backup_sends_nothing_on_shutdown() {
     run(
         router(100, true),
         &[
             (1_000_000, In::Up, &["Backup"], Backup),
             (1_100_000, In::Down, &["Initialize"], Initialize),
-            (9_000_000, In::Late, &[], Initialize),
+            (9_000_000, In::Timer, &[], Initialize),
         ],
     );
 }

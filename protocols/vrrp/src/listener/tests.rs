@@ -25,7 +25,7 @@ fn a_takeover_sooner_than_the_interval_is_no_conflict() {
 }
 
 #[test]
-fn a_replaced_router_that_speaks_again_is_a_conflict() {
+fn replaced_router_that_advertises_again_is_a_conflict() {
     run(&[
         (1000, A, 255, New { silence: None }),
         (1080, B, 255, New { silence: Some(MS(80)) }),
@@ -62,13 +62,13 @@ fn a_silent_router_is_forgotten() {
 }
 
 #[test]
-fn adverts_of_other_virtual_routers_are_not_its_business() {
+fn adverts_of_other_virtual_routers_are_ignored() {
     let advert = Advert { vrid: 52, priority: 1, max_advert_interval_cs: 10, addresses: vec![A] };
     assert_eq!(Listener::new(51).advert(A, &advert, Tick::from_ms(1)), None);
 }
 
 #[test]
-fn a_flood_of_speakers_does_not_grow_the_memory() {
+fn tracked_senders_are_bounded() {
     let mut listener = Listener::new(51);
     for n in 0..1000 {
         let src = IpAddr::from(std::net::Ipv4Addr::from(0x0a00_0000 + n));
@@ -76,5 +76,5 @@ fn a_flood_of_speakers_does_not_grow_the_memory() {
             Advert { vrid: 51, priority: 1, max_advert_interval_cs: 10, addresses: vec![A] };
         listener.advert(src, &advert, Tick::from_ms(1));
     }
-    assert_eq!(listener.speakers.len(), SPEAKERS_MAX);
+    assert_eq!(listener.senders.len(), SENDERS_MAX);
 }

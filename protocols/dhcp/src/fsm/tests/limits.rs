@@ -1,46 +1,46 @@
-//! Commits in flight, and what is bounded.
+//! Pending commits and resource limits.
 
 use super::*;
 
-/// A client out of many.
+/// Returns the MAC address of the `n`th client.
 fn nth(n: usize) -> MacAddr {
-    let [a, b, c, d] = u32::try_from(n).unwrap().to_be_bytes();
-    MacAddr([2, 1, a, b, c, d])
+    let [a, f, c, d] = u32::try_from(n).unwrap().to_be_bytes();
+    MacAddr([2, 1, a, f, c, d])
 }
 
-/// A pool of millions.
-fn wide() -> Bench {
-    let mut b = Bench::new();
-    b.cfg.prefix_len = 8;
-    b.cfg.range = "10.100.0.0-10.200.255.255".parse().unwrap();
-    b.table = LeaseTable::new(&b.cfg);
-    b
+/// Returns a fixture whose pool has millions of addresses.
+fn wide() -> Fixture {
+    let mut f = Fixture::new();
+    f.cfg.prefix_len = 8;
+    f.cfg.range = "10.100.0.0-10.200.255.255".parse().unwrap();
+    f.table = LeaseTable::new(&f.cfg);
+    f
 }
 
 #[test]
-fn a_request_repeated_while_its_commit_is_pending_commits_once_and_the_newest_is_answered() {
-    let mut b = Bench::new();
-    let commit = b.hear(&select(1, ip(101)), ALL);
+fn retransmitted_request_commits_once_and_the_newest_is_answered() {
+    let mut f = Fixture::new();
+    let commit = f.receive(&select(1, ip(101)), BROADCAST);
     let again = Message { xid: 0x7777, ..select(1, ip(101)) };
-    assert_eq!(text(&b.hear(&select(1, ip(101)), ALL)), "drop commit_pending");
-    assert_eq!(text(&b.hear(&again, ALL)), "drop commit_pending");
+    assert_eq!(text(&f.receive(&select(1, ip(101)), BROADCAST)), "drop commit_pending");
+    assert_eq!(text(&f.receive(&again, BROADCAST)), "drop commit_pending");
     let elsewhere = Message { xid: 0x8888, ..select(1, ip(102)) };
-    assert_eq!(text(&b.hear(&elsewhere, ALL)), "drop commit_pending");
-    assert_eq!(b.server.commits_pending(), 1);
+    assert_eq!(text(&f.receive(&elsewhere, BROADCAST)), "drop commit_pending");
+    assert_eq!(f.server.commits_pending(), 1);
     let Action::Commit { token, request } = commit else { unreachable!() };
-    let outcome = b.table.apply(&request, b.now);
-    let got = b.server.on_committed(token, outcome, b.now, &b.cfg);
+    let outcome = f.table.apply(&request, f.now);
+    let got = f.server.on_committed(token, outcome, f.now, &f.cfg);
     assert_eq!(reply(&got[0]).1.xid, 0x7777);
-    assert!(b.server.on_committed(token, outcome, b.now, &b.cfg).is_empty(), "twice");
+    assert!(f.server.on_committed(token, outcome, f.now, &f.cfg).is_empty(), "twice");
 }
 
 #[test]
-fn a_request_replayed_after_its_ack_is_acked_alike() {
-    let mut b = Bench::new();
-    let first = b.settle(&select(1, ip(101)), ALL);
-    let second = b.settle(&select(1, ip(101)), ALL);
+fn request_replayed_after_its_ack_gets_the_same_ack() {
+    let mut f = Fixture::new();
+    let first = f.exchange(&select(1, ip(101)), BROADCAST);
+    let second = f.exchange(&select(1, ip(101)), BROADCAST);
     assert_eq!(first, second);
-    assert_eq!(b.table.by_address(ip(101)).unwrap().session, SessionId(1));
+    assert_eq!(f.table.by_address(ip(101)).unwrap().session, SessionId(1));
 }
 
 #[test]
@@ -55,89 +55,96 @@ fn the_outcome_of_a_commit_decides_the_answer() {
         (Outcome::Done, &[]),
     ];
     for (outcome, want) in rows {
-        let mut b = Bench::new();
-        let token = token(&b.hear(&select(1, ip(101)), ALL));
-        let got = b.server.on_committed(token, *outcome, b.now, &b.cfg);
+        let mut f = Fixture::new();
+        let token = token(&f.receive(&select(1, ip(101)), BROADCAST));
+        let got = f.server.on_committed(token, *outcome, f.now, &f.cfg);
         assert_eq!(texts(&got), *want, "{outcome:?}");
-        assert_eq!(b.server.commits_pending(), 0, "{outcome:?}");
+        assert_eq!(f.server.commits_pending(), 0, "{outcome:?}");
     }
 }
 
 #[test]
-fn a_release_is_committed_once_and_silences_a_renewal_still_under_way() {
-    let mut b = Bench::new();
-    b.lease(1, ip(101));
-    let renewal = token(&b.hear(&renew(1, ip(101)), GATEWAY));
-    let end = b.hear(&release(1, ip(101)), GATEWAY);
+fn release_commits_once_and_cancels_a_pending_renewal() {
+    let mut f = Fixture::new();
+    f.lease(1, ip(101));
+    let renewal = token(&f.receive(&renew(1, ip(101)), GATEWAY));
+    let end = f.receive(&release(1, ip(101)), GATEWAY);
     assert_eq!(text(&end), "release 1");
-    assert_eq!(text(&b.hear(&release(1, ip(101)), GATEWAY)), "drop commit_pending");
-    assert_eq!(text(&b.hear(&renew(1, ip(101)), GATEWAY)), "drop commit_pending");
-    assert!(b.server.on_committed(renewal, Outcome::Renewed, b.now, &b.cfg).is_empty());
-    assert!(b.server.on_committed(token(&end), Outcome::Done, b.now, &b.cfg).is_empty());
-    assert_eq!(b.server.commits_pending(), 0);
+    assert_eq!(text(&f.receive(&release(1, ip(101)), GATEWAY)), "drop commit_pending");
+    assert_eq!(text(&f.receive(&renew(1, ip(101)), GATEWAY)), "drop commit_pending");
+    assert!(f.server.on_committed(renewal, Outcome::Renewed, f.now, &f.cfg).is_empty());
+    assert!(f.server.on_committed(token(&end), Outcome::Done, f.now, &f.cfg).is_empty());
+    assert_eq!(f.server.commits_pending(), 0);
 }
 
 #[test]
-fn an_outcome_that_never_comes_is_given_up_so_that_the_client_can_try_again() {
-    let mut b = Bench::new();
-    let lost = token(&b.hear(&select(1, ip(101)), ALL));
-    assert_eq!(b.server.deadline(), Some(b.now + COMMIT_WAIT_MAX));
-    b.pass(COMMIT_WAIT_MAX - Duration::from_millis(1));
-    b.server.step(b.now);
-    assert_eq!(b.server.commits_pending(), 1, "woken early");
-    b.pass(Duration::from_millis(1));
-    b.server.step(b.now);
-    assert_eq!((b.server.commits_pending(), b.server.deadline()), (0, None));
-    let again = token(&b.hear(&select(1, ip(101)), ALL));
+fn pending_commit_times_out_so_the_client_can_retry() {
+    let mut f = Fixture::new();
+    let lost = token(&f.receive(&select(1, ip(101)), BROADCAST));
+    assert_eq!(f.server.deadline(), Some(f.now + COMMIT_WAIT_MAX));
+    f.advance(COMMIT_WAIT_MAX - Duration::from_millis(1));
+    f.server.step(f.now);
+    assert_eq!(f.server.commits_pending(), 1, "woken early");
+    f.advance(Duration::from_millis(1));
+    f.server.step(f.now);
+    assert_eq!((f.server.commits_pending(), f.server.deadline()), (0, None));
+    let again = token(&f.receive(&select(1, ip(101)), BROADCAST));
     assert_ne!(lost, again);
     let late = Outcome::Granted { session: SessionId(1), address: ip(101) };
-    assert!(b.server.on_committed(lost, late, b.now, &b.cfg).is_empty());
-    assert_eq!(b.server.commits_pending(), 1);
+    assert!(f.server.on_committed(lost, late, f.now, &f.cfg).is_empty());
+    assert_eq!(f.server.commits_pending(), 1);
 }
 
 #[test]
-fn a_server_that_lost_ownership_forgets_all_and_answers_no_outcome() {
-    let mut b = Bench::new();
-    b.hear(&discover(2), ALL);
-    let old = token(&b.hear(&select(1, ip(101)), ALL));
-    b.server.clear();
-    assert_eq!((b.server.offers_outstanding(), b.server.commits_pending()), (0, 0));
-    assert_eq!(b.server.deadline(), None);
+fn clear_drops_all_state_and_ignores_late_outcomes() {
+    let mut f = Fixture::new();
+    f.receive(&discover(2), BROADCAST);
+    let old = token(&f.receive(&select(1, ip(101)), BROADCAST));
+    f.server.clear();
+    assert_eq!((f.server.offers_outstanding(), f.server.commits_pending()), (0, 0));
+    assert_eq!(f.server.deadline(), None);
     let outcome = Outcome::Granted { session: SessionId(1), address: ip(101) };
-    assert!(b.server.on_committed(old, outcome, b.now, &b.cfg).is_empty());
-    assert_ne!(token(&b.hear(&select(1, ip(101)), ALL)), old, "tokens are never used twice");
+    assert!(f.server.on_committed(old, outcome, f.now, &f.cfg).is_empty());
+    assert_ne!(
+        token(&f.receive(&select(1, ip(101)), BROADCAST)),
+        old,
+        "tokens are never used twice"
+    );
 }
 
 #[test]
 fn a_flood_of_discovers_holds_a_bounded_number_of_offers_and_commits_nothing() {
-    let mut b = wide();
-    let address = reply(&b.hear(&discover(1), ALL)).1.yiaddr;
+    let mut f = wide();
+    let address = reply(&f.receive(&discover(1), BROADCAST)).1.yiaddr;
     for n in 0..3 * MAX_OFFERS {
         let m = Message { chaddr: nth(n), ..discover(1) };
-        assert!(text(&b.hear(&m, ALL)).starts_with("Offer"), "client {n}");
-        assert!(b.server.offers_outstanding() <= MAX_OFFERS);
-        b.pass(Duration::from_micros(10));
+        assert!(text(&f.receive(&m, BROADCAST)).starts_with("Offer"), "client {n}");
+        assert!(f.server.offers_outstanding() <= MAX_OFFERS);
+        f.advance(Duration::from_micros(10));
     }
-    assert_eq!((b.server.offers_outstanding(), b.server.commits_pending()), (MAX_OFFERS, 0));
-    // The first client's offer was pushed out, but nobody else took the address.
-    assert_eq!(text(&b.hear(&select(1, address), ALL)), format!("grant {address} to {}", mac(1)));
-    b.pass(OFFER_HOLD);
-    b.server.step(b.now);
-    assert_eq!(b.server.offers_outstanding(), 0);
+    assert_eq!((f.server.offers_outstanding(), f.server.commits_pending()), (MAX_OFFERS, 0));
+    // The first client's offer was evicted, but the address is still free.
+    assert_eq!(
+        text(&f.receive(&select(1, address), BROADCAST)),
+        format!("grant {address} to {}", mac(1))
+    );
+    f.advance(OFFER_HOLD);
+    f.server.step(f.now);
+    assert_eq!(f.server.offers_outstanding(), 0);
 }
 
 #[test]
-fn requests_beyond_the_bound_are_dropped_and_releases_have_room_of_their_own() {
-    let mut b = wide();
+fn requests_beyond_the_limit_are_dropped_but_releases_are_not() {
+    let mut f = wide();
     let held = Ipv4Addr::new(10, 199, 0, 1);
-    b.lease(1, held);
+    f.lease(1, held);
     let mut last = String::new();
     for n in 0..=MAX_PENDING {
-        let address = b.cfg.range.nth(u64::try_from(n).unwrap()).unwrap();
-        last = text(&b.hear(&Message { chaddr: nth(n), ..select(1, address) }, ALL));
+        let address = f.cfg.range.nth(u64::try_from(n).unwrap()).unwrap();
+        last = text(&f.receive(&Message { chaddr: nth(n), ..select(1, address) }, BROADCAST));
     }
     assert_eq!(last, "drop busy");
-    assert_eq!(b.server.commits_pending(), MAX_PENDING);
-    assert_eq!(text(&b.hear(&release(1, held), GATEWAY)), "release 1");
-    assert!(b.server.commits_pending() <= MAX_PENDING + RELEASE_RESERVE);
+    assert_eq!(f.server.commits_pending(), MAX_PENDING);
+    assert_eq!(text(&f.receive(&release(1, held), GATEWAY)), "release 1");
+    assert!(f.server.commits_pending() <= MAX_PENDING + RELEASE_RESERVE);
 }

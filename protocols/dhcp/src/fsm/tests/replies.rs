@@ -1,4 +1,4 @@
-//! What replies contain and where they go: RFC 2131 §4.1 and table 3, RFC 3046, RFC 6842.
+//! Contents and destinations of replies: RFC 2131 §4.1 and table 3, RFC 3046, RFC 6842.
 
 use super::*;
 
@@ -22,34 +22,34 @@ fn inform(n: u8, ciaddr: Ipv4Addr) -> Message {
 fn replies_go_where_rfc_2131_section_4_1_sends_them() {
     type To = (MacAddr, Ipv4Addr, u16);
     let client = (mac(1), ip(101), CLIENT_PORT);
-    let everybody = (MacAddr::BROADCAST, ALL, CLIENT_PORT);
+    let broadcast = (MacAddr::BROADCAST, BROADCAST, CLIENT_PORT);
     let agent = (RELAY.mac, RELAY_IP, SERVER_PORT);
     let router = (RELAY.mac, ip(101), CLIENT_PORT);
     let (c1, wrong) = (at(1), ip(109));
     // Client 1 holds .101.
     let rows: &[(&str, Message, Attachment, Ipv4Addr, To)] = &[
-        ("OFFER", discover(1), c1, ALL, client),
-        ("OFFER, broadcast bit", flagged(discover(1)), c1, ALL, everybody),
+        ("OFFER", discover(1), c1, BROADCAST, client),
+        ("OFFER, broadcast bit", flagged(discover(1)), c1, BROADCAST, broadcast),
         ("OFFER, relayed", relayed(discover(1)), RELAY, GATEWAY, agent),
         ("OFFER, relayed, broadcast bit", relayed(flagged(discover(1))), RELAY, GATEWAY, agent),
-        ("ACK, selecting", select(1, ip(101)), c1, ALL, client),
-        ("ACK, broadcast bit", flagged(select(1, ip(101))), c1, ALL, everybody),
+        ("ACK, selecting", select(1, ip(101)), c1, BROADCAST, client),
+        ("ACK, broadcast bit", flagged(select(1, ip(101))), c1, BROADCAST, broadcast),
         ("ACK, renewing, broadcast bit", flagged(renew(1, ip(101))), c1, GATEWAY, client),
-        ("ACK, rebinding", renew(1, ip(101)), c1, ALL, client),
+        ("ACK, rebinding", renew(1, ip(101)), c1, BROADCAST, client),
         ("ACK, renewing through a router", renew(1, ip(101)), RELAY, GATEWAY, router),
         ("ACK, rebinding, relayed", relayed(renew(1, ip(101))), RELAY, GATEWAY, agent),
-        ("NAK", reboot(1, wrong), c1, ALL, everybody),
-        ("NAK, renewing", renew(1, wrong), c1, GATEWAY, everybody),
+        ("NAK", reboot(1, wrong), c1, BROADCAST, broadcast),
+        ("NAK, renewing", renew(1, wrong), c1, GATEWAY, broadcast),
         ("NAK, relayed", relayed(reboot(1, wrong)), RELAY, GATEWAY, agent),
-        ("INFORM", inform(1, ip(50)), c1, ALL, (mac(1), ip(50), CLIENT_PORT)),
+        ("INFORM", inform(1, ip(50)), c1, BROADCAST, (mac(1), ip(50), CLIENT_PORT)),
     ];
     for (name, message, from, dst_ip, (mac, ip_to, port)) in rows {
-        let mut b = Bench::new();
-        b.lease(1, ip(101));
-        let mut action = b.hear_from(message, *from, *dst_ip);
+        let mut f = Fixture::new();
+        f.lease(1, ip(101));
+        let mut action = f.receive_from(message, *from, *dst_ip);
         if let Action::Commit { token, ref request } = action {
-            let outcome = b.table.apply(request, b.now);
-            action = b.server.on_committed(token, outcome, b.now, &b.cfg).remove(0);
+            let outcome = f.table.apply(request, f.now);
+            action = f.server.on_committed(token, outcome, f.now, &f.cfg).remove(0);
         }
         let (attachment, src) = (*from, GATEWAY);
         let want = Destination { attachment, mac: *mac, ip: *ip_to, src, port: *port };
@@ -63,9 +63,9 @@ fn replies_go_where_rfc_2131_section_4_1_sends_them() {
 }
 
 #[test]
-fn a_message_of_another_station_is_dropped_unless_a_relay_or_router_explains_it() {
-    let mut b = Bench::new();
-    b.lease(1, ip(101));
+fn chaddr_mismatch_is_dropped_unless_relayed_or_routed() {
+    let mut f = Fixture::new();
+    f.lease(1, ip(101));
     let foreign = Message { giaddr: [10, 99, 0, 1].into(), ..discover(1) };
     let rows = [
         (discover(1), "drop hardware_address_mismatch"),
@@ -76,19 +76,19 @@ fn a_message_of_another_station_is_dropped_unless_a_relay_or_router_explains_it(
         (relayed(discover(1)), "Offer 10.70.0.101 to 10.70.0.254"),
     ];
     for (message, want) in rows {
-        assert_eq!(text(&b.hear_from(&message, RELAY, GATEWAY)), want, "{message:?}");
+        assert_eq!(text(&f.receive_from(&message, RELAY, GATEWAY)), want, "{message:?}");
     }
 }
 
 #[test]
-fn every_reply_echoes_the_client_identifier_and_then_option_82_as_its_last() {
-    let mut b = Bench::new();
+fn every_reply_ends_with_client_identifier_and_option_82() {
+    let mut f = Fixture::new();
     let wrong = ip(109);
     let messages =
         [discover(1), select(1, ip(101)), renew(1, ip(101)), reboot(1, wrong), inform(1, ip(50))];
     for m in messages {
         let m = with(with(m, code::RELAY_INFO, RELAY_INFO), code::CLIENT_ID, CLIENT_ID);
-        let got = b.settle(&m, ALL);
+        let got = f.exchange(&m, BROADCAST);
         let (_, sent) = reply(&got[0]);
         let codes = codes(&sent.options);
         assert_eq!(codes[codes.len() - 2..], [61, 82], "{:?}", sent.kind);
@@ -98,11 +98,11 @@ fn every_reply_echoes_the_client_identifier_and_then_option_82_as_its_last() {
 }
 
 #[test]
-fn a_lease_comes_with_its_times_and_the_settings_in_the_order_the_client_asks_for_them() {
-    // MTU, domain name, an option that we lack, router, MTU again, T2.
+fn ack_has_lease_times_and_options_in_the_requested_order() {
+    // MTU, domain name, an unconfigured option, router, MTU again, T2.
     let list = [26, 15, 42, 3, 26, 59];
-    let mut b = Bench::new();
-    let got = b.settle(&with(select(1, ip(101)), code::PARAMETER_LIST, &list), ALL);
+    let mut f = Fixture::new();
+    let got = f.exchange(&with(select(1, ip(101)), code::PARAMETER_LIST, &list), BROADCAST);
     let (_, ack) = reply(&got[0]);
     assert_eq!(codes(&ack.options), [54, 51, 26, 15, 3, 59, 1, 6, 58]);
     let number = |code| u32::from_be_bytes(ack.options.array(code).unwrap().unwrap());
@@ -110,31 +110,31 @@ fn a_lease_comes_with_its_times_and_the_settings_in_the_order_the_client_asks_fo
     assert_eq!(ack.options.ipv4(code::SUBNET_MASK), Ok(Some([255, 255, 255, 0].into())));
     assert_eq!(ack.options.ipv4(code::SERVER_ID), Ok(Some(GATEWAY)));
     assert_eq!(ack.options.ipv4s(code::ROUTER), Ok(vec![GATEWAY]));
-    assert_eq!(ack.options.ipv4s(code::DNS), Ok(b.cfg.dns.clone()));
+    assert_eq!(ack.options.ipv4s(code::DNS), Ok(f.cfg.dns.clone()));
     assert_eq!(ack.options.get(code::MTU), Some(&1492_u16.to_be_bytes()[..]));
     assert_eq!(ack.options.get(code::DOMAIN_NAME), Some(&b"isp.example"[..]));
 
-    let (_, plain) = reply(&b.settle(&select(2, ip(102)), ALL)[0]);
-    assert_eq!(codes(&plain.options), [54, 51, 1, 3, 6, 58, 59], "without a list: what all need");
+    let (_, plain) = reply(&f.exchange(&select(2, ip(102)), BROADCAST)[0]);
+    assert_eq!(codes(&plain.options), [54, 51, 1, 3, 6, 58, 59], "default options without a list");
 }
 
 #[test]
 fn a_nak_and_an_inform_carry_no_lease() {
-    let mut b = Bench::new();
-    b.lease(1, ip(101));
+    let mut f = Fixture::new();
+    f.lease(1, ip(101));
     let all: Vec<u8> = (1..=254).collect();
-    let (_, nak) = reply(&b.hear(&with(renew(1, ip(102)), code::PARAMETER_LIST, &all), GATEWAY));
+    let (_, nak) = reply(&f.receive(&with(renew(1, ip(102)), code::PARAMETER_LIST, &all), GATEWAY));
     assert_eq!(codes(&nak.options), [54, 56]);
-    assert_eq!((nak.ciaddr, nak.yiaddr), (NOBODY, NOBODY));
-    let ask = with(inform(1, ip(101)), code::PARAMETER_LIST, &all);
-    let (_, ack) = reply(&b.hear(&ask, GATEWAY));
+    assert_eq!((nak.ciaddr, nak.yiaddr), (UNSPECIFIED, UNSPECIFIED));
+    let request = with(inform(1, ip(101)), code::PARAMETER_LIST, &all);
+    let (_, ack) = reply(&f.receive(&request, GATEWAY));
     assert_eq!(codes(&ack.options), [54, 1, 3, 6, 15, 26, 28]);
-    assert_eq!((ack.ciaddr, ack.yiaddr), (ip(101), NOBODY));
+    assert_eq!((ack.ciaddr, ack.yiaddr), (ip(101), UNSPECIFIED));
 }
 
 #[test]
-fn a_reply_stays_within_the_clients_message_size_and_keeps_what_matters_most() {
-    // Size asked for, octets of the client identifier, octets of the datagram at most, domain told.
+fn reply_fits_the_maximum_message_size_and_keeps_essential_options() {
+    // Requested size, client identifier length, maximum datagram size, whether the domain is sent.
     let rows: &[(Option<u16>, usize, usize, bool)] = &[
         (None, 0, 576, false),
         (Some(100), 0, 576, false),
@@ -143,9 +143,9 @@ fn a_reply_stays_within_the_clients_message_size_and_keeps_what_matters_most() {
         (Some(u16::MAX), 255, 1500, true),
     ];
     for &(size, id_octets, datagram_octets_max, has_domain) in rows {
-        let mut b = Bench::new();
-        b.cfg.domain = "d".repeat(255);
-        b.cfg.dns = vec![Ipv4Addr::new(192, 0, 2, 53); 40];
+        let mut f = Fixture::new();
+        f.cfg.domain = "d".repeat(255);
+        f.cfg.dns = vec![Ipv4Addr::new(192, 0, 2, 53); 40];
         let mut m = with(discover(1), code::PARAMETER_LIST, &[15, 26, 28, 1, 3, 6]);
         if let Some(size) = size {
             m.options.push(code::MAX_MESSAGE_SIZE, &size.to_be_bytes());
@@ -153,7 +153,7 @@ fn a_reply_stays_within_the_clients_message_size_and_keeps_what_matters_most() {
         if id_octets > 0 {
             m.options.push(code::CLIENT_ID, &vec![5; id_octets]);
         }
-        let action = b.hear(&m, ALL);
+        let action = f.receive(&m, BROADCAST);
         let Action::Reply { payload, .. } = &action else { panic!("{action:?}") };
         assert!(payload.len() + 28 <= datagram_octets_max, "{size:?}: {} octets", payload.len());
         let (_, sent) = reply(&action);
@@ -170,11 +170,11 @@ fn a_reply_stays_within_the_clients_message_size_and_keeps_what_matters_most() {
 fn the_message_size_is_used_to_its_last_octet_and_no_further() {
     let mut longest = 0;
     for domain_octets in 1..=255 {
-        let mut b = Bench::new();
-        b.cfg.domain = "d".repeat(domain_octets);
+        let mut f = Fixture::new();
+        f.cfg.domain = "d".repeat(domain_octets);
         let m = with(discover(1), code::PARAMETER_LIST, &[code::DOMAIN_NAME]);
         let m = with(m, code::CLIENT_ID, &[5; 100]);
-        let Action::Reply { payload, .. } = b.hear(&m, ALL) else { panic!("no offer") };
+        let Action::Reply { payload, .. } = f.receive(&m, BROADCAST) else { panic!("no offer") };
         assert!(payload.len() <= 548, "{domain_octets}: {} octets", payload.len());
         longest = longest.max(payload.len());
     }
@@ -182,32 +182,36 @@ fn the_message_size_is_used_to_its_last_octet_and_no_further() {
 }
 
 #[test]
-fn an_operators_options_are_told_when_asked_for_and_those_of_an_address_go_first() {
+fn custom_options_are_sent_on_request_and_per_address_values_win() {
     let data = |all: &[(u8, &[u8])]| all.iter().map(|(c, d)| (*c, d.to_vec())).collect();
     let (routes, old_routes) = ([8, 10, 10, 70, 0, 9], [10, 0, 0, 0, 10, 70, 0, 9]);
     let pool = data(&[(42, &[9; 4]), (26, &[5, 0xc8]), (121, &routes), (33, &old_routes)]);
-    let of = [(ip(101), data(&[(42, &[7; 4]), (66, b"boot")]))].into();
-    let mut b = Bench::new();
-    b.cfg.extras = crate::Extras { all: pool, of }.into();
-    let mut told = |n: u8, list: &[u8]| {
-        let ask = with(select(n, ip(100 + n)), code::PARAMETER_LIST, list);
-        reply(&b.settle(&ask, ALL)[0]).1.options
+    let by_address = [(ip(101), data(&[(42, &[7; 4]), (66, b"boot")]))].into();
+    let mut f = Fixture::new();
+    f.cfg.custom_options = crate::CustomOptions { all: pool, by_address }.into();
+    let mut options_for = |n: u8, list: &[u8]| {
+        let request = with(select(n, ip(100 + n)), code::PARAMETER_LIST, list);
+        reply(&f.exchange(&request, BROADCAST)[0]).1.options
     };
-    let own = told(1, &[42, 26, 66]);
+    let own = options_for(1, &[42, 26, 66]);
     assert_eq!(
         [own.get(42), own.get(26), own.get(66)].map(|o| o.map(<[u8]>::len)),
         [Some(4), Some(2), Some(4)]
     );
     assert_eq!(own.get(42), Some([7; 4].as_slice()));
-    assert_eq!((own.get(121), own.get(33)), (None, None), "not asked for");
-    let other = told(2, &[33, 42, 66]);
+    assert_eq!((own.get(121), own.get(33)), (None, None), "not requested");
+    let other = options_for(2, &[33, 42, 66]);
     assert_eq!(other.get(42), Some([9; 4].as_slice()));
     assert_eq!((other.get(33), other.get(66)), (Some(old_routes.as_slice()), None));
-    // RFC 3442: who understands prefix lengths is not told the routes without.
-    let new = told(3, &[33, 121]);
+    // RFC 3442: a client that requests classless routes does not get classful ones.
+    let new = options_for(3, &[33, 121]);
     assert_eq!((new.get(121), new.get(33)), (Some(routes.as_slice()), None));
-    let (_, silent) = reply(&b.settle(&select(4, ip(104)), ALL)[0]);
-    assert_eq!(codes(&silent.options), [54, 51, 1, 3, 6, 58, 59, 26, 33, 42, 121], "all, unasked");
+    let (_, without_list) = reply(&f.exchange(&select(4, ip(104)), BROADCAST)[0]);
+    assert_eq!(
+        codes(&without_list.options),
+        [54, 51, 1, 3, 6, 58, 59, 26, 33, 42, 121],
+        "all options without a list"
+    );
 }
 
 #[test]
@@ -216,14 +220,14 @@ fn a_relay_may_name_the_subnet_and_the_server_identifier() {
     let info = [5, 4, 10, 70, 0, 0, 11, 4, 10, 9, 0, 1];
     let relay_ip = Ipv4Addr::new(10, 9, 0, 1);
     let by_relay = |m: Message| with(Message { giaddr: relay_ip, ..m }, code::RELAY_INFO, &info);
-    let mut b = Bench::new();
-    let (to, offer) = reply(&b.hear_from(&by_relay(discover(1)), RELAY, GATEWAY));
+    let mut f = Fixture::new();
+    let (to, offer) = reply(&f.receive_from(&by_relay(discover(1)), RELAY, GATEWAY));
     assert_eq!((to.ip, offer.options.ipv4(code::SERVER_ID)), (relay_ip, Ok(Some(relay_ip))));
     let mut request = reboot(1, offer.yiaddr);
     request.options.push(code::SERVER_ID, &relay_ip.octets());
-    let got = text(&b.hear_from(&by_relay(request.clone()), RELAY, GATEWAY));
+    let got = text(&f.receive_from(&by_relay(request.clone()), RELAY, GATEWAY));
     assert_eq!(got, format!("grant {} to {}", offer.yiaddr, mac(1)));
-    // Nobody but a relay may speak for the server.
+    // Only a relay agent may override the server identifier.
     let plain = with(request, code::RELAY_INFO, &info);
-    assert_eq!(text(&b.hear(&plain, ALL)), "drop other_server");
+    assert_eq!(text(&f.receive(&plain, BROADCAST)), "drop other_server");
 }

@@ -1,36 +1,36 @@
-//! Which message changes what: RFC 2131 §4.3.
+//! Handling of each client message type: RFC 2131 §4.3.
 
 use super::*;
 
 #[test]
-fn a_lease_lives_from_discover_to_release_and_no_ack_precedes_its_commit() {
-    let mut b = Bench::new();
-    let offer = b.hear(&discover(1), ALL);
+fn lease_runs_from_discover_to_release_and_acks_follow_commits() {
+    let mut f = Fixture::new();
+    let offer = f.receive(&discover(1), BROADCAST);
     let (_, message) = reply(&offer);
     let address = message.yiaddr;
     assert_eq!(text(&offer), format!("Offer {address} to {address}"));
 
-    let commit = b.hear(&select(1, address), ALL);
+    let commit = f.receive(&select(1, address), BROADCAST);
     assert_eq!(text(&commit), format!("grant {address} to {}", mac(1)), "not an ACK");
     let Action::Commit { token, request } = commit else { unreachable!() };
-    let outcome = b.table.apply(&request, b.now);
-    let acks = b.server.on_committed(token, outcome, b.now, &b.cfg);
+    let outcome = f.table.apply(&request, f.now);
+    let acks = f.server.on_committed(token, outcome, f.now, &f.cfg);
     assert_eq!(texts(&acks), [format!("Ack {address} to {address}")]);
 
-    b.pass(Duration::from_secs(1800));
-    let got = b.settle(&renew(1, address), GATEWAY);
+    f.advance(Duration::from_secs(1800));
+    let got = f.exchange(&renew(1, address), GATEWAY);
     assert_eq!(texts(&got), [format!("Ack {address} to {address}")]);
-    b.pass(Duration::from_secs(3000)); // Past the end of the first lease, not of the renewed one.
-    let got = b.settle(&renew(1, address), ALL);
+    f.advance(Duration::from_secs(3000)); // Past the end of the first lease, not of the renewed one.
+    let got = f.exchange(&renew(1, address), BROADCAST);
     assert_eq!(texts(&got), [format!("Ack {address} to {address}")]);
 
-    assert!(b.settle(&release(1, address), GATEWAY).is_empty());
-    assert_eq!(b.table.by_address(address), None);
-    assert_eq!(b.server.offers_outstanding(), 0);
+    assert!(f.exchange(&release(1, address), GATEWAY).is_empty());
+    assert_eq!(f.table.by_address(address), None);
+    assert_eq!(f.server.offers_outstanding(), 0);
 }
 
 #[test]
-fn each_kind_of_request_is_judged_as_rfc_2131_says() {
+fn each_kind_of_request_is_handled_per_rfc_2131() {
     // Client 1 holds .101 (session 1), client 2 holds .102 (session 2).
     let other = Ipv4Addr::new(10, 70, 0, 2);
     let foreign = Ipv4Addr::new(10, 99, 0, 5);
@@ -38,71 +38,71 @@ fn each_kind_of_request_is_judged_as_rfc_2131_says() {
     let grant = "grant 10.70.0.105 to 02:00:00:00:00:03";
     let gateway = GATEWAY.octets();
     let inform = |ciaddr| Message { ciaddr, ..message(MessageType::Inform, 3) };
-    let nameless = || message(MessageType::Request, 3);
+    let no_address = || message(MessageType::Request, 3);
     let rows: &[(&str, Message, Ipv4Addr, &str)] = &[
-        ("SELECTING, lease again", select(1, ip(101)), ALL, "renew 1"),
-        ("SELECTING, not the lease", select(1, ip(105)), ALL, nak),
-        ("SELECTING, held by another", select(3, ip(102)), ALL, nak),
-        ("SELECTING, free, offer unknown here", select(3, ip(105)), ALL, grant),
-        ("SELECTING, outside the range", select(3, ip(50)), ALL, nak),
-        ("SELECTING, the gateway", select(3, GATEWAY), ALL, nak),
-        ("SELECTING, other network", select(3, foreign), ALL, nak),
+        ("SELECTING, lease again", select(1, ip(101)), BROADCAST, "renew 1"),
+        ("SELECTING, not the lease", select(1, ip(105)), BROADCAST, nak),
+        ("SELECTING, held by another", select(3, ip(102)), BROADCAST, nak),
+        ("SELECTING, free, offer unknown here", select(3, ip(105)), BROADCAST, grant),
+        ("SELECTING, outside the range", select(3, ip(50)), BROADCAST, nak),
+        ("SELECTING, the gateway", select(3, GATEWAY), BROADCAST, nak),
+        ("SELECTING, other network", select(3, foreign), BROADCAST, nak),
         (
             "SELECTING, other server",
             with(reboot(3, ip(105)), code::SERVER_ID, &other.octets()),
-            ALL,
+            BROADCAST,
             "drop other_server",
         ),
         (
             "SELECTING, no address",
-            with(nameless(), code::SERVER_ID, &gateway),
-            ALL,
+            with(no_address(), code::SERVER_ID, &gateway),
+            BROADCAST,
             "drop no_address",
         ),
         (
             "SELECTING, address in ciaddr",
             with(renew(3, ip(105)), code::SERVER_ID, &gateway),
-            ALL,
+            BROADCAST,
             grant,
         ),
-        ("INIT-REBOOT, lease", reboot(1, ip(101)), ALL, "renew 1"),
-        ("INIT-REBOOT, not the lease", reboot(1, ip(105)), ALL, nak),
-        ("INIT-REBOOT, held by another", reboot(3, ip(102)), ALL, nak),
-        ("INIT-REBOOT, unknown", reboot(3, ip(105)), ALL, "drop unknown_client"),
-        ("INIT-REBOOT, other network", reboot(3, foreign), ALL, nak),
+        ("INIT-REBOOT, lease", reboot(1, ip(101)), BROADCAST, "renew 1"),
+        ("INIT-REBOOT, not the lease", reboot(1, ip(105)), BROADCAST, nak),
+        ("INIT-REBOOT, held by another", reboot(3, ip(102)), BROADCAST, nak),
+        ("INIT-REBOOT, unknown", reboot(3, ip(105)), BROADCAST, "drop unknown_client"),
+        ("INIT-REBOOT, other network", reboot(3, foreign), BROADCAST, nak),
         ("RENEWING", renew(1, ip(101)), GATEWAY, "renew 1"),
         ("RENEWING, not the lease", renew(1, ip(102)), GATEWAY, nak),
         ("RENEWING, no lease", renew(3, ip(105)), GATEWAY, nak),
         ("RENEWING, other network", renew(3, foreign), GATEWAY, nak),
         ("RENEWING, other server", renew(3, ip(105)), other, "drop other_server"),
-        ("REBINDING", renew(1, ip(101)), ALL, "renew 1"),
-        ("REBINDING, not the lease", renew(1, ip(102)), ALL, nak),
-        ("REBINDING, held by another", renew(3, ip(102)), ALL, nak),
-        ("REBINDING, unknown", renew(3, ip(105)), ALL, "drop unknown_client"),
-        ("REBINDING, other network", renew(3, foreign), ALL, nak),
-        ("REQUEST for nothing", nameless(), ALL, "drop no_address"),
+        ("REBINDING", renew(1, ip(101)), BROADCAST, "renew 1"),
+        ("REBINDING, not the lease", renew(1, ip(102)), BROADCAST, nak),
+        ("REBINDING, held by another", renew(3, ip(102)), BROADCAST, nak),
+        ("REBINDING, unknown", renew(3, ip(105)), BROADCAST, "drop unknown_client"),
+        ("REBINDING, other network", renew(3, foreign), BROADCAST, nak),
+        ("REQUEST for nothing", no_address(), BROADCAST, "drop no_address"),
         ("RELEASE", release(1, ip(101)), GATEWAY, "release 1"),
-        ("RELEASE of nothing", release(1, NOBODY), GATEWAY, "drop no_address"),
+        ("RELEASE of nothing", release(1, UNSPECIFIED), GATEWAY, "drop no_address"),
         ("RELEASE of another's", release(1, ip(102)), GATEWAY, "drop not_holder"),
         ("RELEASE without a lease", release(3, ip(105)), GATEWAY, "drop not_holder"),
-        ("DECLINE of the lease", decline(1, ip(101)), ALL, "decline 10.70.0.101 of 1"),
-        ("DECLINE of another's", decline(1, ip(102)), ALL, "drop not_holder"),
-        ("DECLINE out of the blue", decline(3, ip(105)), ALL, "drop not_holder"),
-        ("DECLINE of nothing", message(MessageType::Decline, 3), ALL, "drop no_address"),
-        ("INFORM", inform(ip(50)), ALL, "Ack 0.0.0.0 to 10.70.0.50"),
-        ("INFORM without address", inform(NOBODY), ALL, "drop no_address"),
-        ("INFORM, other network", inform(foreign), ALL, "drop wrong_network"),
+        ("DECLINE of the lease", decline(1, ip(101)), BROADCAST, "decline 10.70.0.101 of 1"),
+        ("DECLINE of another's", decline(1, ip(102)), BROADCAST, "drop not_holder"),
+        ("DECLINE without lease or offer", decline(3, ip(105)), BROADCAST, "drop not_holder"),
+        ("DECLINE of nothing", message(MessageType::Decline, 3), BROADCAST, "drop no_address"),
+        ("INFORM", inform(ip(50)), BROADCAST, "Ack 0.0.0.0 to 10.70.0.50"),
+        ("INFORM without address", inform(UNSPECIFIED), BROADCAST, "drop no_address"),
+        ("INFORM, other network", inform(foreign), BROADCAST, "drop wrong_network"),
     ];
     for (name, message, dst_ip, want) in rows {
-        let mut b = Bench::new();
-        b.lease(1, ip(101));
-        b.lease(2, ip(102));
-        assert_eq!(text(&b.hear(message, *dst_ip)), *want, "{name}");
+        let mut f = Fixture::new();
+        f.lease(1, ip(101));
+        f.lease(2, ip(102));
+        assert_eq!(text(&f.receive(message, *dst_ip)), *want, "{name}");
     }
 }
 
 #[test]
-fn a_client_renews_and_releases_at_the_gateway_that_the_pool_had_before() {
+fn client_can_renew_and_release_at_a_former_gateway_address() {
     // Client 1 holds .101 (session 1), client 2 holds .102 (session 2).
     let (former, foreign) = (ip(2), Ipv4Addr::new(10, 99, 0, 5));
     let release = |n, address, server: Ipv4Addr| {
@@ -118,23 +118,23 @@ fn a_client_renews_and_releases_at_the_gateway_that_the_pool_had_before() {
         (release(1, ip(101), foreign), foreign, "drop other_server"),
     ];
     for (message, server, want) in rows {
-        let mut b = Bench::new();
-        b.lease(1, ip(101));
-        b.lease(2, ip(102));
-        assert_eq!(text(&b.hear(&message, server)), want, "{message:?} to {server}");
+        let mut f = Fixture::new();
+        f.lease(1, ip(101));
+        f.lease(2, ip(102));
+        assert_eq!(text(&f.receive(&message, server)), want, "{message:?} to {server}");
     }
 }
 
 #[test]
-fn an_operating_system_is_told_that_its_lease_went_to_the_rom_that_booted_it() {
-    let mut b = Bench::new();
-    b.lease(1, ip(101));
+fn os_gets_a_nak_after_its_boot_rom_took_over_the_lease() {
+    let mut f = Fixture::new();
+    f.lease(1, ip(101));
     let system = with(reboot(1, ip(105)), code::CLIENT_ID, b"\xffits operating system");
-    assert_eq!(text(&b.hear(&system, ALL)), "Nak 0.0.0.0 to 255.255.255.255");
+    assert_eq!(text(&f.receive(&system, BROADCAST)), "Nak 0.0.0.0 to 255.255.255.255");
 }
 
 #[test]
-fn what_no_client_may_send_is_dropped() {
+fn invalid_client_messages_are_dropped() {
     let rows: &[(&str, Message, &str)] = &[
         ("OFFER", message(MessageType::Offer, 3), "drop server_message"),
         ("ACK", message(MessageType::Ack, 3), "drop server_message"),
@@ -146,7 +146,7 @@ fn what_no_client_may_send_is_dropped() {
             "drop bad_hardware_address",
         ),
         (
-            "a group's hardware address",
+            "multicast hardware address",
             Message { chaddr: MacAddr::BROADCAST, ..discover(3) },
             "drop bad_hardware_address",
         ),
@@ -167,35 +167,36 @@ fn what_no_client_may_send_is_dropped() {
         ),
     ];
     for (name, message, want) in rows {
-        assert_eq!(text(&Bench::new().hear(message, ALL)), *want, "{name}");
+        assert_eq!(text(&Fixture::new().receive(message, BROADCAST)), *want, "{name}");
     }
-    assert_eq!(text(&Bench::new().hear_octets(&[1; 20], at(1), ALL)), "drop truncated");
+    assert_eq!(text(&Fixture::new().receive_octets(&[1; 20], at(1), BROADCAST)), "drop truncated");
 }
 
 #[test]
-fn a_discover_is_offered_the_old_lease_then_the_open_offer_then_the_wish_then_any_free_address() {
-    let wish = |n, address: Ipv4Addr| with(discover(n), code::REQUESTED_ADDRESS, &address.octets());
-    let mut b = Bench::new();
-    b.lease(1, ip(101));
+fn offer_prefers_lease_then_open_offer_then_requested_address() {
+    let requesting =
+        |n, address: Ipv4Addr| with(discover(n), code::REQUESTED_ADDRESS, &address.octets());
+    let mut f = Fixture::new();
+    f.lease(1, ip(101));
     let rows: &[(&str, Message, Option<u8>)] = &[
-        ("lease before wish", wish(1, ip(105)), Some(101)),
-        ("wish that is free", wish(2, ip(105)), Some(105)),
-        ("open offer before wish", wish(2, ip(106)), Some(105)),
-        ("wish that is leased", wish(3, ip(101)), None),
-        ("wish that is offered", wish(4, ip(105)), None),
-        ("wish outside the pool", wish(5, ip(50)), None),
-        ("wish for the gateway", wish(6, GATEWAY), None),
-        ("no wish", discover(7), None),
+        ("lease before requested address", requesting(1, ip(105)), Some(101)),
+        ("requested address is free", requesting(2, ip(105)), Some(105)),
+        ("open offer before requested address", requesting(2, ip(106)), Some(105)),
+        ("requested address is leased", requesting(3, ip(101)), None),
+        ("requested address is offered", requesting(4, ip(105)), None),
+        ("requested address outside the pool", requesting(5, ip(50)), None),
+        ("requested address is the gateway", requesting(6, GATEWAY), None),
+        ("no requested address", discover(7), None),
     ];
     let mut offered = vec![];
     for (name, message, want) in rows {
-        let address = reply(&b.hear(message, ALL)).1.yiaddr;
+        let address = reply(&f.receive(message, BROADCAST)).1.yiaddr;
         match want {
             Some(last) => assert_eq!(address, ip(*last), "{name}"),
             None => {
-                assert!(b.cfg.is_grantable(address), "{name}: {address}");
+                assert!(f.cfg.is_grantable(address), "{name}: {address}");
                 assert!(!offered.contains(&address), "{name}: {address} is another's");
-                assert_eq!(b.table.by_address(address), None, "{name}");
+                assert_eq!(f.table.by_address(address), None, "{name}");
             }
         }
         offered.push(address);
@@ -203,115 +204,121 @@ fn a_discover_is_offered_the_old_lease_then_the_open_offer_then_the_wish_then_an
 }
 
 #[test]
-fn two_clients_are_not_offered_one_address_until_there_is_no_other() {
-    let mut b = Bench::new();
-    let offered = |b: &mut Bench, n| {
-        b.pass(Duration::from_millis(1));
-        reply(&b.hear(&discover(n), ALL)).1.yiaddr
+fn offers_are_distinct_until_the_pool_runs_out() {
+    let mut f = Fixture::new();
+    let offered = |f: &mut Fixture, n| {
+        f.advance(Duration::from_millis(1));
+        reply(&f.receive(&discover(n), BROADCAST)).1.yiaddr
     };
-    let addresses: Vec<_> = (1..=10).map(|n| offered(&mut b, n)).collect();
+    let addresses: Vec<_> = (1..=10).map(|n| offered(&mut f, n)).collect();
     let mut distinct = addresses.clone();
     distinct.sort_unstable();
     distinct.dedup();
     assert_eq!(distinct.len(), 10);
-    assert_eq!(offered(&mut b, 11), addresses[0], "the oldest offer gives way");
-    assert!(text(&b.hear(&select(1, addresses[0]), ALL)).starts_with("Nak"));
-    b.lease(11, addresses[0]);
+    assert_eq!(offered(&mut f, 11), addresses[0], "the oldest offer is evicted");
+    assert!(text(&f.receive(&select(1, addresses[0]), BROADCAST)).starts_with("Nak"));
+    f.lease(11, addresses[0]);
     for (n, address) in (2..=10).zip(&addresses[1..]) {
-        b.lease(n, *address);
+        f.lease(n, *address);
     }
-    assert_eq!(text(&b.hear(&discover(1), ALL)), "drop pool_exhausted");
+    assert_eq!(text(&f.receive(&discover(1), BROADCAST)), "drop pool_exhausted");
 }
 
 #[test]
-fn a_client_tends_to_be_offered_the_same_address_also_by_another_owner() {
+fn client_is_offered_the_same_address_after_failover() {
     for n in 1..=5 {
-        let mut first = Bench::new();
-        let mut second = Bench::new();
-        let address = |b: &mut Bench| reply(&b.hear(&discover(n), ALL)).1.yiaddr;
+        let mut first = Fixture::new();
+        let mut second = Fixture::new();
+        let address = |f: &mut Fixture| reply(&f.receive(&discover(n), BROADCAST)).1.yiaddr;
         assert_eq!(address(&mut first), address(&mut second), "client {n}");
     }
 }
 
 #[test]
 fn an_address_offered_to_one_client_is_refused_to_another_until_the_offer_lapses() {
-    let mut b = Bench::new();
-    let address = reply(&b.hear(&discover(1), ALL)).1.yiaddr;
-    assert_eq!(text(&b.hear(&select(2, address), ALL)), "Nak 0.0.0.0 to 255.255.255.255");
-    assert_eq!(b.server.deadline(), Some(b.now + OFFER_HOLD));
-    b.pass(OFFER_HOLD);
-    b.server.step(b.now);
-    assert_eq!((b.server.offers_outstanding(), b.server.deadline()), (0, None));
-    assert!(text(&b.hear(&select(2, address), ALL)).starts_with("grant"));
+    let mut f = Fixture::new();
+    let address = reply(&f.receive(&discover(1), BROADCAST)).1.yiaddr;
+    assert_eq!(text(&f.receive(&select(2, address), BROADCAST)), "Nak 0.0.0.0 to 255.255.255.255");
+    assert_eq!(f.server.deadline(), Some(f.now + OFFER_HOLD));
+    f.advance(OFFER_HOLD);
+    f.server.step(f.now);
+    assert_eq!((f.server.offers_outstanding(), f.server.deadline()), (0, None));
+    assert!(text(&f.receive(&select(2, address), BROADCAST)).starts_with("grant"));
 }
 
 #[test]
 fn a_repeated_discover_holds_its_offer_for_longer() {
-    let mut b = Bench::new();
-    let address = reply(&b.hear(&discover(1), ALL)).1.yiaddr;
-    b.pass(Duration::from_secs(3));
-    assert_eq!(reply(&b.hear(&discover(1), ALL)).1.yiaddr, address);
-    assert_eq!(b.server.deadline(), Some(b.now + OFFER_HOLD));
-    b.pass(Duration::from_secs(3)); // Past the end of the first offer.
-    assert_eq!(text(&b.hear(&select(2, address), ALL)), "Nak 0.0.0.0 to 255.255.255.255");
+    let mut f = Fixture::new();
+    let address = reply(&f.receive(&discover(1), BROADCAST)).1.yiaddr;
+    f.advance(Duration::from_secs(3));
+    assert_eq!(reply(&f.receive(&discover(1), BROADCAST)).1.yiaddr, address);
+    assert_eq!(f.server.deadline(), Some(f.now + OFFER_HOLD));
+    f.advance(Duration::from_secs(3)); // Past the end of the first offer.
+    assert_eq!(text(&f.receive(&select(2, address), BROADCAST)), "Nak 0.0.0.0 to 255.255.255.255");
 }
 
 #[test]
-fn an_address_being_granted_is_kept_from_others_and_offered_again_to_its_client() {
-    let mut b = Bench::new();
-    assert!(text(&b.hear(&select(1, ip(103)), ALL)).starts_with("grant"));
-    assert_eq!(text(&b.hear(&select(2, ip(103)), ALL)), "Nak 0.0.0.0 to 255.255.255.255");
-    assert_eq!(reply(&b.hear(&discover(1), ALL)).1.yiaddr, ip(103));
+fn address_with_a_pending_grant_is_offered_only_to_its_client() {
+    let mut f = Fixture::new();
+    assert!(text(&f.receive(&select(1, ip(103)), BROADCAST)).starts_with("grant"));
+    assert_eq!(text(&f.receive(&select(2, ip(103)), BROADCAST)), "Nak 0.0.0.0 to 255.255.255.255");
+    assert_eq!(reply(&f.receive(&discover(1), BROADCAST)).1.yiaddr, ip(103));
     for n in 2..=10 {
-        assert_ne!(reply(&b.hear(&discover(n), ALL)).1.yiaddr, ip(103), "client {n}");
+        assert_ne!(reply(&f.receive(&discover(n), BROADCAST)).1.yiaddr, ip(103), "client {n}");
     }
 }
 
 #[test]
 fn taking_another_servers_offer_frees_ours() {
-    let mut b = Bench::new();
-    b.hear(&discover(1), ALL);
-    assert_eq!(b.server.offers_outstanding(), 1);
+    let mut f = Fixture::new();
+    f.receive(&discover(1), BROADCAST);
+    assert_eq!(f.server.offers_outstanding(), 1);
     let other = with(reboot(1, ip(101)), code::SERVER_ID, &[10, 70, 0, 2]);
-    assert_eq!(text(&b.hear(&other, ALL)), "drop other_server");
-    assert_eq!(b.server.offers_outstanding(), 0);
+    assert_eq!(text(&f.receive(&other, BROADCAST)), "drop other_server");
+    assert_eq!(f.server.offers_outstanding(), 0);
 }
 
 #[test]
 fn a_declined_address_is_not_offered_again_and_an_open_offer_may_be_declined() {
-    let mut b = Bench::new();
-    b.lease(1, ip(101));
-    assert!(b.settle(&decline(1, ip(101)), ALL).is_empty());
-    let address = reply(&b.hear(&discover(1), ALL)).1.yiaddr;
+    let mut f = Fixture::new();
+    f.lease(1, ip(101));
+    assert!(f.exchange(&decline(1, ip(101)), BROADCAST).is_empty());
+    let address = reply(&f.receive(&discover(1), BROADCAST)).1.yiaddr;
     assert_ne!(address, ip(101));
-    assert_eq!(text(&b.hear(&decline(1, address), ALL)), format!("decline {address} of 0"));
-    assert_eq!(b.server.offers_outstanding(), 0);
+    assert_eq!(
+        text(&f.receive(&decline(1, address), BROADCAST)),
+        format!("decline {address} of 0")
+    );
+    assert_eq!(f.server.offers_outstanding(), 0);
 }
 
 #[test]
 fn only_the_attachment_that_holds_a_lease_can_end_it() {
-    let mut b = Bench::new();
-    let named = |m: Message| with(m, code::CLIENT_ID, b"same");
-    b.settle(&named(select(1, ip(101))), ALL);
-    assert_eq!(text(&b.hear(&named(release(2, ip(101))), GATEWAY)), "drop not_holder");
-    assert_eq!(text(&b.hear(&named(decline(2, ip(101))), ALL)), "drop not_holder");
-    assert_eq!(text(&b.hear(&named(release(1, ip(101))), GATEWAY)), "release 1");
+    let mut f = Fixture::new();
+    let with_client_id = |m: Message| with(m, code::CLIENT_ID, b"same");
+    f.exchange(&with_client_id(select(1, ip(101))), BROADCAST);
+    assert_eq!(text(&f.receive(&with_client_id(release(2, ip(101))), GATEWAY)), "drop not_holder");
+    assert_eq!(
+        text(&f.receive(&with_client_id(decline(2, ip(101))), BROADCAST)),
+        "drop not_holder"
+    );
+    assert_eq!(text(&f.receive(&with_client_id(release(1, ip(101))), GATEWAY)), "release 1");
 }
 
 #[test]
-fn a_client_identifier_outlives_a_change_of_hardware_which_is_granted_anew() {
-    let mut b = Bench::new();
-    let named = |m: Message| with(m, code::CLIENT_ID, b"same");
-    b.settle(&named(select(1, ip(101))), ALL);
-    assert_eq!(reply(&b.hear(&named(discover(2)), ALL)).1.yiaddr, ip(101));
-    let grant = b.hear(&named(select(2, ip(101))), ALL);
+fn lease_follows_the_client_identifier_to_a_new_mac_address() {
+    let mut f = Fixture::new();
+    let with_client_id = |m: Message| with(m, code::CLIENT_ID, b"same");
+    f.exchange(&with_client_id(select(1, ip(101))), BROADCAST);
+    assert_eq!(reply(&f.receive(&with_client_id(discover(2)), BROADCAST)).1.yiaddr, ip(101));
+    let grant = f.receive(&with_client_id(select(2, ip(101))), BROADCAST);
     assert_eq!(text(&grant), "grant 10.70.0.101 to 02:00:00:00:00:02");
-    // Without the identifier the hardware address counts, and it has no lease.
-    assert_ne!(reply(&b.hear(&discover(1), ALL)).1.yiaddr, ip(101));
+    // Without option 61 the client is identified by its MAC address, which has no lease.
+    assert_ne!(reply(&f.receive(&discover(1), BROADCAST)).1.yiaddr, ip(101));
 }
 
 #[test]
-fn an_address_that_waits_for_its_client_is_offered_and_granted_to_it_alone() {
+fn preallocated_address_goes_only_to_its_client() {
     let rows = [
         (discover(1), "Offer 10.70.0.101 to 10.70.0.101"),
         (select(1, ip(101)), "grant 10.70.0.101 to 02:00:00:00:00:01"),
@@ -321,30 +328,30 @@ fn an_address_that_waits_for_its_client_is_offered_and_granted_to_it_alone() {
         (select(2, ip(101)), "Nak 0.0.0.0 to 255.255.255.255"),
     ];
     for (message, want) in rows {
-        let mut b = Bench::new();
-        b.lease(1, ip(101));
-        b.table.leases.get_mut(&ip(101)).unwrap().is_told = false;
-        assert_eq!(text(&b.hear(&message, ALL)), want, "{message:?}");
+        let mut f = Fixture::new();
+        f.lease(1, ip(101));
+        f.table.leases.get_mut(&ip(101)).unwrap().is_acked = false;
+        assert_eq!(text(&f.receive(&message, BROADCAST)), want, "{message:?}");
     }
 }
 
 #[test]
-fn a_lease_of_a_former_network_gives_way_to_one_of_the_pools_network() {
-    let mut b = Bench::new();
-    b.lease(1, ip(101));
-    b.cfg.range = "10.80.0.100-10.80.0.109".parse().unwrap();
-    b.cfg.gateway = Ipv4Addr::new(10, 80, 0, 1);
-    assert_eq!(text(&b.hear(&renew(1, ip(101)), ALL)), "Nak 0.0.0.0 to 255.255.255.255");
-    assert_eq!(text(&b.hear(&reboot(1, ip(101)), ALL)), "Nak 0.0.0.0 to 255.255.255.255");
+fn lease_in_a_former_network_gets_a_nak() {
+    let mut f = Fixture::new();
+    f.lease(1, ip(101));
+    f.cfg.range = "10.80.0.100-10.80.0.109".parse().unwrap();
+    f.cfg.gateway = Ipv4Addr::new(10, 80, 0, 1);
+    assert_eq!(text(&f.receive(&renew(1, ip(101)), BROADCAST)), "Nak 0.0.0.0 to 255.255.255.255");
+    assert_eq!(text(&f.receive(&reboot(1, ip(101)), BROADCAST)), "Nak 0.0.0.0 to 255.255.255.255");
 }
 
 #[test]
 fn a_host_name_is_kept_without_control_characters_and_option_82_as_received() {
-    let mut b = Bench::new();
+    let mut f = Fixture::new();
     let m = with(select(1, ip(101)), code::HOST_NAME, b"cp\x1be\xff1\0");
     let m = with(m, code::RELAY_INFO, &[2, 1, 7, 1, 2, b'd', b'0']);
     let Action::Commit { request: Commit::Grant { hostname, relay_info, lease_s, .. }, .. } =
-        b.hear(&m, ALL)
+        f.receive(&m, BROADCAST)
     else {
         panic!("no grant");
     };
@@ -354,9 +361,10 @@ fn a_host_name_is_kept_without_control_characters_and_option_82_as_received() {
 }
 
 #[test]
-fn a_host_name_fits_the_log_even_when_none_of_its_octets_is_text() {
+fn invalid_utf8_host_name_is_truncated_to_the_limit() {
     let m = with(select(1, ip(101)), code::HOST_NAME, &[0xff; 255]);
-    let Action::Commit { request: Commit::Grant { hostname, .. }, .. } = Bench::new().hear(&m, ALL)
+    let Action::Commit { request: Commit::Grant { hostname, .. }, .. } =
+        Fixture::new().receive(&m, BROADCAST)
     else {
         panic!("no grant");
     };
@@ -364,71 +372,75 @@ fn a_host_name_fits_the_log_even_when_none_of_its_octets_is_text() {
 }
 
 #[test]
-fn a_reserved_address_is_its_clients_in_every_request_and_nobody_elses() {
+fn reserved_address_goes_only_to_its_client_in_every_state() {
     // Client 1 has .50 reserved, outside the range; client 4 has .104 and holds .101.
     let grant = "grant 10.70.0.50 to 02:00:00:00:00:01";
     let nak = "Nak 0.0.0.0 to 255.255.255.255";
     let rows: &[(&str, Message, Ipv4Addr, &str)] = &[
-        ("DISCOVER", discover(1), ALL, "Offer 10.70.0.50 to 10.70.0.50"),
-        ("SELECTING", select(1, ip(50)), ALL, grant),
-        ("SELECTING another", select(1, ip(105)), ALL, nak),
-        ("INIT-REBOOT without a lease", reboot(1, ip(50)), ALL, grant),
-        ("INIT-REBOOT with another address", reboot(1, ip(105)), ALL, nak),
+        ("DISCOVER", discover(1), BROADCAST, "Offer 10.70.0.50 to 10.70.0.50"),
+        ("SELECTING", select(1, ip(50)), BROADCAST, grant),
+        ("SELECTING another", select(1, ip(105)), BROADCAST, nak),
+        ("INIT-REBOOT without a lease", reboot(1, ip(50)), BROADCAST, grant),
+        ("INIT-REBOOT with another address", reboot(1, ip(105)), BROADCAST, nak),
         ("RENEWING a lease that ended", renew(1, ip(50)), GATEWAY, grant),
-        ("REBINDING", renew(1, ip(50)), ALL, grant),
-        ("SELECTING by another", select(3, ip(50)), ALL, nak),
-        ("INIT-REBOOT by another", reboot(3, ip(104)), ALL, nak),
+        ("REBINDING", renew(1, ip(50)), BROADCAST, grant),
+        ("SELECTING by another", select(3, ip(50)), BROADCAST, nak),
+        ("INIT-REBOOT by another", reboot(3, ip(104)), BROADCAST, nak),
         (
             "DISCOVER by one that holds another",
             discover(4),
-            ALL,
+            BROADCAST,
             "Offer 10.70.0.104 to 10.70.0.104",
         ),
-        ("RENEWING another than the own", renew(4, ip(101)), GATEWAY, nak),
+        ("RENEWING a lease other than the reservation", renew(4, ip(101)), GATEWAY, nak),
         (
-            "SELECTING the own in place of it",
+            "SELECTING the reservation instead",
             select(4, ip(104)),
-            ALL,
+            BROADCAST,
             "grant 10.70.0.104 to 02:00:00:00:00:04",
         ),
     ];
     for (name, message, dst_ip, want) in rows {
-        let mut b = Bench::new();
-        b.lease(4, ip(101));
-        b.table.reserved = [(mac(1), ip(50)), (mac(4), ip(104))].into();
-        assert_eq!(text(&b.hear(message, *dst_ip)), *want, "{name}");
+        let mut f = Fixture::new();
+        f.lease(4, ip(101));
+        f.table.reserved = [(mac(1), ip(50)), (mac(4), ip(104))].into();
+        assert_eq!(text(&f.receive(message, *dst_ip)), *want, "{name}");
     }
 }
 
 #[test]
-fn who_holds_a_newly_reserved_address_is_sent_away_when_it_renews_and_its_client_follows() {
-    let mut b = Bench::new();
-    b.lease(1, ip(101));
-    b.lease(2, ip(102));
-    b.table.reserved = [(mac(2), ip(101))].into();
-    assert_eq!(text(&b.hear(&renew(2, ip(102)), GATEWAY)), "renew 2", "its own is not free yet");
-    assert_eq!(text(&b.hear(&renew(1, ip(101)), GATEWAY)), "Nak 0.0.0.0 to 255.255.255.255");
-    let other = reply(&b.hear(&discover(1), ALL)).1.yiaddr;
+fn new_reservation_evicts_the_current_holder_on_renewal() {
+    let mut f = Fixture::new();
+    f.lease(1, ip(101));
+    f.lease(2, ip(102));
+    f.table.reserved = [(mac(2), ip(101))].into();
+    assert_eq!(
+        text(&f.receive(&renew(2, ip(102)), GATEWAY)),
+        "renew 2",
+        "its reserved address is not free yet"
+    );
+    assert_eq!(text(&f.receive(&renew(1, ip(101)), GATEWAY)), "Nak 0.0.0.0 to 255.255.255.255");
+    let other = reply(&f.receive(&discover(1), BROADCAST)).1.yiaddr;
     assert_ne!(other, ip(101));
-    b.settle(&select(1, other), ALL);
-    b.pass(COMMIT_WAIT_MAX); // The renewal of client 2 counts as lost.
-    assert_eq!(text(&b.hear(&renew(2, ip(102)), GATEWAY)), "Nak 0.0.0.0 to 255.255.255.255");
-    assert_eq!(reply(&b.hear(&discover(2), ALL)).1.yiaddr, ip(101));
+    f.exchange(&select(1, other), BROADCAST);
+    f.advance(COMMIT_WAIT_MAX); // The pending renewal of client 2 times out.
+    assert_eq!(text(&f.receive(&renew(2, ip(102)), GATEWAY)), "Nak 0.0.0.0 to 255.255.255.255");
+    assert_eq!(reply(&f.receive(&discover(2), BROADCAST)).1.yiaddr, ip(101));
 }
 
 #[test]
-fn only_the_first_lease_of_a_client_that_cannot_be_asked_to_renew_is_short() {
-    let mut bench = Bench::new();
-    bench.cfg.first_lease_s = Some(300);
-    let lease_s = |bench: &mut Bench, m: &Message, to| {
-        let answer = bench.settle(m, to).remove(0);
+fn only_the_first_lease_without_forcerenew_is_short() {
+    let mut fixture = Fixture::new();
+    fixture.cfg.first_lease_s = Some(300);
+    let lease_s = |fixture: &mut Fixture, m: &Message, to| {
+        let answer = fixture.exchange(m, to).remove(0);
         reply(&answer).1.options.get(code::LEASE_TIME).map(<[u8]>::to_vec)
     };
     let want = |lease_s: u32| Some(lease_s.to_be_bytes().to_vec());
-    assert_eq!(lease_s(&mut bench, &select(1, ip(101)), ALL), want(300));
-    assert_eq!(lease_s(&mut bench, &renew(1, ip(101)), GATEWAY), want(3600));
-    let asked = with(select(2, ip(102)), code::FORCERENEW_NONCE, &[1]);
-    assert_eq!(lease_s(&mut bench, &asked, ALL), want(3600));
-    bench.cfg.lease_s = 120;
-    assert_eq!(lease_s(&mut bench, &select(3, ip(103)), ALL), want(120), "never longer");
+    assert_eq!(lease_s(&mut fixture, &select(1, ip(101)), BROADCAST), want(300));
+    assert_eq!(lease_s(&mut fixture, &renew(1, ip(101)), GATEWAY), want(3600));
+    let with_nonce = with(select(2, ip(102)), code::FORCERENEW_NONCE, &[1]);
+    assert_eq!(lease_s(&mut fixture, &with_nonce, BROADCAST), want(3600));
+    fixture.cfg.lease_s = 120;
+    assert_eq!(lease_s(&mut fixture, &select(3, ip(103)), BROADCAST), want(120), "never longer");
 }

@@ -20,7 +20,7 @@ fn started() -> Advertiser {
     router
 }
 
-fn heard(actions: &[Action]) -> Packet {
+fn sent_packet(actions: &[Action]) -> Packet {
     match actions {
         [Action::Send(octets)] => Packet::decode(octets).unwrap().unwrap(),
         other => panic!("not one packet: {other:?}"),
@@ -28,7 +28,7 @@ fn heard(actions: &[Action]) -> Packet {
 }
 
 fn advertisement(actions: &[Action]) -> Advertisement {
-    match heard(actions).message {
+    match sent_packet(actions).message {
         Message::RouterAdvertisement(advertisement) => advertisement,
         other @ (Message::RouterSolicitation { .. }
         | Message::NeighborSolicitation { .. }
@@ -47,14 +47,14 @@ fn solicitation(src: Ipv6Addr) -> Vec<u8> {
 }
 
 #[test]
-fn three_advertisements_come_quickly_and_the_rest_at_leisure() {
+fn first_three_advertisements_use_the_initial_interval() {
     let mut router = started();
     let mut now = Tick::ZERO;
-    for (n, most_s) in [(2, 16), (3, 16), (4, 600), (5, 600)] {
+    for (n, max_s) in [(2, 16), (3, 16), (4, 600), (5, 600)] {
         let at = router.deadline().unwrap();
         let wait = at.since(now);
-        let most = Duration::from_secs(most_s);
-        assert!((most * 3 / 4..=most).contains(&wait), "{wait:?} before advertisement {n}");
+        let max = Duration::from_secs(max_s);
+        assert!((max * 3 / 4..=max).contains(&wait), "{wait:?} before advertisement {n}");
         assert_eq!(router.step(Event::Deadline, at - Duration::from_millis(1), &cfg()), []);
         let got = advertisement(&router.step(Event::Deadline, at, &cfg()));
         assert_eq!((got.lifetime_s, got.dns_lifetime_s, got.mtu_octets), (1800, 1800, Some(1492)));
@@ -64,7 +64,7 @@ fn three_advertisements_come_quickly_and_the_rest_at_leisure() {
 }
 
 #[test]
-fn a_solicitation_is_answered_at_once_but_not_again_and_again() {
+fn solicitations_are_answered_immediately_and_rate_limited() {
     let mut router = Advertiser::new(OLD.parse().ok(), 7);
     let dropped = |reason| vec![Action::Drop(reason)];
     let before = router.step(Event::Packet(&solicitation(HOST)), Tick::ZERO, &cfg());
@@ -90,10 +90,10 @@ fn a_solicitation_is_answered_at_once_but_not_again_and_again() {
 fn a_replaced_prefix_is_deprecated_until_hosts_may_forget_it() {
     let mut router = started();
     let at = Tick::from_ms(100_000);
-    assert_eq!(router.step(Event::Prefix(OLD.parse().ok()), at, &cfg()), [], "no news");
+    assert_eq!(router.step(Event::Prefix(OLD.parse().ok()), at, &cfg()), [], "unchanged prefix");
     let got = router.step(Event::Prefix(NEW.parse().ok()), at, &cfg());
     assert_eq!(prefixes(&got), [format!("{NEW} 2592000 604800"), format!("{OLD} 7200 0")]);
-    assert!(router.deadline().unwrap() <= at + INITIAL_INTERVAL, "news is repeated soon");
+    assert!(router.deadline().unwrap() <= at + INITIAL_INTERVAL, "a change is repeated soon");
     for (later_s, want) in [(7199, Some(format!("{OLD} 1 0"))), (7200, None)] {
         let now = at + Duration::from_secs(later_s);
         let got = prefixes(&router.clone().step(Event::Deadline, now, &cfg()));
@@ -109,7 +109,7 @@ fn a_replaced_prefix_is_deprecated_until_hosts_may_forget_it() {
 }
 
 #[test]
-fn the_end_takes_route_and_prefix_back() {
+fn stop_withdraws_route_and_prefix() {
     let mut router = started();
     let got = router.step(Event::Stop, Tick::ZERO, &cfg());
     assert_eq!(prefixes(&got), [format!("{OLD} 7200 0")]);
@@ -118,7 +118,7 @@ fn the_end_takes_route_and_prefix_back() {
 }
 
 #[test]
-fn links_that_were_taken_over_are_not_all_served_at_once() {
+fn advertisements_after_a_takeover_are_spread_over_the_interval() {
     let mut at: Vec<Tick> = (0..100)
         .map(|seed| {
             let mut router = Advertiser::new(OLD.parse().ok(), seed);
@@ -140,14 +140,14 @@ fn the_router_answers_for_its_own_address_only() {
         (HOST, HOST, None),
     ] {
         let message = Message::NeighborSolicitation { target, mac: None };
-        let question = Packet { src, dst: cfg.router, message }.encode();
-        let got = started().step(Event::Packet(&question), Tick::ZERO, &cfg);
+        let solicitation_octets = Packet { src, dst: cfg.router, message }.encode();
+        let got = started().step(Event::Packet(&solicitation_octets), Tick::ZERO, &cfg);
         let Some((dst, solicited)) = want else {
             assert_eq!(got, [Action::Drop(DropReason::NotForRouter)]);
             continue;
         };
         let (router, overrides) = (true, true);
         let message = Message::NeighborAdvertisement { target, router, solicited, overrides, mac };
-        assert_eq!(heard(&got), Packet { src: cfg.router, dst, message });
+        assert_eq!(sent_packet(&got), Packet { src: cfg.router, dst, message });
     }
 }

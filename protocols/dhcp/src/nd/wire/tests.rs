@@ -1,6 +1,6 @@
 use super::*;
 
-/// Packets of real programs: kind, who sent it, and the octets.
+/// Packets captured from real implementations: description and octets.
 const RECORDED: [(&str, &str); 6] = [
     (
         "advertisement of radvd",
@@ -42,7 +42,7 @@ fn octets(name: &str) -> Vec<u8> {
 }
 
 #[test]
-fn recorded_packets_survive() {
+fn recorded_packets_round_trip() {
     for (name, _) in RECORDED {
         let packet = Packet::decode(&octets(name)).unwrap().unwrap();
         assert_eq!(Packet::decode(&packet.encode()), Ok(Some(packet)), "{name}");
@@ -53,7 +53,7 @@ fn recorded_packets_survive() {
 }
 
 #[test]
-fn the_advertisement_of_radvd_says_what_its_configuration_says() {
+fn radvd_advertisement_matches_its_configuration() {
     let packet = Packet::decode(&octets("advertisement of radvd")).unwrap().unwrap();
     let mac = Some(MacAddr([2, 0, 0, 0, 3, 1]));
     let want = Advertisement {
@@ -77,9 +77,9 @@ fn the_advertisement_of_radvd_says_what_its_configuration_says() {
 }
 
 #[test]
-fn broken_packets_are_refused_with_what_broke_them() {
+fn malformed_packets_are_rejected_with_their_label() {
     let good = octets("solicitation of dhcpcd");
-    // Changes the ICMPv6 part and mends the checksum.
+    // Patches one octet and recomputes the checksum.
     let patched = |at: usize, octet: u8| {
         let mut octets = good.clone();
         octets[at] = octet;

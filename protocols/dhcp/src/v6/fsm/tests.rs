@@ -22,11 +22,11 @@ fn at(n: u8) -> Attachment {
     Attachment { port: PortId(1), vlans: Vlans::NONE, mac: MacAddr([2, 0, 0, 0, 0, n]) }
 }
 
-/// A message of client `n` with identity associations named 1, each asking for these leases.
+/// Builds a message from client `n` whose IAs have IAID 1 and request the given leases.
 fn message(kind: MessageType, n: u8, ias: &[(IaKind, &[Ipv6Net])]) -> Message {
     let mut m = Message::new(kind, 0x100 + u32::from(n));
     m.options.push(code::CLIENT_ID, &[0, 3, 0, 1, n]);
-    if names_server(kind) {
+    if needs_server_id(kind) {
         m.options.push(code::SERVER_ID, SERVER);
     }
     m.options.push(code::OPTION_REQUEST, &[0, 23]);
@@ -37,7 +37,7 @@ fn message(kind: MessageType, n: u8, ias: &[(IaKind, &[Ipv6Net])]) -> Message {
     m
 }
 
-fn names_server(kind: MessageType) -> bool {
+fn needs_server_id(kind: MessageType) -> bool {
     use MessageType::{Decline, Release, Renew, Request};
     [Request, Renew, Release, Decline].contains(&kind)
 }
@@ -47,14 +47,14 @@ fn with(mut m: Message, code: u16, data: &[u8]) -> Message {
     m
 }
 
-struct Bench {
+struct Fixture {
     server: Server,
     table: LeaseTable,
     cfg: LinkConfig,
     now: Tick,
 }
 
-impl Bench {
+impl Fixture {
     fn new() -> Self {
         let cfg = LinkConfig {
             server_id: SERVER.to_vec(),
@@ -66,27 +66,27 @@ impl Bench {
             dns: vec!["2001:db8::53".parse().unwrap()],
             domain: "isp.example".to_owned(),
             rapid_commit: true,
-            waker: None,
+            signer: None,
         };
         let (server, table) = (Server::new(), LeaseTable::new(&cfg));
         Self { server, table, cfg, now: Tick::from_ms(1_000) }
     }
 
-    fn hear_at(&mut self, m: &Message, from: Attachment, dst: Ipv6Addr) -> Action {
+    fn receive_at(&mut self, m: &Message, from: Attachment, dst: Ipv6Addr) -> Action {
         let src = Ipv6Addr::new(0xfe80, 0, 0, 0, 0, 0, 0, from.mac.0[5].into());
-        self.hear_octets(&Datagram { from, src, dst, payload: &m.encode() })
+        self.receive_octets(&Datagram { from, src, dst, payload: &m.encode() })
     }
 
-    fn hear_octets(&mut self, datagram: &Datagram<'_>) -> Action {
+    fn receive_octets(&mut self, datagram: &Datagram<'_>) -> Action {
         self.table.expire(self.now);
         let mut actions = self.server.on_message(&self.table, datagram, self.now, &self.cfg);
         assert_eq!(actions.len(), 1, "{actions:?}");
         actions.remove(0)
     }
 
-    /// Delivers a message of client `n`, and the outcome of what it made the log do.
-    fn settle(&mut self, m: &Message, n: u8) -> String {
-        let action = self.hear_at(m, at(n), ALL_SERVERS);
+    /// Delivers a message from client `n`, applies the resulting commit and summarises the reply.
+    fn exchange(&mut self, m: &Message, n: u8) -> String {
+        let action = self.receive_at(m, at(n), ALL_SERVERS);
         let Action::Commit { token, ref request } = action else { return text(&action) };
         let outcome = self.table.apply(request, self.now);
         let got = self.server.on_committed(token, outcome, self.now, &self.cfg);
@@ -96,7 +96,7 @@ impl Bench {
     /// Gives client `n` an address and a prefix.
     fn lease(&mut self, n: u8) -> (Ipv6Net, Ipv6Net) {
         let request = message(MessageType::Request, n, &[(ADDRESS, &[]), (PREFIX, &[])]);
-        let got = self.settle(&request, n);
+        let got = self.exchange(&request, n);
         assert!(got.starts_with("Reply 2001:db8:70::10"), "{got}");
         let key = ClientKey { attachment: at(n), client_id: vec![0, 3, 0, 1, n] };
         let [address, prefix] = self.table.by_client(&key).unwrap().holding.nets();
@@ -104,7 +104,7 @@ impl Bench {
     }
 }
 
-/// What an action amounts to, on one line.
+/// Summarises an action on one line.
 fn text(action: &Action) -> String {
     match action {
         Action::Drop(reason) => format!("drop {}", reason.label()),
@@ -137,42 +137,42 @@ fn options(action: &Action) -> Options {
 }
 
 #[test]
-fn a_lease_lives_from_solicit_to_release() {
-    let mut bench = Bench::new();
+fn lease_runs_from_solicit_to_release() {
+    let mut fixture = Fixture::new();
     let both: &[(IaKind, &[Ipv6Net])] = &[(ADDRESS, &[]), (PREFIX, &[])];
-    let offer = bench.settle(&message(MessageType::Solicit, 1, both), 1);
-    assert_eq!(bench.server.offers_outstanding(), 2);
-    let (address, prefix) = bench.lease(1);
+    let offer = fixture.exchange(&message(MessageType::Solicit, 1, both), 1);
+    assert_eq!(fixture.server.offers_outstanding(), 2);
+    let (address, prefix) = fixture.lease(1);
     assert_eq!(offer, format!("Advertise {address} 30 {prefix} 30"), "the offer is kept");
-    assert_eq!(bench.server.offers_outstanding(), 0);
-    let held: &[(IaKind, &[Ipv6Net])] = &[(ADDRESS, &[address]), (PREFIX, &[prefix])];
+    assert_eq!(fixture.server.offers_outstanding(), 0);
+    let binding: &[(IaKind, &[Ipv6Net])] = &[(ADDRESS, &[address]), (PREFIX, &[prefix])];
     for kind in [MessageType::Request, MessageType::Renew, MessageType::Rebind] {
-        let m = message(kind, 1, held);
-        assert_eq!(text(&bench.hear_at(&m, at(1), ALL_SERVERS)), "renew 1", "{kind:?}");
-        let later = bench.now + COMMIT_WAIT_MAX;
-        bench.server.step(later);
-        assert_eq!(bench.settle(&m, 1), format!("Reply {address} 30 {prefix} 30"), "{kind:?}");
+        let m = message(kind, 1, binding);
+        assert_eq!(text(&fixture.receive_at(&m, at(1), ALL_SERVERS)), "renew 1", "{kind:?}");
+        let later = fixture.now + COMMIT_WAIT_MAX;
+        fixture.server.step(later);
+        assert_eq!(fixture.exchange(&m, 1), format!("Reply {address} 30 {prefix} 30"), "{kind:?}");
     }
-    let release = message(MessageType::Release, 1, &held[1..]);
-    assert_eq!(bench.settle(&release, 1), "Reply Success", "dhcp6c releases one by one");
-    assert!(bench.table.holder(prefix).is_none() && bench.table.holder(address).is_some());
-    assert_eq!(bench.settle(&release, 1), "Reply Success NoBinding", "a repetition");
-    let release = message(MessageType::Release, 1, &held[..1]);
-    assert_eq!(bench.settle(&release, 1), "Reply Success");
-    assert!(bench.table.holder(address).is_none());
+    let release = message(MessageType::Release, 1, &binding[1..]);
+    assert_eq!(fixture.exchange(&release, 1), "Reply Success", "dhcp6c releases one by one");
+    assert!(fixture.table.holder(prefix).is_none() && fixture.table.holder(address).is_some());
+    assert_eq!(fixture.exchange(&release, 1), "Reply Success NoBinding", "a repetition");
+    let release = message(MessageType::Release, 1, &binding[..1]);
+    assert_eq!(fixture.exchange(&release, 1), "Reply Success");
+    assert!(fixture.table.holder(address).is_none());
 }
 
 #[test]
-fn no_reply_leaves_before_the_lease_is_in_the_log() {
-    let mut bench = Bench::new();
+fn reply_is_sent_only_after_the_commit() {
+    let mut fixture = Fixture::new();
     let m = message(MessageType::Request, 1, &[(PREFIX, &[])]);
-    let Action::Commit { token, .. } = bench.hear_at(&m, at(1), ALL_SERVERS) else {
+    let Action::Commit { token, .. } = fixture.receive_at(&m, at(1), ALL_SERVERS) else {
         panic!("no commit")
     };
-    assert_eq!(text(&bench.hear_at(&m, at(1), ALL_SERVERS)), "drop commit_pending");
-    let mut late = bench.server.on_committed(token, Outcome::Unknown, bench.now, &bench.cfg);
-    assert_eq!(late, [], "it will ask again");
-    late = bench.server.on_committed(token, Outcome::Done, bench.now, &bench.cfg);
+    assert_eq!(text(&fixture.receive_at(&m, at(1), ALL_SERVERS)), "drop commit_pending");
+    let mut late = fixture.server.on_committed(token, Outcome::Unknown, fixture.now, &fixture.cfg);
+    assert_eq!(late, [], "the client will retransmit");
+    late = fixture.server.on_committed(token, Outcome::Done, fixture.now, &fixture.cfg);
     assert_eq!(late, [], "one outcome counts");
     let rows = [
         (MessageType::Request, Outcome::Refused, "Reply NoPrefixAvail"),
@@ -180,15 +180,15 @@ fn no_reply_leaves_before_the_lease_is_in_the_log() {
     ];
     for (kind, outcome, want) in rows {
         let m = message(kind, 1, &[(PREFIX, &[])]);
-        let Action::Commit { token, .. } = bench.hear_at(&m, at(1), ALL_SERVERS) else {
+        let Action::Commit { token, .. } = fixture.receive_at(&m, at(1), ALL_SERVERS) else {
             panic!("no commit")
         };
-        let got = bench.server.on_committed(token, outcome, bench.now, &bench.cfg);
+        let got = fixture.server.on_committed(token, outcome, fixture.now, &fixture.cfg);
         assert!(text(&got[0]).starts_with(want), "{got:?}");
     }
-    let _ = bench.hear_at(&m, at(1), ALL_SERVERS);
-    bench.server.clear();
-    assert_eq!((bench.server.commits_pending(), bench.server.deadline()), (0, None));
+    let _ = fixture.receive_at(&m, at(1), ALL_SERVERS);
+    fixture.server.clear();
+    assert_eq!((fixture.server.commits_pending(), fixture.server.deadline()), (0, None));
 }
 
 #[test]
@@ -198,48 +198,50 @@ fn rapid_commit_needs_both_ends() {
     for (m, allowed, want) in
         [(&solicit, true, false), (&rapid, false, false), (&rapid, true, true)]
     {
-        let mut bench = Bench::new();
-        bench.cfg.rapid_commit = allowed;
-        let action = bench.hear_at(m, at(1), ALL_SERVERS);
+        let mut fixture = Fixture::new();
+        fixture.cfg.rapid_commit = allowed;
+        let action = fixture.receive_at(m, at(1), ALL_SERVERS);
         let Action::Commit { token, .. } = action else {
             assert!(!want && text(&action).starts_with("Advertise"), "{action:?}");
             continue;
         };
-        let got = bench.server.on_committed(token, Outcome::Done, bench.now, &bench.cfg);
+        let got = fixture.server.on_committed(token, Outcome::Done, fixture.now, &fixture.cfg);
         assert!(want && options(&got[0]).get(code::RAPID_COMMIT).is_some(), "{got:?}");
     }
 }
 
 #[test]
 fn two_clients_never_get_one_prefix() {
-    let mut bench = Bench::new();
+    let mut fixture = Fixture::new();
     let mut nets = vec![];
-    // Four of each are in the pools. The first two are offered, one more is being granted.
+    // Each pool has four entries. Two are on offer and one is being granted.
     for n in 1..=2 {
         let m = message(MessageType::Solicit, n, &[(PREFIX, &[])]);
-        nets.push(options(&bench.hear_at(&m, at(n), ALL_SERVERS)).ias().unwrap()[0].leases[0].net);
+        nets.push(
+            options(&fixture.receive_at(&m, at(n), ALL_SERVERS)).ias().unwrap()[0].leases[0].net,
+        );
     }
     let m = message(MessageType::Request, 3, &[(PREFIX, &[nets[0]])]);
     let Action::Commit { request: Commit::Grant { holding, .. }, .. } =
-        bench.hear_at(&m, at(3), ALL_SERVERS)
+        fixture.receive_at(&m, at(3), ALL_SERVERS)
     else {
         panic!("no grant")
     };
     nets.push(holding.prefix.unwrap().net);
-    nets.push(bench.lease(4).1);
+    nets.push(fixture.lease(4).1);
     nets.sort_unstable();
     nets.dedup();
     assert_eq!(nets.len(), 4, "{nets:?}");
     let m = message(MessageType::Solicit, 5, &[(PREFIX, &[]), (ADDRESS, &[])]);
-    let got = bench.settle(&m, 5);
+    let got = fixture.exchange(&m, 5);
     assert!(got.starts_with("Advertise NoPrefixAvail 2001:db8:70::10"), "{got}");
-    bench.now = bench.now + COMMIT_WAIT_MAX.max(OFFER_HOLD) + Duration::from_secs(1);
-    assert!(bench.settle(&m, 5).starts_with("Advertise 2001:db8:7000:"), "offers do not last");
+    fixture.now = fixture.now + COMMIT_WAIT_MAX.max(OFFER_HOLD) + Duration::from_secs(1);
+    assert!(fixture.exchange(&m, 5).starts_with("Advertise 2001:db8:7000:"), "offers expire");
 }
 
 #[test]
 fn a_relayed_client_is_answered_through_its_relay_agents() {
-    let mut bench = Bench::new();
+    let mut fixture = Fixture::new();
     let relay = |hop_count, link: &str, id: &[u8]| {
         let mut options = Options::default();
         options.push(code::INTERFACE_ID, id);
@@ -251,23 +253,23 @@ fn a_relayed_client_is_answered_through_its_relay_agents() {
     let mut relayed = Relayed { relays, message: m };
     let src = "2001:db8:72::2".parse().unwrap();
     let dst = "2001:db8:72::1".parse().unwrap();
-    let datagram = |payload: &[u8], bench: &mut Bench| {
-        bench.hear_octets(&Datagram { from: at(9), src, dst, payload })
+    let datagram = |payload: &[u8], fixture: &mut Fixture| {
+        fixture.receive_octets(&Datagram { from: at(9), src, dst, payload })
     };
     let Action::Commit { token, request: Commit::Grant { relay_info, .. } } =
-        datagram(&relayed.encode_forward(), &mut bench)
+        datagram(&relayed.encode_forward(), &mut fixture)
     else {
         panic!("no grant")
     };
     assert_eq!(relay_info.interface_id, b"port7");
     assert_eq!(relay_info.remote_id, b"\0\0\x0d\xe9cpe");
-    let got = bench.server.on_committed(token, Outcome::Done, bench.now, &bench.cfg);
+    let got = fixture.server.on_committed(token, Outcome::Done, fixture.now, &fixture.cfg);
     let [Action::Reply { to, payload }] = got.as_slice() else { panic!("{got:?}") };
     assert_eq!((to.ip, to.port, payload[0]), (src, 547, 13));
     let reply = Relayed::decode(payload).unwrap();
     let ids: Vec<_> = reply.relays.iter().map(|r| r.options.get(code::INTERFACE_ID)).collect();
     assert_eq!(ids, [Some(&b"core"[..]), Some(b"port7")]);
     relayed.relays[1].link = "2001:db8:99::1".parse().unwrap();
-    let got = datagram(&relayed.encode_forward(), &mut bench);
+    let got = datagram(&relayed.encode_forward(), &mut fixture);
     assert_eq!(text(&got), "drop foreign_relay");
 }

@@ -1,11 +1,11 @@
-//! Identity associations: what a client wants, has or gets. RFC 8415 §21.4, §21.6, §21.21, §21.22.
+//! Identity associations (IA_NA and IA_PD). RFC 8415 §21.4, §21.6, §21.21, §21.22.
 
 use super::{IAS_MAX, Options, code};
 use crate::v6::WireError;
 use model::Ipv6Net;
 use std::net::Ipv6Addr;
 
-/// What an identity association holds.
+/// The type of an identity association.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum IaKind {
     /// Addresses (`IA_NA`).
@@ -22,7 +22,7 @@ impl IaKind {
         }
     }
 
-    /// What a client is told when there is none left.
+    /// Returns the status code for an exhausted pool.
     pub(crate) const fn exhausted(self) -> StatusCode {
         match self {
             Self::Address => StatusCode::NoAddrsAvail,
@@ -34,39 +34,39 @@ impl IaKind {
 /// One lease in an identity association.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct IaLease {
-    /// The prefix; an address has 128 bits. Clients name `::/0` or a length alone as a wish.
+    /// The prefix; a /128 for an address. Clients may send `::/0` or only a length as a hint.
     pub net: Ipv6Net,
     /// Preferred lifetime in seconds.
     pub preferred_s: u32,
-    /// Valid lifetime in seconds; 0 tells the client to stop using it.
+    /// Valid lifetime in seconds; 0 withdraws the lease.
     pub valid_s: u32,
 }
 
 /// An identity association.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Ia {
-    /// What it holds.
+    /// IA_NA or IA_PD.
     pub kind: IaKind,
-    /// The client's name for it.
+    /// Identifier chosen by the client.
     pub iaid: u32,
-    /// When to renew, in seconds.
+    /// T1: renewal time in seconds.
     pub t1_s: u32,
-    /// When to rebind, in seconds.
+    /// T2: rebinding time in seconds.
     pub t2_s: u32,
     /// Its leases.
     pub leases: Vec<IaLease>,
-    /// Why it has none.
+    /// Status, typically the reason for having no leases.
     pub status: Option<Status>,
 }
 
 impl Ia {
-    /// One without leases.
+    /// Creates an empty IA.
     #[must_use]
     pub fn new(kind: IaKind, iaid: u32) -> Self {
         Self { kind, iaid, t1_s: 0, t2_s: 0, leases: vec![], status: None }
     }
 
-    /// One that says why it is empty.
+    /// Creates an empty IA with an error status.
     pub(crate) fn refused(kind: IaKind, iaid: u32, code: StatusCode) -> Self {
         Self { status: Some(code.into()), ..Self::new(kind, iaid) }
     }
@@ -141,17 +141,17 @@ fn lease(net: Ipv6Net, [a, b, c, d, e, f, g, h]: [u8; 8]) -> IaLease {
 /// Outcome of a message, or of one identity association. RFC 8415 §21.13.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum StatusCode {
-    /// All is well.
+    /// Success.
     Success,
-    /// No reason is told, or one that this crate does not know.
+    /// Unspecified failure, or an unknown status code.
     UnspecFail,
     /// No address is left.
     NoAddrsAvail,
-    /// The server knows of no such lease.
+    /// The server has no such lease.
     NoBinding,
-    /// The address is not of this link.
+    /// The address is not on this link.
     NotOnLink,
-    /// The message should have gone to all servers.
+    /// The message must be sent by multicast.
     UseMulticast,
     /// No prefix is left.
     NoPrefixAvail,
@@ -186,7 +186,7 @@ impl StatusCode {
             Self::UnspecFail => "not possible",
             Self::NoAddrsAvail => "no address for this client",
             Self::NoBinding => "no such lease",
-            Self::NotOnLink => "address is of another link",
+            Self::NotOnLink => "address is not on this link",
             Self::UseMulticast => "send to all servers",
             Self::NoPrefixAvail => "no prefix for this client",
         }
@@ -198,7 +198,7 @@ impl StatusCode {
 pub struct Status {
     /// The code.
     pub code: StatusCode,
-    /// For people.
+    /// Human-readable message.
     pub message: String,
 }
 
@@ -212,7 +212,7 @@ impl Options {
     /// All identity associations, in wire order.
     ///
     /// # Errors
-    /// [`WireError::TooManyLeases`], or what is wrong with one of them.
+    /// [`WireError::TooManyLeases`], or the error of a malformed IA.
     pub fn ias(&self) -> Result<Vec<Ia>, WireError> {
         let mut ias = vec![];
         for (code, data) in self.iter() {

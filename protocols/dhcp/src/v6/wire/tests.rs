@@ -1,7 +1,7 @@
 use super::*;
 use crate::v6::{Relay, Relayed};
 
-/// The SOLICIT of dhcp6c with rapid commit, as recorded.
+/// A captured SOLICIT from dhcp6c with Rapid Commit.
 const SOLICIT: &str = "01b83b040001000e000100013295329a0200000003c10003000c0000000100000000000000\
                        00000e000000080002000000060004001700180019000c000000020000000000000000";
 
@@ -10,7 +10,7 @@ fn solicit() -> Vec<u8> {
 }
 
 #[test]
-fn a_recorded_solicit_is_read_and_written_octet_by_octet() {
+fn recorded_solicit_re_encodes_exactly() {
     let message = Message::decode(&solicit()).unwrap();
     assert_eq!((message.kind, message.xid), (MessageType::Solicit, 0x00b8_3b04));
     assert!(message.options.get(code::RAPID_COMMIT).is_some());
@@ -21,7 +21,7 @@ fn a_recorded_solicit_is_read_and_written_octet_by_octet() {
 }
 
 #[test]
-fn identity_associations_stand_where_rfc_8415_puts_them() {
+fn identity_associations_follow_the_rfc_8415_layout() {
     let lease = |net: &str| IaLease { net: net.parse().unwrap(), preferred_s: 1, valid_s: 2 };
     let ia = |kind, net| Ia { t1_s: 3, t2_s: 4, leases: vec![lease(net)], ..Ia::new(kind, 9) };
     let mut options = Options::default();
@@ -43,7 +43,7 @@ fn identity_associations_stand_where_rfc_8415_puts_them() {
 }
 
 #[test]
-fn broken_messages_are_refused_with_the_values_that_broke_them() {
+fn malformed_messages_are_rejected_with_details() {
     let with = |code: u16, data: &[u8]| {
         let mut message = Message::new(MessageType::Request, 1);
         message.options.push(code, data);
@@ -76,7 +76,7 @@ fn broken_messages_are_refused_with_the_values_that_broke_them() {
 }
 
 #[test]
-fn relay_agents_are_read_up_to_a_bound() {
+fn relay_encapsulation_depth_is_limited() {
     let relay = |hop_count: u8| {
         let mut options = Options::default();
         options.push(code::INTERFACE_ID, &[hop_count; 3]);

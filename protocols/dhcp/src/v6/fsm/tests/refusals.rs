@@ -1,4 +1,4 @@
-//! Every way in which a client hears no, or nothing.
+//! Messages that the server rejects or drops.
 
 use super::*;
 use MessageType as T;
@@ -15,7 +15,7 @@ fn messages_that_rfc_8415_discards_get_no_answer() {
         }
         m
     };
-    let named = |kind| with(message(kind, 1, ia), code::SERVER_ID, SERVER);
+    let with_server_id = |kind| with(message(kind, 1, ia), code::SERVER_ID, SERVER);
     let other = |kind| with(without(kind, code::SERVER_ID), code::SERVER_ID, b"other");
     let rows = [
         // message,                              sent to,     answer
@@ -28,9 +28,9 @@ fn messages_that_rfc_8415_discards_get_no_answer() {
             ALL_SERVERS,
             "drop client_id",
         ),
-        (named(T::Solicit), ALL_SERVERS, "drop server_id"),
-        (named(T::Confirm), ALL_SERVERS, "drop server_id"),
-        (named(T::Rebind), ALL_SERVERS, "drop server_id"),
+        (with_server_id(T::Solicit), ALL_SERVERS, "drop server_id"),
+        (with_server_id(T::Confirm), ALL_SERVERS, "drop server_id"),
+        (with_server_id(T::Rebind), ALL_SERVERS, "drop server_id"),
         (without(T::Request, code::SERVER_ID), ALL_SERVERS, "drop server_id"),
         (without(T::Release, code::SERVER_ID), ALL_SERVERS, "drop server_id"),
         (other(T::Request), ALL_SERVERS, "drop other_server"),
@@ -44,16 +44,16 @@ fn messages_that_rfc_8415_discards_get_no_answer() {
         (message(T::Renew, 1, ia), unicast, "Reply UseMulticast"),
     ];
     for (m, dst, want) in rows {
-        let got = Bench::new().hear_at(&m, at(1), dst);
+        let got = Fixture::new().receive_at(&m, at(1), dst);
         assert_eq!(text(&got), want, "{:?} to {dst}", m.kind);
     }
 }
 
 #[test]
-fn a_client_learns_which_of_its_leases_are_none() {
-    let mut bench = Bench::new();
-    let (address, prefix) = bench.lease(1);
-    let strange = net("2001:db8:70::99");
+fn unknown_leases_get_an_error_status() {
+    let mut fixture = Fixture::new();
+    let (address, prefix) = fixture.lease(1);
+    let unleased = net("2001:db8:70::99");
     let foreign = net("2001:db8:99::1");
     let rows: &[(MessageType, u8, IaKind, &[Ipv6Net], &str)] = &[
         // kind,     client, names,                  answer
@@ -62,67 +62,70 @@ fn a_client_learns_which_of_its_leases_are_none() {
         (T::Release, 2, ADDRESS, &[address], "Reply Success NoBinding"),
         (T::Decline, 2, ADDRESS, &[address], "Reply Success NoBinding"),
         (T::Decline, 1, PREFIX, &[prefix], "Reply Success NoBinding"),
-        (T::Release, 1, ADDRESS, &[strange], "Reply Success NoBinding"),
+        (T::Release, 1, ADDRESS, &[unleased], "Reply Success NoBinding"),
         (T::Request, 2, ADDRESS, &[foreign], "Reply NotOnLink"),
         (T::Confirm, 2, ADDRESS, &[address], "Reply Success"),
         (T::Confirm, 1, ADDRESS, &[address, foreign], "Reply NotOnLink"),
     ];
     for (kind, client, ia, nets, want) in rows {
         let m = message(*kind, *client, &[(*ia, nets)]);
-        assert_eq!(bench.settle(&m, *client), *want, "{kind:?} of client {client}: {nets:?}");
+        assert_eq!(fixture.exchange(&m, *client), *want, "{kind:?} of client {client}: {nets:?}");
     }
-    let m = message(T::Renew, 1, &[(ADDRESS, &[strange])]);
-    assert_eq!(bench.settle(&m, 1), format!("Reply {address} 30 {strange} 0"));
+    let m = message(T::Renew, 1, &[(ADDRESS, &[unleased])]);
+    assert_eq!(fixture.exchange(&m, 1), format!("Reply {address} 30 {unleased} 0"));
     let many: Vec<Ipv6Net> =
         (1..=8).map(|n| Ipv6Net::host(Ipv6Addr::new(1, 0, 0, 0, 0, 0, 0, n))).collect();
-    let got = bench.settle(&message(T::Renew, 1, &[(ADDRESS, &many[..])]), 1);
+    let got = fixture.exchange(&message(T::Renew, 1, &[(ADDRESS, &many[..])]), 1);
     assert_eq!(got.matches(" 0").count(), 7, "a client reads no more than eight leases: {got}");
     let m = message(T::Request, 1, &[(PREFIX, &[]), (PREFIX, &[])]);
-    assert_eq!(bench.settle(&m, 1), format!("Reply {prefix} 30 NoPrefixAvail"));
+    assert_eq!(fixture.exchange(&m, 1), format!("Reply {prefix} 30 NoPrefixAvail"));
 }
 
 #[test]
-fn a_declined_address_is_given_to_nobody() {
-    let mut bench = Bench::new();
-    let (address, prefix) = bench.lease(1);
+fn declined_address_is_not_assigned_again() {
+    let mut fixture = Fixture::new();
+    let (address, prefix) = fixture.lease(1);
     let m = message(T::Decline, 1, &[(ADDRESS, &[address])]);
-    assert_eq!(bench.settle(&m, 1), "Reply Success");
-    assert!(bench.table.holder(prefix).is_some(), "the prefix stays");
+    assert_eq!(fixture.exchange(&m, 1), "Reply Success");
+    assert!(fixture.table.holder(prefix).is_some(), "the prefix stays");
     for n in 1..=4 {
-        let got = bench.settle(&message(T::Request, n, &[(ADDRESS, &[address])]), n);
+        let got = fixture.exchange(&message(T::Request, n, &[(ADDRESS, &[address])]), n);
         assert!(!got.contains(&format!("{address} ")), "{got}");
         assert_eq!(got == "Reply NoAddrsAvail", n == 4, "{got}");
     }
 }
 
 #[test]
-fn only_the_attachment_that_holds_a_lease_ends_it_and_another_takes_it_along() {
-    let mut bench = Bench::new();
-    let (address, _) = bench.lease(1);
+fn another_attachment_can_renew_a_lease_but_not_release_it() {
+    let mut fixture = Fixture::new();
+    let (address, _) = fixture.lease(1);
     let m = message(T::Release, 1, &[(ADDRESS, &[address])]);
-    let got = bench.hear_at(&m, at(2), ALL_SERVERS);
+    let got = fixture.receive_at(&m, at(2), ALL_SERVERS);
     assert_eq!(text(&got), "Reply Success NoBinding");
     let m = message(T::Renew, 1, &[(ADDRESS, &[address])]);
     let Action::Commit { request: Commit::Grant { key, holding, .. }, .. } =
-        bench.hear_at(&m, at(2), ALL_SERVERS)
+        fixture.receive_at(&m, at(2), ALL_SERVERS)
     else {
         panic!("the data plane must learn the new hardware address")
     };
-    assert_eq!((key.attachment, holding.address.map(|held| held.net)), (at(2), Some(address)));
-    assert!(holding.prefix.is_some(), "what the message does not name stays");
+    assert_eq!(
+        (key.attachment, holding.address.map(|binding| binding.net)),
+        (at(2), Some(address))
+    );
+    assert!(holding.prefix.is_some(), "bindings not in the message are kept");
 }
 
 #[test]
-fn settings_are_told_to_those_who_ask() {
+fn only_requested_options_are_sent() {
     for (wanted, dns, domain) in
         [(&[0, 23, 0, 24][..], true, true), (&[0, 23], true, false), (&[], false, false)]
     {
         let mut m = Message::new(T::InformationRequest, 1);
         m.options.push(code::OPTION_REQUEST, wanted);
-        let got = options(&Bench::new().hear_at(&m, at(1), ALL_SERVERS));
+        let got = options(&Fixture::new().receive_at(&m, at(1), ALL_SERVERS));
         assert_eq!(got.addresses(code::DNS).unwrap().len(), usize::from(dns), "{wanted:?}");
         let name = domain.then_some(&b"\x03isp\x07example\0"[..]);
         assert_eq!(got.get(code::DOMAINS), name, "{wanted:?}");
-        assert_eq!(got.get(code::CLIENT_ID), None, "it gave none");
+        assert_eq!(got.get(code::CLIENT_ID), None, "the client sent none");
     }
 }
