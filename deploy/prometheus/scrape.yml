@@ -1,5 +1,5 @@
-# Part of prometheus.yml: one job for the nodes of a site. A self-made authority is in ca/ca.pem of each node's data directory;
-# copy that certificate (never the key) to the Prometheus server.
+# Excerpt of prometheus.yml: one job for the nodes of a site. The built-in CA certificate is ca/ca.pem in each node's
+# data directory; copy it (never the key) to the Prometheus server.
 scrape_configs:
   - job_name: tandem
     scrape_interval: 5s

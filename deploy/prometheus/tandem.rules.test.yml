@@ -5,7 +5,7 @@ rule_files:
 evaluation_interval: 5s
 
 tests:
-  - name: a healthy site raises nothing
+  - name: a healthy site raises no alerts
     interval: 5s
     input_series: &healthy
       - { series: 'up{job="tandem", site="s", instance="bng1"}', values: '1x120' }
@@ -42,7 +42,7 @@ tests:
       - { eval_time: 5m, alertname: TandemAccountingWaits }
       - { eval_time: 5m, alertname: TandemAccountingLost }
 
-  - name: a site without leader and without owner
+  - name: a site without a leader or an active node
     interval: 5s
     input_series:
       - { series: 'tandem_raft_has_leader{site="s", instance="bng1"}', values: '0x120' }
@@ -56,16 +56,16 @@ tests:
           - exp_labels: { severity: critical, site: s }
             exp_annotations:
               summary: "site s has no Raft leader"
-              description: "Nothing can be committed: no new session, no takeover. Runbook, `TandemNoLeader`."
+              description: "The cluster cannot commit changes, so new sessions and failover are impossible. See the runbook: `TandemNoLeader`."
       - eval_time: 1m
         alertname: TandemGroupNotServed
         exp_alerts:
           - exp_labels: { severity: critical, site: s, group: g }
             exp_annotations:
-              summary: "group g has no open fence"
-              description: "Its subscribers have no service. Look for TANDEM-OWNER-FAILED and for why no node is eligible (`bngctl group show`)."
+              summary: "group g has no active node"
+              description: "Its subscribers have no service. Search the logs for TANDEM-OWNER-FAILED, and run `bngctl group show` to see why no node is eligible."
 
-  - name: an owner, a witness, and a standby that is far behind
+  - name: an active node, a witness, and a standby that is far behind
     interval: 5s
     input_series:
       - { series: 'tandem_fence_open{site="s", instance="bng1", group="g"}', values: '1x120' }
@@ -82,22 +82,22 @@ tests:
         exp_alerts:
           - exp_labels: { severity: critical, site: s, group: g }
             exp_annotations:
-              summary: "group g has no standby that could take it over"
-              description: "If its owner fails now, nobody takes over. `bngctl group show g` tells what each node lacks."
+              summary: "group g has no eligible standby"
+              description: "If the active node fails now, the group has an outage. `bngctl group show g` shows why each node is not eligible."
       - eval_time: 5m
         alertname: TandemProgrammingBehind
         exp_alerts:
           - exp_labels: { severity: warning, site: s, instance: bng2 }
             exp_annotations:
               summary: "the kernel of bng2 is 8900 changes behind"
-              description: "The node cannot take a group until it has caught up. Look at its log and its load."
+              description: "The node cannot take over a group until it catches up. Check its daemon log and load."
       - eval_time: 5m
         alertname: TandemReplicationBehind
         exp_alerts:
           - exp_labels: { severity: warning, site: s, instance: wit }
             exp_annotations:
-              summary: "wit is far behind the log"
-              description: "It votes but could not take over. Look at its disk and at the management network."
+              summary: "wit lags far behind the Raft log"
+              description: "The node votes but cannot take over. Check its disk and the management network."
 
   - name: a standby without carrier
     interval: 5s
@@ -114,10 +114,10 @@ tests:
         exp_alerts:
           - exp_labels: { severity: critical, site: s, group: g }
             exp_annotations:
-              summary: "group g has no standby that could take it over"
-              description: "If its owner fails now, nobody takes over. `bngctl group show g` tells what each node lacks."
+              summary: "group g has no eligible standby"
+              description: "If the active node fails now, the group has an outage. `bngctl group show g` shows why each node is not eligible."
 
-  - name: two owners, a disk that takes 50 ms, and a daemon that restarts
+  - name: two active nodes, 50 ms disk flushes, and a restarting daemon
     interval: 5s
     input_series:
       - { series: 'tandem_fence_open{site="s", instance="bng1", group="g"}', values: '1x120' }
@@ -131,24 +131,24 @@ tests:
         exp_alerts:
           - exp_labels: { severity: critical, site: s, group: g }
             exp_annotations:
-              summary: "group g has more than one open fence"
-              description: "Must never happen. Stop bngd on the node that `bngctl group show` does not name as owner, and keep the logs of all nodes."
+              summary: "group g has more than one active node"
+              description: "Split brain: this must never happen. Stop bngd on the node that `bngctl group show` does not list as active, and save the logs of all nodes."
       - eval_time: 5m
         alertname: TandemSlowDisk
         exp_alerts:
           - exp_labels: { severity: warning, site: s, instance: bng1 }
             exp_annotations:
-              summary: "a flush on bng1 takes 50ms"
-              description: "Every new session waits for a majority of disks. Above the election timeout leaders change for no other reason."
+              summary: "a disk flush on bng1 takes 50ms"
+              description: "Every new session waits for a flush on a majority of nodes. Flushes longer than the election timeout cause leader changes."
       - eval_time: 5m
         alertname: TandemRestarted
         exp_alerts:
           - exp_labels: { severity: warning, site: s, instance: bng1 }
             exp_annotations:
               summary: "bngd on bng1 restarted more than once in 15 minutes"
-              description: "`journalctl -u bngd` says why."
+              description: "See `journalctl -u bngd` for the cause."
 
-  - name: accounting servers that are away for so long that records are given up
+  - name: accounting servers are down until records are dropped
     interval: 5s
     input_series:
       - { series: 'tandem_accounting_oldest_seconds{site="s", instance="bng1"}', values: '3600+0x120' }
@@ -160,17 +160,17 @@ tests:
         exp_alerts:
           - exp_labels: { severity: warning, site: s }
             exp_annotations:
-              summary: "site s has accounting records that wait for 1h 0m 0s"
-              description: "No accounting server takes them. Nothing is lost yet, and sessions go on: `bngctl radius status` says how many wait."
+              summary: "site s has had accounting records queued for 1h 0m 0s"
+              description: "No accounting server is acknowledging them. Nothing is lost yet, and sessions are unaffected. `bngctl radius status` shows the queue length."
       - eval_time: 5m
         alertname: TandemAccountingLost
         exp_alerts:
           - exp_labels: { severity: critical, site: s }
             exp_annotations:
-              summary: "site s gives accounting records up"
-              description: "More of them wait than the log keeps. Bring an accounting server back now. Runbook, `TandemAccountingWaits`."
+              summary: "site s is dropping accounting records"
+              description: "The accounting queue is full. Restore an accounting server now. See the runbook: `TandemAccountingLost`."
 
-  - name: a table of connections that fills
+  - name: a nearly full conntrack table
     interval: 5s
     input_series:
       - { series: 'tandem_conntrack_flows{site="s", instance="bng1"}', values: '900+0x60' }
@@ -183,5 +183,5 @@ tests:
         exp_alerts:
           - exp_labels: { severity: critical, site: s, instance: bng1 }
             exp_annotations:
-              summary: "connection tracking of bng1 is almost full"
-              description: "When it is, no subscriber behind NAT gets a new connection. Runbook, `TandemFlowsFull`."
+              summary: "the conntrack table of bng1 is almost full"
+              description: "Once it is full, CGNAT subscribers cannot open new connections. See the runbook: `TandemFlowsFull`."

@@ -1,5 +1,5 @@
-# Alerts for one or more sites. Each names the paragraph of docs/operate/runbook.md or docs/reference/events.md to read. Every metric is described in
-# docs/reference/metrics.md; tandem.rules.test.yml shows when each alert fires (`promtool test rules tandem.rules.test.yml`).
+# Alerts for one or more sites. docs/operate/runbook.md has a section for each alert, and docs/reference/metrics.md describes
+# the metrics. tandem.rules.test.yml shows when alerts fire (`promtool test rules tandem.rules.test.yml`).
 groups:
   - name: tandem
     rules:
@@ -9,8 +9,8 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "{{ $labels.instance }} does not answer"
-          description: "Its groups run elsewhere, if a quorum is left. Without it the next failure may stop the service. Runbook, `TandemNodeDown`."
+          summary: "{{ $labels.instance }} is unreachable"
+          description: "Its groups fail over if the cluster still has a quorum. Another failure may cause an outage. See the runbook: `TandemNodeDown`."
 
       - alert: TandemOutOfService
         expr: tandem_out_of_service == 1
@@ -18,8 +18,8 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "{{ $labels.instance }} runs but must not use its store"
-          description: "Its store is damaged, its key missing, or it was taken out. The log says which; then `bngctl node rejoin` there. Runbook, `TandemOutOfService`."
+          summary: "{{ $labels.instance }} is running but out of service"
+          description: "Its store is damaged, its key is missing, or it was removed from the cluster. Check the daemon log, then run `bngctl node rejoin` on the node. See the runbook: `TandemOutOfService`."
 
       - alert: TandemNoLeader
         expr: max by (site) (tandem_raft_has_leader) == 0
@@ -28,7 +28,7 @@ groups:
           severity: critical
         annotations:
           summary: "site {{ $labels.site }} has no Raft leader"
-          description: "Nothing can be committed: no new session, no takeover. Runbook, `TandemNoLeader`."
+          description: "The cluster cannot commit changes, so new sessions and failover are impossible. See the runbook: `TandemNoLeader`."
 
       - alert: TandemNodeSeesNoLeader
         expr: tandem_raft_has_leader == 0
@@ -36,8 +36,8 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "{{ $labels.instance }} knows no Raft leader"
-          description: "It is cut off from its peers. Look at the management network."
+          summary: "{{ $labels.instance }} sees no Raft leader"
+          description: "The node cannot reach its peers. Check the management network."
 
       - alert: TandemGroupNotServed
         expr: max by (site, group) (tandem_fence_open) == 0
@@ -45,22 +45,22 @@ groups:
         labels:
           severity: critical
         annotations:
-          summary: "group {{ $labels.group }} has no open fence"
-          description: "Its subscribers have no service. Look for TANDEM-OWNER-FAILED and for why no node is eligible (`bngctl group show`)."
+          summary: "group {{ $labels.group }} has no active node"
+          description: "Its subscribers have no service. Search the logs for TANDEM-OWNER-FAILED, and run `bngctl group show` to see why no node is eligible."
 
       - alert: TandemTwoOwners
-        # Two scrapes are not one moment: a move between them shows both for one interval.
+        # Nodes are not scraped simultaneously, so a failover can show two open fences for one interval.
         expr: sum by (site, group) (tandem_fence_open) > 1
         for: 30s
         labels:
           severity: critical
         annotations:
-          summary: "group {{ $labels.group }} has more than one open fence"
-          description: "Must never happen. Stop bngd on the node that `bngctl group show` does not name as owner, and keep the logs of all nodes."
+          summary: "group {{ $labels.group }} has more than one active node"
+          description: "Split brain: this must never happen. Stop bngd on the node that `bngctl group show` does not list as active, and save the logs of all nodes."
 
       - alert: TandemNoStandby
-        # A standby is a data node whose fence is shut, whose kernel has all but the newest changes, and that would take a group.
-        # A witness has no programmed revision and is left out by that.
+        # A standby is an eligible data node with a closed fence and a nearly up-to-date kernel.
+        # Witnesses are excluded because they have no programmed revision.
         expr: |
           max by (site, group) (tandem_fence_open) == 1
           unless on (site, group) (
@@ -72,8 +72,8 @@ groups:
         labels:
           severity: critical
         annotations:
-          summary: "group {{ $labels.group }} has no standby that could take it over"
-          description: "If its owner fails now, nobody takes over. `bngctl group show {{ $labels.group }}` tells what each node lacks."
+          summary: "group {{ $labels.group }} has no eligible standby"
+          description: "If the active node fails now, the group has an outage. `bngctl group show {{ $labels.group }}` shows why each node is not eligible."
 
       - alert: TandemProgrammingBehind
         expr: tandem_revision - tandem_programmed_revision > 1000
@@ -82,7 +82,7 @@ groups:
           severity: warning
         annotations:
           summary: "the kernel of {{ $labels.instance }} is {{ $value }} changes behind"
-          description: "The node cannot take a group until it has caught up. Look at its log and its load."
+          description: "The node cannot take over a group until it catches up. Check its daemon log and load."
 
       - alert: TandemFlowsFull
         expr: tandem_conntrack_flows / tandem_conntrack_flows_max > 0.8
@@ -90,8 +90,8 @@ groups:
         labels:
           severity: critical
         annotations:
-          summary: "connection tracking of {{ $labels.instance }} is almost full"
-          description: "When it is, no subscriber behind NAT gets a new connection. Runbook, `TandemFlowsFull`."
+          summary: "the conntrack table of {{ $labels.instance }} is almost full"
+          description: "Once it is full, CGNAT subscribers cannot open new connections. See the runbook: `TandemFlowsFull`."
 
       - alert: TandemReplicationBehind
         expr: tandem_revision < on (site) group_left max by (site) (tandem_revision) - 5000
@@ -99,16 +99,16 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "{{ $labels.instance }} is far behind the log"
-          description: "It votes but could not take over. Look at its disk and at the management network."
+          summary: "{{ $labels.instance }} lags far behind the Raft log"
+          description: "The node votes but cannot take over. Check its disk and the management network."
 
       - alert: TandemDrift
         expr: increase(tandem_drift_repaired_total[15m]) > 0
         labels:
           severity: warning
         annotations:
-          summary: "{{ $labels.instance }} repaired {{ $value | humanize }} differences between kernel and state"
-          description: "Something else changes maps, routes or nftables of the gateway, or a change was lost. Find out what; the daemon's log names the kinds."
+          summary: "{{ $labels.instance }} repaired {{ $value | humanize }} differences between kernel and replicated state"
+          description: "Another program is changing the gateway's eBPF maps, routes or nftables rules, or an update was lost. The daemon log shows what was repaired."
 
       - alert: TandemSlowDisk
         expr: |
@@ -118,8 +118,8 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "a flush on {{ $labels.instance }} takes {{ $value | humanizeDuration }}"
-          description: "Every new session waits for a majority of disks. Above the election timeout leaders change for no other reason."
+          summary: "a disk flush on {{ $labels.instance }} takes {{ $value | humanizeDuration }}"
+          description: "Every new session waits for a flush on a majority of nodes. Flushes longer than the election timeout cause leader changes."
 
       - alert: TandemOverloaded
         expr: rate(tandem_proposals_refused_total[1m]) > 0
@@ -127,34 +127,34 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "{{ $labels.instance }} refuses changes because too many are outstanding"
-          description: "New sessions are held back. Look at disks and at the leader."
+          summary: "{{ $labels.instance }} is rejecting changes because too many are pending"
+          description: "New sessions are delayed. Check the disks and the Raft leader."
 
       - alert: TandemAccountingWaits
-        # The same on all nodes.
+        # All nodes report the same value.
         expr: max by (site) (tandem_accounting_oldest_seconds) > 600
         for: 1m
         labels:
           severity: warning
         annotations:
-          summary: "site {{ $labels.site }} has accounting records that wait for {{ $value | humanizeDuration }}"
-          description: "No accounting server takes them. Nothing is lost yet, and sessions go on: `bngctl radius status` says how many wait."
+          summary: "site {{ $labels.site }} has had accounting records queued for {{ $value | humanizeDuration }}"
+          description: "No accounting server is acknowledging them. Nothing is lost yet, and sessions are unaffected. `bngctl radius status` shows the queue length."
 
       - alert: TandemAccountingLost
         expr: max by (site) (increase(tandem_accounting_lost_total[15m])) > 0
         labels:
           severity: critical
         annotations:
-          summary: "site {{ $labels.site }} gives accounting records up"
-          description: "More of them wait than the log keeps. Bring an accounting server back now. Runbook, `TandemAccountingWaits`."
+          summary: "site {{ $labels.site }} is dropping accounting records"
+          description: "The accounting queue is full. Restore an accounting server now. See the runbook: `TandemAccountingLost`."
 
       - alert: TandemOwnerChangesOften
         expr: max by (site, group) (increase(tandem_group_epoch[1h])) > 3
         labels:
           severity: warning
         annotations:
-          summary: "group {{ $labels.group }} changed its owner {{ $value | humanize }} times in an hour"
-          description: "Without planned moves this means that renewals do not get through in time: loss or delay on the management network, or an overloaded node."
+          summary: "group {{ $labels.group }} changed its active node {{ $value | humanize }} times in an hour"
+          description: "Unless these were planned moves, quorum lease renewals are late. Check for loss or delay on the management network, or an overloaded node."
 
       - alert: TandemRestarted
         expr: resets(tandem_uptime_seconds[15m]) > 1
@@ -162,7 +162,7 @@ groups:
           severity: warning
         annotations:
           summary: "bngd on {{ $labels.instance }} restarted more than once in 15 minutes"
-          description: "`journalctl -u bngd` says why."
+          description: "See `journalctl -u bngd` for the cause."
 
       - alert: TandemServiceDown
         expr: tandem_companion_running == 0
@@ -170,13 +170,13 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "the service {{ $labels.service }} does not run on {{ $labels.instance }}"
-          description: "Subscribers that this node serves, or takes over, get no answer from it. `bngctl service list` says why."
+          summary: "managed service {{ $labels.service }} is not running on {{ $labels.instance }}"
+          description: "The service is unavailable to subscribers while this node is active. See `bngctl service list` for the cause."
 
       - alert: TandemPeerRefused
         expr: increase(tandem_peers_refused_total[15m]) > 0
         labels:
           severity: warning
         annotations:
-          summary: "{{ $labels.instance }} refused a peer"
-          description: "A machine with a certificate of another cluster, or of a removed node, talks to it."
+          summary: "{{ $labels.instance }} rejected a peer"
+          description: "A host connected with the certificate of another cluster or of a removed node."
