@@ -1,76 +1,80 @@
-//! Debian packages that building, the lab and the tests need.
+//! Debian packages required by the build, the labs and the tests.
 
-use crate::host::{self, Chatter};
+use crate::host::{self, LogTarget};
 use anyhow::{Result, bail};
 use std::io::{BufRead as _, IsTerminal as _, Write as _};
 use std::process::Command;
 
-/// Packages that one thing needs.
+/// The packages required for one purpose.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Set {
+pub(crate) struct PackageSet {
     reason: &'static str,
     packages: &'static [&'static str],
 }
 
 /// `dataplane/build.rs` compiles the eBPF programs; `ring` and the linker need a C compiler.
-pub(crate) const BUILD: Set = Set {
+pub(crate) const BUILD: PackageSet = PackageSet {
     reason: "to build",
     packages: &["build-essential", "clang", "libbpf-dev", "linux-libc-dev"],
 };
 
 /// `ip` and `tc`, `nft`, offload switches, `nsenter`, and `curl` for the lines that `demo --keep` prints.
-pub(crate) const LAB: Set = Set {
+pub(crate) const LAB: PackageSet = PackageSet {
     reason: "to run a lab",
     packages: &["iproute2", "nftables", "ethtool", "util-linux", "curl"],
 };
 
-/// `bpftool` spoils maps behind the data plane's back, to see them repaired; `curl` and `jq` run the commands of
-/// `docs/api/guide.md`.
-pub(crate) const TESTS: Set =
-    Set { reason: "for the tests", packages: &["bpftool", "bash", "curl", "jq"] };
+/// `bpftool` corrupts maps to test drift repair; `curl` and `jq` run the commands of `docs/api/guide.md`.
+pub(crate) const TESTS: PackageSet =
+    PackageSet { reason: "for the tests", packages: &["bpftool", "bash", "curl", "jq"] };
 
 /// `dpkg-deb`, `dpkg-shlibdeps`, `strip`.
-pub(crate) const PACKAGE: Set =
-    Set { reason: "to make the Debian package", packages: &["dpkg-dev", "binutils", "man-db"] };
+pub(crate) const PACKAGE: PackageSet = PackageSet {
+    reason: "to build the Debian package",
+    packages: &["dpkg-dev", "binutils", "man-db"],
+};
 
-/// Disks and wall clocks of single nodes, for faults of those.
-pub(crate) const CHAOS: Set =
-    Set { reason: "for faults of disks and clocks", packages: &["e2fsprogs", "libfaketime"] };
+/// Per-node file systems and fake clocks, for disk and clock fault injection.
+pub(crate) const CHAOS: PackageSet = PackageSet {
+    reason: "to inject disk and clock faults",
+    packages: &["e2fsprogs", "libfaketime"],
+};
 
-/// The yardstick of the benchmark. Debian starts keepalived only where it finds a configuration.
-pub(crate) const BENCH: Set =
-    Set { reason: "to compare with keepalived", packages: &["keepalived", "fping"] };
+/// Baseline of the failover benchmark. Debian starts keepalived only if it is configured.
+pub(crate) const KEEPALIVED: PackageSet =
+    PackageSet { reason: "to compare with keepalived", packages: &["keepalived", "fping"] };
 
-/// The yardstick of replicated writes. Debian starts a server of its own on loopback where systemd runs.
-pub(crate) const ETCD: Set = Set { reason: "to compare with etcd", packages: &["etcd-server"] };
+/// Baseline for replicated writes. On a systemd host, Debian also starts an etcd server on loopback.
+pub(crate) const ETCD: PackageSet =
+    PackageSet { reason: "to compare with etcd", packages: &["etcd-server"] };
 
-/// The yardstick of DHCP, and the load that it is measured with.
-pub(crate) const KEA: Set =
-    Set { reason: "to compare with Kea", packages: &["kea-dhcp4-server", "kea-admin"] };
+/// Baseline of the DHCP benchmark, and its load generator `perfdhcp`.
+pub(crate) const KEA: PackageSet =
+    PackageSet { reason: "to compare with Kea", packages: &["kea-dhcp4-server", "kea-admin"] };
 
-/// A machine for the kernel that Debian has, whose PPPoE and VLAN devices the lab's own may lack.
-pub(crate) const VM: Set =
-    Set { reason: "to run a virtual machine", packages: &["qemu-system-x86"] };
+/// QEMU, to run Debian's kernel: the host kernel may lack PPPoE and VLAN support.
+pub(crate) const VM: PackageSet =
+    PackageSet { reason: "to run a virtual machine", packages: &["qemu-system-x86"] };
 
-/// Debian's kernel as an ordinary process, with what loads its drivers and makes its disks.
-pub(crate) const GUESTS: Set = Set {
+/// User-mode Linux, with the tools to load its modules and create its disks.
+pub(crate) const GUESTS: PackageSet = PackageSet {
     reason: "to test under Debian's kernel",
     packages: &["user-mode-linux", "kmod", "e2fsprogs"],
 };
 
-/// DHCP clients that are not ours, a relay agent for those behind a router, and `fping` that they are tried with.
-pub(crate) const CLIENTS: Set = Set {
-    reason: "to test with other DHCP clients",
+/// Third-party DHCP clients, a relay agent, and `fping` to check connectivity.
+pub(crate) const DHCP_CLIENTS: PackageSet = PackageSet {
+    reason: "to test with third-party DHCP clients",
     packages: &["isc-dhcp-client", "udhcpc", "dhcpcd-base", "isc-dhcp-relay", "fping"],
 };
 
-/// A browser that programs can drive.
-pub(crate) const BROWSER: Set =
-    Set { reason: "to test the console", packages: &["chromium", "chromium-driver"] };
+/// A browser and its WebDriver server.
+pub(crate) const BROWSER: PackageSet =
+    PackageSet { reason: "to test the web console", packages: &["chromium", "chromium-driver"] };
 
-/// What runs beside `bngd`. Debian's chrony is the time service of the machine from then on.
-pub(crate) const COMPANIONS: Set = Set {
-    reason: "to test the services beside bngd",
+/// The managed services and their clients. Installing chrony makes it the host's NTP daemon.
+pub(crate) const MANAGED_SERVICES: PackageSet = PackageSet {
+    reason: "to test the managed services",
     packages: &[
         "chrony",
         "unbound",
@@ -89,19 +93,19 @@ pub(crate) const COMPANIONS: Set = Set {
     ],
 };
 
-/// What the API changes on machines that have the package, and what lets it.
-pub(crate) const MACHINES: Set = Set {
-    reason: "to test what the API does to machines",
+/// sshd, which the host management API configures, and D-Bus and polkit, which authorize the changes.
+pub(crate) const HOST_MANAGEMENT: PackageSet = PackageSet {
+    reason: "to test host management",
     packages: &["dbus", "polkitd", "openssh-server", "openssh-client"],
 };
 
-/// A RADIUS server that is not ours, and its client.
-pub(crate) const RADIUS: Set = Set {
+/// FreeRADIUS and its client tools.
+pub(crate) const RADIUS: PackageSet = PackageSet {
     reason: "to test with FreeRADIUS",
     packages: &["freeradius", "freeradius-rest", "freeradius-utils"],
 };
 
-/// Debian starts the services of these packages at once and with every boot; the lab needs only the programs.
+/// Packages whose service Debian enables and starts on installation. The lab needs only the binaries.
 const SERVICES: [(&str, &str); 7] = [
     ("charon-systemd", "strongswan"),
     ("freeradius", "freeradius"),
@@ -111,18 +115,19 @@ const SERVICES: [(&str, &str); 7] = [
     ("openssh-server", "ssh"),
     ("unbound", "unbound"),
 ];
-/// The routing daemons, whose BGP sessions the lab has between nodes and core. Debian does not start `bgpd` by itself.
-pub(crate) const ROUTING: Set = Set { reason: "to test with FRR", packages: &["frr"] };
+/// FRR, for BGP between the nodes and the core router. Debian does not start `bgpd` by default.
+pub(crate) const ROUTING: PackageSet =
+    PackageSet { reason: "to test with FRR", packages: &["frr"] };
 
-/// Installs what is missing of `sets`; says which packages, and why.
+/// Installs the missing packages of `sets` and prints why each is needed.
 ///
 /// # Errors
-/// When something is missing and cannot be installed; the message has the command to run.
-pub(crate) fn ensure(sets: &[Set], chatter: Chatter) -> Result<()> {
+/// When a missing package cannot be installed. The message contains the command to run.
+pub(crate) fn ensure(sets: &[PackageSet], log: LogTarget) -> Result<()> {
     if !host::succeeds(Command::new("dpkg-query").arg("--version")) {
         let all: Vec<&str> = sets.iter().flat_map(|s| s.packages).copied().collect();
-        chatter.say(&format!(
-            "no dpkg here; what these Debian packages hold must be there: {}",
+        log.print(&format!(
+            "dpkg not found; install the equivalents of these Debian packages: {}",
             all.join(" ")
         ));
         return Ok(());
@@ -131,7 +136,7 @@ pub(crate) fn ensure(sets: &[Set], chatter: Chatter) -> Result<()> {
     for set in sets {
         let absent: Vec<&str> = set.packages.iter().copied().filter(|p| !is_installed(p)).collect();
         if !absent.is_empty() {
-            chatter.say(&format!("missing {}: {}", set.reason, absent.join(" ")));
+            log.print(&format!("missing {}: {}", set.reason, absent.join(" ")));
             missing.extend(absent);
         }
     }
@@ -143,18 +148,18 @@ pub(crate) fn ensure(sets: &[Set], chatter: Chatter) -> Result<()> {
         missing.join(" ")
     );
     if !host::is_root() {
-        bail!("not root, so packages cannot be installed; run: sudo sh -c '{install}'");
+        bail!("installing packages requires root; run: sudo sh -c '{install}'");
     }
-    if std::io::stdin().is_terminal() && !consents(&install)? {
-        bail!("not installed; the command is: {install}");
+    if std::io::stdin().is_terminal() && !confirm(&install)? {
+        bail!("installation declined; to install manually, run: {install}");
     }
-    // Old lists may still name what is needed, so a failed update alone stops nothing.
-    if let Err(error) = apt(&["update"], chatter) {
-        chatter.say(&format!("{error:#}; trying with the package lists that are there"));
+    // Stale package lists may be good enough, so a failed update is not fatal.
+    if let Err(error) = apt(&["update"], log) {
+        log.print(&format!("{error:#}; continuing with the existing package lists"));
     }
-    apt(&[&["install", "-y", "--no-install-recommends"], missing.as_slice()].concat(), chatter)?;
+    apt(&[&["install", "-y", "--no-install-recommends"], missing.as_slice()].concat(), log)?;
     for (_, service) in SERVICES.iter().filter(|(package, _)| missing.contains(package)) {
-        // Where services do not run, in a container, they refuse, and nothing is lost.
+        // Failures are ignored: in a container without an init system the service is not running anyway.
         host::succeeds(Command::new("systemctl").args(["disable", service]));
         host::succeeds(Command::new("update-rc.d").args([service, "disable"]));
         host::succeeds(Command::new("invoke-rc.d").args([service, "stop"]));
@@ -162,15 +167,12 @@ pub(crate) fn ensure(sets: &[Set], chatter: Chatter) -> Result<()> {
     Ok(())
 }
 
-fn apt(args: &[&str], chatter: Chatter) -> Result<()> {
-    host::check(
-        Command::new("apt-get").args(args).env("DEBIAN_FRONTEND", "noninteractive"),
-        chatter,
-    )
+fn apt(args: &[&str], log: LogTarget) -> Result<()> {
+    host::check(Command::new("apt-get").args(args).env("DEBIAN_FRONTEND", "noninteractive"), log)
 }
 
-/// Asks on standard error, so that standard output stays clean.
-fn consents(install: &str) -> Result<bool> {
+/// Prompts for confirmation on standard error, so that standard output stays clean.
+fn confirm(install: &str) -> Result<bool> {
     eprint!("run `{install}`? [Y/n] ");
     std::io::stderr().flush()?;
     let mut answer = String::new();
@@ -181,6 +183,6 @@ fn consents(install: &str) -> Result<bool> {
 fn is_installed(package: &str) -> bool {
     let query =
         Command::new("dpkg-query").args(["-W", "-f", "${db:Status-Status}", package]).output();
-    // Several architectures answer one after the other.
+    // A multi-arch package prints one status per architecture.
     query.is_ok_and(|out| out.status.success() && out.stdout.starts_with(b"installed"))
 }

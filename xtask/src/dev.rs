@@ -1,7 +1,7 @@
 //! `cargo xtask dev`: one node with a simulated data plane, without root.
 
 use crate::debian;
-use crate::host::Chatter;
+use crate::host::LogTarget;
 use crate::lab::{self, Profile};
 use anyhow::Result;
 use std::process::ExitCode;
@@ -17,12 +17,12 @@ pub(crate) struct Options {
     flags: Vec<String>,
 }
 
-/// Builds the daemon and runs it in place of this process.
+/// Builds the daemon and replaces this process with it.
 ///
 /// # Errors
-/// When the build fails, or packages are missing; the message has the command that installs them.
+/// When the build fails or packages are missing. The message contains the command that installs them.
 pub(crate) fn run(options: &Options) -> Result<ExitCode> {
-    let lab = lab::build(&[debian::BUILD], Profile::Debug, Chatter::Stdout)?;
+    let lab = lab::build(&[debian::BUILD], Profile::Debug, LogTarget::Stdout)?;
     let mut bngd = std::process::Command::new(lab.with_file_name("bngd"));
     bngd.args(["dev", "--sessions", &options.sessions.to_string()]).args(&options.flags);
     lab::start(bngd, false)

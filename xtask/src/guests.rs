@@ -1,7 +1,7 @@
-//! The tasks under Debian's stock kernel, which runs as an ordinary process: power cuts, and the kernel tests.
+//! Tasks that run Debian's stock kernel as user-mode Linux guests: power-cut tests and kernel tests.
 
-use crate::debian::{self, Set};
-use crate::host::{self, Chatter};
+use crate::debian::{self, PackageSet};
+use crate::host::{self, LogTarget};
 use crate::lab::{self, Profile};
 use anyhow::{Context as _, Result, ensure};
 use serde_json::{Value, json};
@@ -9,27 +9,27 @@ use std::path::PathBuf;
 use std::process::{Command, ExitCode};
 use std::sync::OnceLock;
 
-/// What the guests are started with.
-const PACKAGES: &[Set] = &[debian::BUILD, debian::LAB, debian::TESTS, debian::GUESTS];
-/// The test program of the data plane that wants a kernel.
+/// Packages required to run the guests.
+const PACKAGES: &[PackageSet] = &[debian::BUILD, debian::LAB, debian::TESTS, debian::GUESTS];
+/// Package and target name of the data plane's kernel tests.
 const KERNEL_TESTS: (&str, &str) = ("dataplane", "kernel");
 
 /// Flags of `powercut`.
 #[derive(clap::Args)]
 pub(crate) struct Powercut {
-    /// How often the power is cut while callers write.
+    /// Number of power cuts during client writes.
     #[arg(long, value_name = "N", default_value_t = 20)]
     cuts: u32,
-    /// Replays the moments of an earlier run, which printed it.
+    /// Replay the timing of an earlier run, using the seed that it printed.
     #[arg(long, value_name = "S")]
     seed: Option<u64>,
-    /// Leave out the single node, and try three together only.
+    /// Skip the single-node test and run only the three-node test.
     #[arg(long)]
     three: bool,
-    /// Cut the power only in the phases that are aimed at.
+    /// Run only the power cuts that target specific phases.
     #[arg(long)]
     aimed: bool,
-    /// One line of JSON on standard output, everything else on standard error.
+    /// Print the result as one line of JSON; other output goes to standard error.
     #[arg(long)]
     json: bool,
 }
@@ -38,13 +38,13 @@ impl Powercut {
     /// Runs the task.
     ///
     /// # Errors
-    /// When packages, the build or the suite fail.
+    /// When not run as root, or when installing packages, building or starting the suite fails.
     pub(crate) fn run(&self) -> Result<ExitCode> {
-        lab::need_root()?;
-        if let Some(reason) = missing() {
+        lab::require_root()?;
+        if let Some(reason) = unsupported_reason() {
             return Ok(skip(&reason, self.json));
         }
-        lab::build(PACKAGES, Profile::Debug, Chatter::of(self.json))?;
+        lab::build(PACKAGES, Profile::Debug, LogTarget::for_json(self.json))?;
         let mut command = host::command(binary()?);
         command.args(["powercut", "--cuts", &self.cuts.to_string()]);
         if let Some(seed) = self.seed {
@@ -60,9 +60,9 @@ impl Powercut {
 /// Flags of `kernel`.
 #[derive(clap::Args)]
 pub(crate) struct Kernel {
-    /// Only tests with this in their name.
+    /// Run only tests whose name contains this string.
     filter: Option<String>,
-    /// One line of JSON on standard output, everything else on standard error.
+    /// Print the result as one line of JSON; other output goes to standard error.
     #[arg(long)]
     json: bool,
 }
@@ -71,13 +71,13 @@ impl Kernel {
     /// Runs the task.
     ///
     /// # Errors
-    /// When packages, the build or the tests fail.
+    /// When not run as root, or when installing packages, building or starting the tests fails.
     pub(crate) fn run(&self) -> Result<ExitCode> {
-        lab::need_root()?;
-        if let Some(reason) = missing() {
+        lab::require_root()?;
+        if let Some(reason) = unsupported_reason() {
             return Ok(skip(&reason, self.json));
         }
-        lab::build(PACKAGES, Profile::Debug, Chatter::of(self.json))?;
+        lab::build(PACKAGES, Profile::Debug, LogTarget::for_json(self.json))?;
         let mut command = host::command(binary()?);
         command.args(["kernel", "--tests"]).arg(kernel_tests()?).args(&self.filter);
         lab::start(command, self.json)
@@ -93,30 +93,30 @@ fn skip(reason: &str, json: bool) -> ExitCode {
     ExitCode::SUCCESS
 }
 
-/// Why there can be no guest here; `None` when there can.
-pub(crate) fn missing() -> Option<String> {
+/// Returns the reason why this host cannot run guests, or `None` if it can.
+pub(crate) fn unsupported_reason() -> Option<String> {
     let architecture = Command::new("dpkg").arg("--print-architecture").output();
     let architecture =
         architecture.map(|out| String::from_utf8_lossy(&out.stdout).trim().to_owned());
     match architecture.as_deref() {
         Ok("amd64" | "i386") => None,
         Ok(other) => {
-            Some(format!("user-mode-linux exists for amd64 and i386, and this is {other}"))
+            Some(format!("user-mode-linux requires amd64 or i386, but this host is {other}"))
         }
-        Err(_) => Some("user-mode-linux is a Debian package, and there is no dpkg here".into()),
+        Err(_) => Some("user-mode-linux is a Debian package, but dpkg was not found".into()),
     }
 }
 
-/// The program that starts guests.
+/// Returns the path of the `guests` binary.
 ///
 /// # Errors
-/// When cargo does not tell where it builds.
+/// When `cargo metadata` fails.
 pub(crate) fn binary() -> Result<PathBuf> {
     Ok(lab::binary(Profile::Debug)?.with_file_name("guests"))
 }
 
-/// Builds the kernel tests unless they are built, with the same choice of targets as `cargo xtask test`, so that nothing is
-/// compiled twice; returns their program.
+/// Builds the kernel tests and returns the path of their binary. Selects the same targets as `cargo xtask test`, so
+/// that nothing is compiled twice.
 ///
 /// # Errors
 /// When the build fails.
@@ -129,30 +129,30 @@ pub(crate) fn kernel_tests() -> Result<PathBuf> {
     cargo.args(["build", "--workspace", "--all-targets", "--locked", "--message-format", "json"]);
     let built = host::output(&mut cargo)?.stdout;
     let built = String::from_utf8_lossy(&built);
-    let program = built.lines().filter_map(program_in).next_back();
+    let program = built.lines().filter_map(kernel_test_binary).next_back();
     let program = program.with_context(|| format!("cargo built no test {KERNEL_TESTS:?}"))?;
     Ok(PROGRAM.get_or_init(|| program).clone())
 }
 
-/// The program that a line of cargo's messages is about, if it is that of the kernel tests.
-fn program_in(line: &str) -> Option<PathBuf> {
+/// Returns the executable named in a cargo JSON message, if it is the kernel test binary.
+fn kernel_test_binary(line: &str) -> Option<PathBuf> {
     let message: Value = serde_json::from_str(line).ok()?;
     let (package, test) = KERNEL_TESTS;
-    let is_it = message["target"]["name"] == test
+    let is_match = message["target"]["name"] == test
         && message["target"]["kind"][0] == "test"
         && message["package_id"].as_str()?.contains(package);
-    message["executable"].as_str().filter(|_| is_it).map(PathBuf::from)
+    message["executable"].as_str().filter(|_| is_match).map(PathBuf::from)
 }
 
-/// Judges the line of JSON of a run.
+/// Checks the JSON result of a run and returns a summary.
 ///
 /// # Errors
-/// When something failed, or nothing was tried.
+/// When a check failed or none ran.
 pub(crate) fn verdict(value: &Value) -> Result<String> {
     let number = |name: &str| value[name].as_u64().with_context(|| format!("no {name} in {value}"));
     let [ok, failed, skipped] = [number("ok")?, number("failed")?, number("skipped")?];
     ensure!(failed == 0, "{failed} checks failed");
-    ensure!(ok > 0, "nothing was checked");
+    ensure!(ok > 0, "no checks ran");
     let seed = value["seed"].as_u64().map(|seed| format!(", seed {seed}")).unwrap_or_default();
     Ok(format!("{ok} checks, {skipped} skipped, {} s{seed}", number("seconds")?))
 }
@@ -162,7 +162,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_program_of_the_kernel_tests_is_found_among_cargos_messages() {
+    fn kernel_test_binary_is_found_in_cargo_messages() {
         let line = |package: &str, kind: &str| {
             json!({"reason": "compiler-artifact", "executable": "/target/debug/deps/kernel-1",
                    "package_id": format!("path+file:///x/{package}#0.1.0"),
@@ -170,14 +170,14 @@ mod tests {
             .to_string()
         };
         let program = Some(PathBuf::from("/target/debug/deps/kernel-1"));
-        assert_eq!(program_in(&line("dataplane", "test")), program);
+        assert_eq!(kernel_test_binary(&line("dataplane", "test")), program);
         for other in [line("dataplane", "bin"), line("node", "test"), "warning: x".to_owned()] {
-            assert_eq!(program_in(&other), None, "{other}");
+            assert_eq!(kernel_test_binary(&other), None, "{other}");
         }
     }
 
     #[test]
-    fn a_run_with_a_failed_check_or_without_any_fails() {
+    fn run_fails_if_a_check_failed_or_none_ran() {
         let line = |ok: u32, failed: u32| json!({"ok": ok, "failed": failed, "skipped": 1, "seconds": 9, "seed": 7});
         assert_eq!(verdict(&line(3, 0)).unwrap(), "3 checks, 1 skipped, 9 s, seed 7");
         assert!(verdict(&line(3, 1)).is_err());

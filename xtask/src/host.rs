@@ -1,4 +1,4 @@
-//! Where the repository is, and how programs are run.
+//! Repository paths and helpers for running commands.
 
 use anyhow::{Context as _, Result, bail};
 use serde_json::Value;
@@ -11,23 +11,23 @@ use std::process::{Command, Output, Stdio};
 use std::sync::mpsc;
 use std::time::Instant;
 
-/// Where the text of programs goes that a task runs on its way.
+/// Destination of progress messages and of the standard output of child processes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Chatter {
-    /// Their standard output is ours.
+pub(crate) enum LogTarget {
+    /// Standard output.
     Stdout,
-    /// Their standard output goes to our standard error: ours carries one line of JSON.
+    /// Standard error, which keeps standard output free for the JSON result.
     Stderr,
 }
 
-impl Chatter {
-    /// What fits a task with this `--json` flag.
-    pub(crate) fn of(json: bool) -> Self {
+impl LogTarget {
+    /// Selects the target from a task's `--json` flag.
+    pub(crate) fn for_json(json: bool) -> Self {
         if json { Self::Stderr } else { Self::Stdout }
     }
 
-    /// Says a line.
-    pub(crate) fn say(self, text: &str) {
+    /// Prints a line.
+    pub(crate) fn print(self, text: &str) {
         match self {
             Self::Stdout => println!("{text}"),
             Self::Stderr => eprintln!("{text}"),
@@ -44,14 +44,14 @@ impl Chatter {
 
 /// The root of the checkout.
 pub(crate) fn root() -> PathBuf {
-    // `cargo run` tells it; the path from compile time serves a binary that is started by hand.
+    // `cargo run` sets the variable. The compile-time path is the fallback when the binary is run directly.
     let manifest = std::env::var_os("CARGO_MANIFEST_DIR").map(PathBuf::from);
     let manifest = manifest.unwrap_or_else(|| PathBuf::from(env!("CARGO_MANIFEST_DIR")));
     manifest.parent().map_or(manifest.clone(), Path::to_path_buf)
 }
 
-/// The cargo that runs us. What it tells us of our own package is not for others: build scripts that look at it
-/// would run anew, and half of the tree be built twice.
+/// Returns a command for the cargo that started xtask, without xtask's own package variables. Build scripts that track
+/// those would rerun, and half of the tree would be built twice.
 pub(crate) fn cargo() -> Command {
     without_package_variables(command(cargo_path()))
 }
@@ -66,17 +66,17 @@ fn cargo_path() -> OsString {
 }
 
 fn without_package_variables(mut cargo: Command) -> Command {
-    let is_ours =
+    let is_package_variable =
         |name: &str| name.starts_with("CARGO_PKG_") || name.starts_with("CARGO_MANIFEST_");
     for (name, _) in std::env::vars_os() {
-        if name.to_str().is_some_and(is_ours) {
+        if name.to_str().is_some_and(is_package_variable) {
             cargo.env_remove(name);
         }
     }
     cargo
 }
 
-/// A program that runs in the root of the checkout.
+/// Returns a command that runs in the root of the checkout.
 pub(crate) fn command(program: impl AsRef<OsStr>) -> Command {
     let mut command = Command::new(program);
     command.current_dir(root());
@@ -90,28 +90,32 @@ pub(crate) fn idle_command(program: impl AsRef<OsStr>) -> Command {
     chrt
 }
 
-/// Runs a program to its end.
+/// Runs a command to completion.
 ///
 /// # Errors
-/// When it cannot start or does not succeed.
-pub(crate) fn check(command: &mut Command, chatter: Chatter) -> Result<()> {
-    let status = command.stdout(chatter.stdio()?).status();
-    let status = status.with_context(|| format!("cannot run {}", shown(command)))?;
-    if status.success() { Ok(()) } else { bail!("{} failed: {status}", shown(command)) }
+/// When it cannot start or exits with a failure.
+pub(crate) fn check(command: &mut Command, log: LogTarget) -> Result<()> {
+    let status = command.stdout(log.stdio()?).status();
+    let status = status.with_context(|| format!("cannot run {}", command_line(command)))?;
+    if status.success() { Ok(()) } else { bail!("{} failed: {status}", command_line(command)) }
 }
 
-/// Runs a program and returns its output; its standard error is ours.
+/// Runs a command and captures its standard output. Standard error is inherited.
 ///
 /// # Errors
-/// When it cannot start or does not succeed.
+/// When it cannot start or exits with a failure.
 pub(crate) fn output(command: &mut Command) -> Result<Output> {
     let out = command.stderr(Stdio::inherit()).output();
-    let out = out.with_context(|| format!("cannot run {}", shown(command)))?;
-    if out.status.success() { Ok(out) } else { bail!("{} failed: {}", shown(command), out.status) }
+    let out = out.with_context(|| format!("cannot run {}", command_line(command)))?;
+    if out.status.success() {
+        Ok(out)
+    } else {
+        bail!("{} failed: {}", command_line(command), out.status)
+    }
 }
 
-/// Runs a program to its end and gives every line that it prints, on either stream, to `line`, as it
-/// comes. Returns whether it succeeded.
+/// Runs a command and passes each line of its standard output and standard error to `line` as it arrives. Returns
+/// whether the command succeeded.
 ///
 /// # Errors
 /// When it cannot start.
@@ -120,7 +124,7 @@ pub(crate) fn lines(command: &mut Command, mut line: impl FnMut(&str)) -> Result
         .stdout(Stdio::piped())
         .stderr(Stdio::piped())
         .spawn()
-        .with_context(|| format!("cannot run {}", shown(command)))?;
+        .with_context(|| format!("cannot run {}", command_line(command)))?;
     let (tx, rx) = mpsc::channel();
     let streams: [Option<Box<dyn Read + Send>>; 2] = [
         child.stdout.take().map(|s| Box::new(s) as Box<dyn Read + Send>),
@@ -142,33 +146,33 @@ pub(crate) fn lines(command: &mut Command, mut line: impl FnMut(&str)) -> Result
     Ok(child.wait()?.success())
 }
 
-/// The workspace as `cargo metadata` describes it, without the crates of others.
+/// Returns the output of `cargo metadata` for the workspace, without dependencies.
 ///
 /// # Errors
-/// When a manifest is wrong.
+/// When a manifest is invalid.
 pub(crate) fn metadata() -> Result<Value> {
     let args = ["metadata", "--locked", "--no-deps", "--format-version", "1"];
     Ok(serde_json::from_slice(&output(cargo().args(args))?.stdout)?)
 }
 
-/// Where cargo builds the workspace.
+/// Returns cargo's target directory.
 ///
 /// # Errors
-/// When cargo does not tell.
+/// When `cargo metadata` fails.
 pub(crate) fn target_dir() -> Result<PathBuf> {
     let metadata = metadata()?;
     let target = metadata["target_directory"].as_str();
     target.map(PathBuf::from).context("cargo metadata names no target directory")
 }
 
-/// Whether a program starts and succeeds, quietly.
+/// Runs a command with its output discarded and returns whether it succeeded.
 pub(crate) fn succeeds(command: &mut Command) -> bool {
     let quiet = command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null());
     quiet.status().is_ok_and(|status| status.success())
 }
 
-/// The command as a person would type it.
-pub(crate) fn shown(command: &Command) -> String {
+/// Formats a command for messages.
+pub(crate) fn command_line(command: &Command) -> String {
     let program = Path::new(command.get_program());
     let name = program.file_name().unwrap_or(program.as_os_str());
     std::iter::once(name)
@@ -178,14 +182,14 @@ pub(crate) fn shown(command: &Command) -> String {
         .join(" ")
 }
 
-/// Whether this process has root's rights.
+/// Returns whether this process runs as root.
 pub(crate) fn is_root() -> bool {
-    // The folder belongs to the effective user of the process.
+    // `/proc/self` is owned by the effective user of the process.
     std::fs::metadata("/proc/self").is_ok_and(|m| m.uid() == 0)
 }
 
-/// The time, to tell how long a step took.
-#[expect(clippy::disallowed_methods, reason = "nothing here runs in virtual time")]
+/// Returns the current time, for measuring step durations.
+#[expect(clippy::disallowed_methods, reason = "xtask does not use virtual time")]
 pub(crate) fn now() -> Instant {
     Instant::now()
 }

@@ -1,8 +1,8 @@
-//! The tasks that build the programs and start the lab.
+//! Tasks that build the binaries and run a lab: `demo`, `lab`, `bench` and `chaos`.
 
 use crate::console;
-use crate::debian::{self, Set};
-use crate::host::{self, Chatter};
+use crate::debian::{self, PackageSet};
+use crate::host::{self, LogTarget};
 use anyhow::{Context as _, Result, bail};
 use serde_json::Value;
 use std::ffi::OsStr;
@@ -16,16 +16,16 @@ pub(crate) struct Demo {
     /// Leave the lab up and print commands to try.
     #[arg(long)]
     keep: bool,
-    /// One line of JSON on standard output, everything else on standard error.
+    /// Print the result as one line of JSON; other output goes to standard error.
     #[arg(long)]
     json: bool,
-    /// PPPoE subscribers.
+    /// Number of PPPoE subscribers.
     #[arg(long, value_name = "N", default_value_t = 100)]
     pppoe: u32,
-    /// DHCP subscribers.
+    /// Number of DHCP subscribers.
     #[arg(long, value_name = "N", default_value_t = 100)]
     dhcp: u32,
-    /// Optimized programs; takes longer to build.
+    /// Use a release build, which takes longer to compile.
     #[arg(long)]
     release: bool,
 }
@@ -34,11 +34,11 @@ impl Demo {
     /// Runs the task.
     ///
     /// # Errors
-    /// When packages, the build or the lab fail.
+    /// When not run as root, or when installing packages, building or starting the lab fails.
     pub(crate) fn run(&self) -> Result<ExitCode> {
-        need_root()?;
+        require_root()?;
         let profile = Profile::of(self.release);
-        let lab = build(&[debian::BUILD, debian::LAB], profile, Chatter::of(self.json))?;
+        let lab = build(&[debian::BUILD, debian::LAB], profile, LogTarget::for_json(self.json))?;
         let mut command = host::command(lab);
         command.arg("demo").args([
             "--pppoe",
@@ -53,65 +53,65 @@ impl Demo {
     }
 }
 
-/// What can be done with a lab.
+/// Subcommands of `lab`.
 #[derive(clap::Subcommand)]
 pub(crate) enum LabTask {
-    /// VLANs, NAT, shaping, BGP and DHCP clients that are not ours, before and after a takeover.
+    /// Test VLANs, CGNAT, shaping, BGP and third-party DHCP clients across a failover.
     Access {
-        /// One line of JSON on standard output, everything else on standard error.
+        /// Print the result as one line of JSON; other output goes to standard error.
         #[arg(long)]
         json: bool,
     },
-    /// The services beside `bngd`, as subscribers find them at their gateway, before and after a takeover.
+    /// Test the managed services from the subscriber side across a failover.
     #[command(visible_alias = "services")]
     Companions {
-        /// One line of JSON on standard output, everything else on standard error.
+        /// Print the result as one line of JSON; other output goes to standard error.
         #[arg(long)]
         json: bool,
     },
-    /// Several uplinks, BGP and IPsec, before and after a takeover.
+    /// Test multi-WAN, BGP and IPsec across a failover.
     Core {
-        /// One line of JSON on standard output, everything else on standard error.
+        /// Print the result as one line of JSON; other output goes to standard error.
         #[arg(long)]
         json: bool,
     },
-    /// Static subscribers, bans and firewall rules on the wire, before and after a takeover.
+    /// Test static subscribers, bans and firewall rules with real traffic across a failover.
     Policy {
-        /// One line of JSON on standard output, everything else on standard error.
+        /// Print the result as one line of JSON; other output goes to standard error.
         #[arg(long)]
         json: bool,
     },
-    /// A real FreeRADIUS with its users and accounting in the cluster, while nodes die and hang.
+    /// Test the cluster as user and accounting backend of FreeRADIUS while nodes crash and hang.
     Radius {
-        /// One line of JSON on standard output, everything else on standard error.
+        /// Print the result as one line of JSON; other output goes to standard error.
         #[arg(long)]
         json: bool,
     },
-    /// Thousands of subscribers dial in one instant; then all lose power at once and dial anew.
+    /// Connect thousands of subscribers at once, then power-cycle them all and reconnect.
     Storm {
-        /// One line of JSON on standard output, everything else on standard error.
+        /// Print the result as one line of JSON; other output goes to standard error.
         #[arg(long)]
         json: bool,
-        /// PPPoE subscribers.
+        /// Number of PPPoE subscribers.
         #[arg(long, value_name = "N", default_value_t = 5000)]
         clients: u32,
-        /// Optimized programs; takes longer to build.
+        /// Use a release build, which takes longer to compile.
         #[arg(long)]
         release: bool,
     },
-    /// A real FreeRADIUS that lets subscribers in, keeps their accounting and changes their sessions.
+    /// Test authentication, accounting and CoA against FreeRADIUS.
     Aaa {
-        /// One line of JSON on standard output, everything else on standard error.
+        /// Print the result as one line of JSON; other output goes to standard error.
         #[arg(long)]
         json: bool,
     },
-    /// The console in Chromium: what people do there, a takeover, and every page read by a checker of accessibility.
+    /// Test the web console in Chromium: user workflows, a failover and the accessibility of every page.
     Console {
-        /// One line of JSON on standard output, everything else on standard error.
+        /// Print the result as one line of JSON; other output goes to standard error.
         #[arg(long)]
         json: bool,
     },
-    /// Remove what a lab left behind: processes, namespaces, pinned BPF objects, files.
+    /// Remove the leftovers of a lab: processes, namespaces, pinned BPF objects and files.
     Clean,
 }
 
@@ -119,35 +119,35 @@ impl LabTask {
     /// Runs the task.
     ///
     /// # Errors
-    /// When packages, the build or the lab fail.
+    /// When not run as root, or when installing packages, building or starting the lab fails.
     pub(crate) fn run(&self) -> Result<ExitCode> {
-        need_root()?;
+        require_root()?;
         match self {
             Self::Access { json } => {
-                scenario(&["access"], &[debian::CLIENTS, debian::ROUTING], *json)
+                scenario(&["access"], &[debian::DHCP_CLIENTS, debian::ROUTING], *json)
             }
             Self::Companions { json } => {
-                scenario(&["companions"], &[debian::CLIENTS, debian::COMPANIONS], *json)
+                scenario(&["companions"], &[debian::DHCP_CLIENTS, debian::MANAGED_SERVICES], *json)
             }
             Self::Core { json } => {
-                scenario(&["core"], &[debian::CLIENTS, debian::COMPANIONS], *json)
+                scenario(&["core"], &[debian::DHCP_CLIENTS, debian::MANAGED_SERVICES], *json)
             }
             Self::Policy { json } => scenario(&["policy"], &[], *json),
             Self::Radius { json } => scenario(&["radius"], &[debian::RADIUS], *json),
             Self::Storm { json, clients, release } => {
                 let sets = [debian::BUILD, debian::LAB];
-                let lab = build(&sets, Profile::of(*release), Chatter::of(*json))?;
+                let lab = build(&sets, Profile::of(*release), LogTarget::for_json(*json))?;
                 let mut command = host::command(lab);
                 command.args(["storm", "--clients", &clients.to_string()]);
                 start(command, *json)
             }
             Self::Aaa { json } => scenario(&["aaa", "--long"], &[debian::RADIUS], *json),
             Self::Console { json } => {
-                let arguments = console::arguments(Chatter::of(*json))?;
+                let arguments = console::arguments(LogTarget::for_json(*json))?;
                 scenario(&arguments, &[debian::BROWSER], *json)
             }
             Self::Clean => {
-                let lab = build(&[debian::BUILD, debian::LAB], Profile::Debug, Chatter::Stdout)?;
+                let lab = build(&[debian::BUILD, debian::LAB], Profile::Debug, LogTarget::Stdout)?;
                 let mut command = host::command(lab);
                 command.arg("clean");
                 start(command, false)
@@ -156,48 +156,52 @@ impl LabTask {
     }
 }
 
-/// Builds the lab and runs one of its scenarios, which needs `packages` besides.
-fn scenario(arguments: &[impl AsRef<OsStr>], packages: &[Set], json: bool) -> Result<ExitCode> {
+/// Builds the lab and runs one scenario. `packages` lists the scenario's additional requirements.
+fn scenario(
+    arguments: &[impl AsRef<OsStr>],
+    packages: &[PackageSet],
+    json: bool,
+) -> Result<ExitCode> {
     let sets = [&[debian::BUILD, debian::LAB][..], packages].concat();
-    let mut command = host::command(build(&sets, Profile::Debug, Chatter::of(json))?);
+    let mut command = host::command(build(&sets, Profile::Debug, LogTarget::for_json(json))?);
     command.args(arguments);
     start(command, json)
 }
 
-/// What can be measured.
+/// Subcommands of `bench`.
 #[derive(clap::Subcommand)]
 pub(crate) enum Bench {
-    /// The gap on the wire for each fault, beside keepalived's in the same run.
+    /// Measure the traffic outage for each fault, compared with keepalived.
     Failover {
         /// Flags of the benchmark: --sessions, --then, --connections, --public, --runs, --faults, --json.
         #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
         flags: Vec<String>,
     },
-    /// Reads and writes per second through the API, beside etcd in the same run.
+    /// Measure API reads and writes per second, compared with etcd.
     Api {
         /// Flags of the benchmark: --sessions, --callers, --rounds, --seconds, --listed, --json.
         #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
         flags: Vec<String>,
     },
-    /// PPPoE logins and DHCP exchanges per second, beside Kea in the same run.
+    /// Measure PPPoE logins and DHCP exchanges per second, compared with Kea.
     Setup {
         /// Flags of the benchmark: --pppoe, --dialling, --offered, --seconds, --rounds, --json.
         #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
         flags: Vec<String>,
     },
-    /// What a packet costs, beside plain kernel routing and NAT of nftables in the same run.
+    /// Measure the per-packet cost, compared with plain kernel routing and nftables NAT.
     Forward {
         /// Flags of the benchmark: --rounds, --packets, --subscribers, --json.
         #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
         flags: Vec<String>,
     },
-    /// How soon a node that starts again can take over, by entries in the log.
+    /// Measure how soon a restarted node can take over, by Raft log size.
     Restart {
         /// Flags of the benchmark: --sessions, --entries, --runs, --json.
         #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
         flags: Vec<String>,
     },
-    /// How soon pages of the console come, and what it costs a node when people watch it.
+    /// Measure the page latency of the web console and the load that open pages put on a node.
     Console {
         /// Flags of the benchmark: --sessions, --listed, --watchers, --rounds, --json.
         #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
@@ -209,20 +213,21 @@ impl Bench {
     /// Runs the task.
     ///
     /// # Errors
-    /// When packages, the build or the lab fail.
+    /// When not run as root, or when installing packages, building or starting the lab fails.
     pub(crate) fn run(&self) -> Result<ExitCode> {
-        let (task, flags, yardstick) = match self {
-            Self::Failover { flags } => ("bench-failover", flags, Some(debian::BENCH)),
+        let (task, flags, baseline) = match self {
+            Self::Failover { flags } => ("bench-failover", flags, Some(debian::KEEPALIVED)),
             Self::Api { flags } => ("bench-api", flags, Some(debian::ETCD)),
             Self::Setup { flags } => ("bench-setup", flags, Some(debian::KEA)),
             Self::Forward { flags } => ("bench-forward", flags, None),
             Self::Restart { flags } => ("bench-restart", flags, None),
             Self::Console { flags } => ("bench-console", flags, None),
         };
-        need_root()?;
+        require_root()?;
         let json = flags.iter().any(|f| f == "--json");
-        let sets: Vec<Set> = [debian::BUILD, debian::LAB].into_iter().chain(yardstick).collect();
-        let lab = build(&sets, Profile::Release, Chatter::of(json))?;
+        let sets: Vec<PackageSet> =
+            [debian::BUILD, debian::LAB].into_iter().chain(baseline).collect();
+        let lab = build(&sets, Profile::Release, LogTarget::for_json(json))?;
         let mut command = host::command(lab);
         command.arg(task).args(flags.iter().filter(|f| *f != "--json"));
         start(command, json)
@@ -232,19 +237,19 @@ impl Bench {
 /// Flags of `chaos`.
 #[derive(clap::Args)]
 pub(crate) struct Chaos {
-    /// How long to go on.
+    /// Duration in minutes.
     #[arg(long, value_name = "M", default_value_t = 3)]
     minutes: u64,
-    /// Replays the choices of an earlier run, which printed it.
+    /// Replay an earlier run, using the seed that it printed.
     #[arg(long, value_name = "S")]
     seed: Option<u64>,
-    /// Only these faults, separated by commas; docs/internals/lab.md lists them.
+    /// Inject only these faults (comma-separated); docs/internals/lab.md lists them.
     #[arg(long, value_name = "F")]
     faults: Option<String>,
-    /// One line of JSON on standard output, everything else on standard error.
+    /// Print the result as one line of JSON; other output goes to standard error.
     #[arg(long)]
     json: bool,
-    /// Optimized programs; takes longer to build.
+    /// Use a release build, which takes longer to compile.
     #[arg(long)]
     release: bool,
 }
@@ -253,12 +258,12 @@ impl Chaos {
     /// Runs the task.
     ///
     /// # Errors
-    /// When packages, the build or the lab fail.
+    /// When not run as root, or when installing packages, building or starting the lab fails.
     pub(crate) fn run(&self) -> Result<ExitCode> {
-        need_root()?;
+        require_root()?;
         let profile = Profile::of(self.release);
         let sets = [debian::BUILD, debian::LAB, debian::CHAOS];
-        let lab = build(&sets, profile, Chatter::of(self.json))?;
+        let lab = build(&sets, profile, LogTarget::for_json(self.json))?;
         let mut command = host::command(lab);
         command.args(["chaos", "--minutes", &self.minutes.to_string()]);
         if let Some(seed) = self.seed {
@@ -271,12 +276,12 @@ impl Chaos {
     }
 }
 
-/// Which build of the programs.
+/// Cargo build profile.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Profile {
     /// For tests and demos.
     Debug,
-    /// For measurements.
+    /// For benchmarks.
     Release,
 }
 
@@ -285,7 +290,7 @@ impl Profile {
         if release { Self::Release } else { Self::Debug }
     }
 
-    fn folder(self) -> &'static str {
+    fn dir_name(self) -> &'static str {
         match self {
             Self::Debug => "debug",
             Self::Release => "release",
@@ -293,13 +298,13 @@ impl Profile {
     }
 }
 
-/// Fails without root's rights.
+/// Checks that this process runs as root.
 ///
 /// # Errors
-/// With the reason why the lab needs them.
-pub(crate) fn need_root() -> Result<()> {
+/// When it does not. The message explains why the lab needs root.
+pub(crate) fn require_root() -> Result<()> {
     if !host::is_root() {
-        bail!("the lab makes network namespaces and loads BPF programs: run this as root");
+        bail!("the lab creates network namespaces and loads BPF programs: run this as root");
     }
     Ok(())
 }
@@ -308,19 +313,19 @@ pub(crate) fn need_root() -> Result<()> {
 ///
 /// # Errors
 /// When a package or the build fails.
-pub(crate) fn build(sets: &[Set], profile: Profile, chatter: Chatter) -> Result<PathBuf> {
-    debian::ensure(sets, chatter)?;
-    compile(profile, chatter, &[])?;
+pub(crate) fn build(sets: &[PackageSet], profile: Profile, log: LogTarget) -> Result<PathBuf> {
+    debian::ensure(sets, log)?;
+    compile(profile, log, &[])?;
     binary(profile)
 }
 
-/// Builds `bngd`, `bngctl` and `lab`. What `about` says of the source stands in the environment.
+/// Builds `bngd`, `bngctl` and `lab`, with the extra environment variables `build_env`.
 ///
 /// # Errors
 /// When the build fails.
-pub(crate) fn compile(profile: Profile, chatter: Chatter, about: &[(&str, &str)]) -> Result<()> {
+pub(crate) fn compile(profile: Profile, log: LogTarget, build_env: &[(&str, &str)]) -> Result<()> {
     let mut cargo = host::cargo();
-    cargo.envs(about.iter().copied());
+    cargo.envs(build_env.iter().copied());
     cargo.args(["build", "--locked", "--bins"]);
     match profile {
         // Selecting an example enables the features of dev-dependencies, so this shares its artifacts with the tests.
@@ -329,26 +334,26 @@ pub(crate) fn compile(profile: Profile, chatter: Chatter, about: &[(&str, &str)]
             cargo.args(["--release", "-p", "node", "-p", "cli", "-p", "chaos-tests"])
         }
     };
-    host::check(&mut cargo, chatter)
+    host::check(&mut cargo, log)
 }
 
-/// The path of the built `lab`.
+/// Returns the path of the `lab` binary.
 ///
 /// # Errors
-/// When cargo does not tell where it builds.
+/// When `cargo metadata` fails.
 pub(crate) fn binary(profile: Profile) -> Result<PathBuf> {
-    Ok(host::target_dir()?.join(profile.folder()).join("lab"))
+    Ok(host::target_dir()?.join(profile.dir_name()).join("lab"))
 }
 
-/// Runs the lab. With `json`, only its line of JSON reaches standard output, at the very end.
+/// Runs the lab. With `json`, standard output receives only the JSON result, after the lab has exited.
 ///
 /// # Errors
-/// When it cannot be run.
+/// When the lab cannot be started.
 pub(crate) fn start(mut command: Command, json: bool) -> Result<ExitCode> {
     if !json {
-        // The lab takes the place of this process, so that Ctrl-C finds it and it cleans up in peace.
+        // Replace this process, so that the lab receives Ctrl-C directly and can finish its cleanup.
         let error = command.exec();
-        return Err(error).with_context(|| format!("cannot run {}", host::shown(&command)));
+        return Err(error).with_context(|| format!("cannot run {}", host::command_line(&command)));
     }
     command.arg("--json");
     let mut last = LastObject::default();
@@ -359,13 +364,12 @@ pub(crate) fn start(mut command: Command, json: bool) -> Result<ExitCode> {
     Ok(if succeeded { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }
 
-/// The last line of JSON that a program printed.
+/// The last JSON object that a command printed.
 #[derive(Default)]
 pub(crate) struct LastObject(pub(crate) Option<String>);
 
 impl LastObject {
-    /// Keeps a line that is a JSON object; gives every other one, and a kept one that another
-    /// replaces, to `pass`.
+    /// Stores `line` if it is a JSON object. Other lines, and the object that it replaces, go to `pass`.
     pub(crate) fn line(&mut self, line: &str, mut pass: impl FnMut(&str)) {
         let is_object = line.starts_with('{')
             && serde_json::from_str::<Value>(line).is_ok_and(|value| value.is_object());

@@ -1,7 +1,7 @@
-//! Automation of the repository, in Rust: `cargo xtask <task>`.
+//! Repository automation: `cargo xtask <task>`.
 //!
-//! It compiles in seconds and depends on no other crate of the workspace, because it runs before the
-//! Debian packages that those need are installed.
+//! xtask compiles in seconds and depends on no other workspace crate, because it runs before their Debian build
+//! dependencies are installed.
 
 mod console;
 mod debian;
@@ -20,7 +20,7 @@ use anyhow::Result;
 use clap::{Parser, Subcommand};
 use std::process::ExitCode;
 
-/// Demo, tests, benchmark and checks of Tandem.
+/// Demo, tests, benchmarks and checks for Tandem.
 #[derive(Parser)]
 #[command(name = "cargo xtask", bin_name = "cargo xtask")]
 struct Args {
@@ -30,29 +30,29 @@ struct Args {
 
 #[derive(Subcommand)]
 enum Task {
-    /// Raise a lab, let subscribers dial in, kill the owner, show that nobody redials. Needs root.
+    /// Start a lab, connect subscribers, kill the active node and show that all sessions survive. Needs root.
     Demo(lab::Demo),
-    /// Run one node with simulated subscribers, for the web console and the API. Needs no root.
+    /// Run one node with simulated subscribers, for the web console and the API. Does not need root.
     Dev(dev::Options),
-    /// Everything CI runs.
+    /// Run all CI checks.
     Test(test::Options),
-    /// The lab itself.
+    /// Run a lab scenario, or clean up after one.
     #[command(subcommand)]
     Lab(lab::LabTask),
-    /// Measurements, from release builds. Needs root.
+    /// Run a benchmark on a release build. Needs root.
     #[command(subcommand)]
     Bench(lab::Bench),
-    /// Seeded random faults with every invariant checked. Needs root.
+    /// Inject seeded random faults and check all invariants. Needs root.
     Chaos(lab::Chaos),
-    /// Real PPPoE clients in a virtual machine, kept through a takeover. Needs root.
+    /// Test real PPPoE clients in a virtual machine across a failover. Needs root.
     Vm(vm::Vm),
-    /// Cut the power of real nodes while callers write, and look what is there afterwards. Needs root.
+    /// Cut the power of nodes during writes and check that acknowledged data survives. Needs root.
     Powercut(guests::Powercut),
-    /// The data plane's tests under Debian's stock kernel. Needs root.
+    /// Run the data plane tests on Debian's stock kernel. Needs root.
     Kernel(guests::Kernel),
     /// Write docs/openapi/tandem.json.
     Openapi {
-        /// Only compare, and fail on a difference.
+        /// Fail if the file is out of date, instead of writing it.
         #[arg(long)]
         check: bool,
     },
@@ -60,7 +60,7 @@ enum Task {
     Docs,
     /// Build the Debian package.
     Package(package::Options),
-    /// Check what the compiler cannot: crate arrows, event ids, metrics, file sizes, leftovers, fuzz targets.
+    /// Check repository rules: crate dependencies, event ids, metrics, file sizes, unfinished code, fuzz targets.
     Tidy,
 }
 

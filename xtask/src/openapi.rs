@@ -1,7 +1,7 @@
-//! The committed OpenAPI document.
+//! `cargo xtask openapi`: generates or checks the committed OpenAPI document.
 
 use crate::debian;
-use crate::host::{self, Chatter};
+use crate::host::{self, LogTarget};
 use crate::lab::{self, Profile};
 use anyhow::{Context as _, Result, bail};
 
@@ -18,10 +18,10 @@ pub(crate) fn write() -> Result<()> {
     Ok(())
 }
 
-/// Compares the document with the code.
+/// Compares the committed document with the generated one.
 ///
 /// # Errors
-/// The first line that differs.
+/// When they differ. The message shows the first differing line.
 pub(crate) fn check() -> Result<()> {
     let committed = std::fs::read_to_string(host::root().join(DOCUMENT));
     let committed = committed.with_context(|| format!("cannot read {DOCUMENT}"))?;
@@ -29,21 +29,21 @@ pub(crate) fn check() -> Result<()> {
     match first_difference(&committed, &generated) {
         None => Ok(()),
         Some((line, old, new)) => bail!(
-            "{DOCUMENT}:{line}: the document says {old:?}, the code says {new:?}; \
+            "{DOCUMENT}:{line}: committed {old:?}, generated {new:?}; \
              run `cargo xtask openapi`, and raise the version if a client could break"
         ),
     }
 }
 
 fn generate() -> Result<String> {
-    let lab = lab::build(&[debian::BUILD], Profile::Debug, Chatter::Stderr)?;
+    let lab = lab::build(&[debian::BUILD], Profile::Debug, LogTarget::Stderr)?;
     let out = host::output(&mut host::command(lab.with_file_name("examples/openapi")))?;
     let text = String::from_utf8(out.stdout).context("the document is not UTF-8")?;
     serde_json::from_str::<serde_json::Value>(&text).context("the document is not JSON")?;
     Ok(text)
 }
 
-/// The number, from 1, of the first line that differs, and the line on both sides.
+/// Returns the 1-based number of the first differing line, and that line from both texts.
 fn first_difference<'a>(a: &'a str, b: &'a str) -> Option<(usize, &'a str, &'a str)> {
     let (mut a, mut b) = (a.lines(), b.lines());
     for number in 1.. {
@@ -61,7 +61,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_first_difference_is_named_by_line() {
+    fn first_difference_is_reported_with_its_line_number() {
         assert_eq!(first_difference("a\nb\n", "a\nb\n"), None);
         assert_eq!(first_difference("a\nb", "a\nc"), Some((2, "b", "c")));
         assert_eq!(first_difference("a", "a\nb"), Some((2, "", "b")));

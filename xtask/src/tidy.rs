@@ -1,4 +1,4 @@
-//! What the compiler cannot check. Each finding is one line: `file:line: what is wrong`.
+//! `cargo xtask tidy`: repository checks that the compiler cannot do. Each finding is one line, `file:line: problem`.
 
 mod crates;
 mod docs;
@@ -12,9 +12,9 @@ use crate::host;
 use anyhow::{Context as _, Result, bail};
 use std::path::Path;
 
-/// A file that belongs to the repository, with its text.
+/// A file of the repository and its contents.
 pub(crate) struct Source {
-    /// Path from the root, with slashes.
+    /// Slash-separated path, relative to the repository root.
     path: String,
     /// `None` when it is not UTF-8.
     text: Option<String>,
@@ -26,7 +26,7 @@ impl Source {
         extension.is_some_and(|e| extensions.contains(&e))
     }
 
-    /// Lines with their numbers from 1.
+    /// Iterates over the lines with their 1-based numbers.
     fn lines(&self) -> impl Iterator<Item = (usize, &str)> {
         self.text.iter().flat_map(|text| text.lines()).enumerate().map(|(i, line)| (i + 1, line))
     }
@@ -35,7 +35,7 @@ impl Source {
 /// Runs every check.
 ///
 /// # Errors
-/// When something was found, or the files could not be read.
+/// When a check has findings or the files cannot be read.
 pub(crate) fn run() -> Result<()> {
     let files = files()?;
     let crates = crates::crates(&host::metadata()?)?;
@@ -50,7 +50,7 @@ pub(crate) fn run() -> Result<()> {
     ]
     .concat();
     if findings.is_empty() {
-        println!("tidy: {} files and {} crates are in order", files.len(), crates.len());
+        println!("tidy: {} files and {} crates passed", files.len(), crates.len());
         return Ok(());
     }
     for finding in &findings {
@@ -59,9 +59,9 @@ pub(crate) fn run() -> Result<()> {
     bail!("tidy: {} findings", findings.len())
 }
 
-/// Everything that is in git or about to be.
+/// Reads all tracked files, and untracked files that are not ignored.
 fn files() -> Result<Vec<Source>> {
-    // A checkout that belongs to another user, as in a container, is fine: nothing is executed.
+    // Allow a checkout owned by another user, as in a container: nothing in it is executed.
     let args =
         ["-c", "safe.directory=*", "ls-files", "-z", "--cached", "--others", "--exclude-standard"];
     let listed = host::output(host::command("git").args(args))?;
@@ -73,12 +73,12 @@ fn files() -> Result<Vec<Source>> {
     let mut files = Vec::new();
     for path in paths.into_iter().filter(|p| !p.is_empty()) {
         let full = root.join(path);
-        // Deleted but not yet committed, or a link.
+        // Skip symlinks and uncommitted deletions.
         if !std::fs::symlink_metadata(&full).is_ok_and(|m| m.is_file()) {
             continue;
         }
-        let octets = std::fs::read(&full).with_context(|| format!("cannot read {path}"))?;
-        files.push(Source { path: path.to_owned(), text: String::from_utf8(octets).ok() });
+        let bytes = std::fs::read(&full).with_context(|| format!("cannot read {path}"))?;
+        files.push(Source { path: path.to_owned(), text: String::from_utf8(bytes).ok() });
     }
     Ok(files)
 }

@@ -1,29 +1,30 @@
-//! `cargo xtask vm`: subscribers in a virtual machine with Debian's kernel, whatever the kernel here lacks.
+//! `cargo xtask vm`: runs subscribers in a virtual machine with Debian's kernel, independent of the host kernel's
+//! features.
 
 mod archive;
 mod image;
 
-use crate::debian::{self, Set};
-use crate::host::{self, Chatter};
+use crate::debian::{self, PackageSet};
+use crate::host::{self, LogTarget};
 use crate::lab::{self, Profile};
 use anyhow::Result;
 use image::Image;
 use serde_json::json;
 use std::process::{Command, ExitCode};
 
-/// What the guest is started with.
-pub(crate) const PACKAGES: &[Set] = &[debian::BUILD, debian::LAB, debian::VM];
+/// Packages required to run the guest.
+pub(crate) const PACKAGES: &[PackageSet] = &[debian::BUILD, debian::LAB, debian::VM];
 
-/// The release whose kernel the guest has, unless told otherwise. The kernel tests and the power cuts have that of Debian 12.
+/// Default Debian release of the guest kernel. The kernel tests and power-cut tests use the Debian 12 kernel.
 pub(crate) const RELEASE: &str = "trixie";
 
 /// Flags of `vm`.
 #[derive(clap::Args)]
 pub(crate) struct Vm {
-    /// The release of Debian whose kernel the guest has, by its name.
+    /// Codename of the Debian release that provides the guest kernel.
     #[arg(long, value_name = "NAME", default_value = RELEASE)]
     release: String,
-    /// One line of JSON on standard output, everything else on standard error.
+    /// Print the result as one line of JSON; other output goes to standard error.
     #[arg(long)]
     json: bool,
 }
@@ -32,10 +33,10 @@ impl Vm {
     /// Runs the task.
     ///
     /// # Errors
-    /// When packages, the build or the lab fail.
+    /// When not run as root, or when installing packages, building or starting the lab fails.
     pub(crate) fn run(&self) -> Result<ExitCode> {
-        lab::need_root()?;
-        if let Some(reason) = missing() {
+        lab::require_root()?;
+        if let Some(reason) = unsupported_reason() {
             if self.json {
                 println!("{}", json!({ "skipped": reason }));
             } else {
@@ -43,32 +44,32 @@ impl Vm {
             }
             return Ok(ExitCode::SUCCESS);
         }
-        let chatter = Chatter::of(self.json);
-        let lab = lab::build(PACKAGES, Profile::Debug, chatter)?;
+        let log = LogTarget::for_json(self.json);
+        let lab = lab::build(PACKAGES, Profile::Debug, log)?;
         let mut command = host::command(lab);
-        command.args(arguments(&self.release, chatter)?);
+        command.args(arguments(&self.release, log)?);
         lab::start(command, self.json)
     }
 }
 
-/// Why there can be no guest here; `None` when there can.
-pub(crate) fn missing() -> Option<String> {
+/// Returns the reason why this host cannot run the guest, or `None` if it can.
+pub(crate) fn unsupported_reason() -> Option<String> {
     let architecture = Command::new("dpkg").arg("--print-architecture").output();
     let architecture =
         architecture.map(|out| String::from_utf8_lossy(&out.stdout).trim().to_owned());
     match architecture.as_deref() {
         Ok("amd64") => None,
-        Ok(other) => Some(format!("the guest is an amd64 machine, and this is {other}")),
-        Err(_) => Some("the guest is made of Debian's packages, and there is no dpkg here".into()),
+        Ok(other) => Some(format!("the guest requires amd64, but this host is {other}")),
+        Err(_) => Some("the guest is built from Debian packages, but dpkg was not found".into()),
     }
 }
 
-/// Makes the guest's image unless it is there, and returns how the lab is to be called.
+/// Builds the guest image if it is not cached and returns the lab's arguments.
 ///
 /// # Errors
-/// When a package cannot be had, or is not as expected.
-pub(crate) fn arguments(release: &str, chatter: Chatter) -> Result<Vec<String>> {
-    let Image { kernel, initrd } = Image::make(release, chatter)?;
+/// When a package cannot be downloaded or has unexpected contents.
+pub(crate) fn arguments(release: &str, log: LogTarget) -> Result<Vec<String>> {
+    let Image { kernel, initrd } = Image::build(release, log)?;
     let text = |path: std::path::PathBuf| path.display().to_string();
     Ok(vec!["vm".into(), "--kernel".into(), text(kernel), "--initrd".into(), text(initrd)])
 }

@@ -1,4 +1,4 @@
-//! The folder `DEBIAN`: what dpkg has to know.
+//! The package's `DEBIAN` directory: control file, maintainer scripts and checksums.
 
 use super::Release;
 use crate::host;
@@ -10,20 +10,20 @@ use std::process::Command;
 
 const SCRIPTS: &[&str] = &["postinst", "prerm", "postrm"];
 
-/// Writes `DEBIAN` into a staged tree; `scratch` is a folder outside of it.
+/// Writes `DEBIAN` into the staged tree. `scratch` is a directory outside that tree.
 pub(super) fn write(root: &Path, scratch: &Path, release: &Release) -> Result<()> {
     let files = files(root)?;
-    let octets: u64 = files.iter().map(|f| fs::metadata(f).map_or(0, |m| m.len())).sum();
+    let size_bytes: u64 = files.iter().map(|f| fs::metadata(f).map_or(0, |m| m.len())).sum();
     let deploy = host::root().join("deploy/debian");
     let text = fs::read_to_string(deploy.join("control")).context("deploy/debian/control")?;
     let text = text
         .replace("@VERSION@", &release.version)
         .replace("@ARCH@", &release.architecture)
-        .replace("@SIZE_KIB@", &octets.div_ceil(1024).to_string())
+        .replace("@SIZE_KIB@", &size_bytes.div_ceil(1024).to_string())
         .replace("@SHLIBS@", &libraries(root, scratch)?);
     ensure!(
         !text.contains('@') || text.matches('@').count() == 1,
-        "a placeholder is left:\n{text}"
+        "unreplaced placeholder:\n{text}"
     );
     let debian = root.join("DEBIAN");
     fs::create_dir(&debian)?;
@@ -38,9 +38,9 @@ pub(super) fn write(root: &Path, scratch: &Path, release: &Release) -> Result<()
     Ok(())
 }
 
-/// Packages with the shared libraries that the programs are linked to.
+/// Returns the packages that provide the shared libraries of the binaries.
 fn libraries(root: &Path, scratch: &Path) -> Result<String> {
-    // The program wants a source package around it.
+    // `dpkg-shlibdeps` must run inside a source package.
     let dir = scratch.join("shlibdeps");
     fs::create_dir_all(dir.join("debian"))?;
     let control = "Source: tandem\n\nPackage: tandem\nArchitecture: any\n";
@@ -50,12 +50,12 @@ fn libraries(root: &Path, scratch: &Path) -> Result<String> {
     for program in ["usr/sbin/bngd", "usr/bin/bngctl"] {
         command.arg(root.join(program));
     }
-    let line = super::text(&mut command)?;
+    let line = super::first_line(&mut command)?;
     let found = line.strip_prefix("shlibs:Depends=").map(str::to_owned);
     found.with_context(|| format!("dpkg-shlibdeps printed {line:?}"))
 }
 
-/// All files below a folder, sorted.
+/// Lists all files under a directory, sorted.
 fn files(dir: &Path) -> Result<Vec<PathBuf>> {
     let mut found = Vec::new();
     for entry in fs::read_dir(dir)? {
@@ -70,7 +70,7 @@ fn files(dir: &Path) -> Result<Vec<PathBuf>> {
     Ok(found)
 }
 
-/// For `dpkg --verify`. Files below `/etc` are the administrator's.
+/// Returns the `md5sums` file for `dpkg --verify`. It omits `/etc`, which the administrator edits.
 fn digests(root: &Path, files: &[PathBuf]) -> Result<Vec<u8>> {
     let mut md5sum = Command::new("md5sum");
     md5sum.current_dir(root);

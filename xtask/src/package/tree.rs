@@ -1,4 +1,4 @@
-//! Which file of the repository goes where.
+//! File tree of the Debian package.
 
 use super::Release;
 use crate::host;
@@ -8,7 +8,7 @@ use std::os::unix::fs::{PermissionsExt as _, symlink};
 use std::path::Path;
 use std::process::{Command, Stdio};
 
-/// Files that are copied as they are: from the root of the checkout, to the root of the package.
+/// Files copied unchanged: path in the checkout, path in the package.
 const FILES: &[(&str, &str)] = &[
     ("deploy/config/bngd.toml", "etc/tandem/bngd.toml"),
     ("deploy/systemd/bngd.service", "usr/lib/systemd/system/bngd.service"),
@@ -54,14 +54,14 @@ const FILES: &[(&str, &str)] = &[
 
 const PROGRAMS: &[(&str, &str)] = &[("bngd", "usr/sbin/bngd"), ("bngctl", "usr/bin/bngctl")];
 
-/// Shells, and where Debian looks for completions.
+/// Each shell and Debian's path for its completion script.
 const COMPLETIONS: &[(&str, &str)] = &[
     ("bash", "usr/share/bash-completion/completions/bngctl"),
     ("zsh", "usr/share/zsh/vendor-completions/_bngctl"),
     ("fish", "usr/share/fish/vendor_completions.d/bngctl.fish"),
 ];
 
-/// Section of the manual, and the program that writes its pages.
+/// Each man section and the binary that generates its pages.
 const MANUALS: &[(&str, &str)] = &[("8", "bngd"), ("1", "bngctl")];
 
 /// Copies the Markdown pages below `from` and keeps their directories, so that the links between them work.
@@ -72,60 +72,60 @@ fn copy_manual(from: &Path, root: &Path, to: &str) -> Result<()> {
         if entry.file_type()?.is_dir() {
             copy_manual(&entry.path(), root, &to)?;
         } else if to.ends_with(".md") {
-            fs::copy(entry.path(), place(root, &to)?)?;
+            fs::copy(entry.path(), prepare_path(root, &to)?)?;
         }
     }
     Ok(())
 }
 
-/// Fills `root`, which does not exist yet.
-pub(super) fn stage(root: &Path, programs: &Path, release: &Release) -> Result<()> {
+/// Creates `root` and stages the package's files in it.
+pub(super) fn stage(root: &Path, bin_dir: &Path, release: &Release) -> Result<()> {
     for (from, to) in FILES {
-        let to = place(root, to)?;
+        let to = prepare_path(root, to)?;
         fs::copy(host::root().join(from), to).with_context(|| format!("cannot copy {from}"))?;
     }
     copy_manual(&host::root().join("docs"), root, "usr/share/doc/tandem")?;
     for (name, to) in PROGRAMS {
-        let to = place(root, to)?;
+        let to = prepare_path(root, to)?;
         let mut strip = Command::new("strip");
-        strip.arg("--strip-unneeded").arg("-o").arg(&to).arg(programs.join(name));
+        strip.arg("--strip-unneeded").arg("-o").arg(&to).arg(bin_dir.join(name));
         host::output(&mut strip)?;
         fs::set_permissions(&to, fs::Permissions::from_mode(0o755))?;
     }
-    // `bngd dev` and `bngd check-config` are for everybody, whose shells do not look into `sbin`.
-    symlink("../sbin/bngd", place(root, "usr/bin/bngd")?)?;
-    let bngctl = programs.join("bngctl");
+    // `bngd dev` and `bngd check-config` also work for ordinary users, whose `PATH` lacks `sbin`.
+    symlink("../sbin/bngd", prepare_path(root, "usr/bin/bngd")?)?;
+    let bngctl = bin_dir.join("bngctl");
     for (shell, to) in COMPLETIONS {
         let script = host::output(Command::new(&bngctl).args(["completions", shell]))?.stdout;
-        fs::write(place(root, to)?, script)?;
+        fs::write(prepare_path(root, to)?, script)?;
     }
     for (section, program) in MANUALS {
         let dir = root.join(format!("usr/share/man/man{section}"));
         fs::create_dir_all(&dir)?;
-        host::output(Command::new(programs.join(program)).arg("man").arg(&dir))?;
+        host::output(Command::new(bin_dir.join(program)).arg("man").arg(&dir))?;
         for page in fs::read_dir(&dir)? {
             let page = page?.path();
-            let packed = gzip(&fs::read(&page)?)?;
-            fs::write(page.with_added_extension("gz"), packed)?;
+            let compressed = gzip(&fs::read(&page)?)?;
+            fs::write(page.with_added_extension("gz"), compressed)?;
             fs::remove_file(page)?;
         }
     }
     let changes = fs::read(host::root().join("CHANGELOG.md"))?;
-    fs::write(place(root, "usr/share/doc/tandem/changelog.gz")?, gzip(&changes)?)?;
+    fs::write(prepare_path(root, "usr/share/doc/tandem/changelog.gz")?, gzip(&changes)?)?;
     let packaging = gzip(changelog(release)?.as_bytes())?;
-    fs::write(place(root, "usr/share/doc/tandem/changelog.Debian.gz")?, packaging)?;
+    fs::write(prepare_path(root, "usr/share/doc/tandem/changelog.Debian.gz")?, packaging)?;
     Ok(())
 }
 
-/// The path of a file in the package; its folder is there afterwards.
-fn place(root: &Path, to: &str) -> Result<std::path::PathBuf> {
+/// Returns the path of a file in the package and creates its parent directory.
+fn prepare_path(root: &Path, to: &str) -> Result<std::path::PathBuf> {
     let path = root.join(to);
-    let folder = path.parent().context("a file has a folder")?;
-    fs::create_dir_all(folder)?;
+    let dir = path.parent().context("the path has no parent directory")?;
+    fs::create_dir_all(dir)?;
     Ok(path)
 }
 
-/// Packed without name and time, so that the same text gives the same octets.
+/// Compresses without file name and timestamp, so that the output is reproducible.
 fn gzip(text: &[u8]) -> Result<Vec<u8>> {
     let mut child = Command::new("gzip")
         .args(["-9", "-n"])
@@ -133,37 +133,39 @@ fn gzip(text: &[u8]) -> Result<Vec<u8>> {
         .stdout(Stdio::piped())
         .spawn()
         .context("cannot run gzip")?;
-    let mut stdin = child.stdin.take().context("gzip has an input")?;
-    let packed = std::thread::scope(|scope| {
-        // Fed from a thread of its own: a pipe that is full in both directions would stand still.
-        let feed = scope.spawn(move || std::io::Write::write_all(&mut stdin, text));
-        let packed = child.wait_with_output();
-        let fed = feed.join().map_err(|_| anyhow::anyhow!("feeding gzip panicked"))?;
-        fed?;
-        anyhow::Ok(packed?)
+    let mut stdin = child.stdin.take().context("gzip has no stdin")?;
+    let compressed = std::thread::scope(|scope| {
+        // Write from a separate thread, to avoid a deadlock when both pipes are full.
+        let writer = scope.spawn(move || std::io::Write::write_all(&mut stdin, text));
+        let compressed = child.wait_with_output();
+        let written =
+            writer.join().map_err(|_| anyhow::anyhow!("the gzip writer thread panicked"))?;
+        written?;
+        anyhow::Ok(compressed?)
     })?;
-    anyhow::ensure!(packed.status.success(), "gzip failed: {}", packed.status);
-    Ok(packed.stdout)
+    anyhow::ensure!(compressed.status.success(), "gzip failed: {}", compressed.status);
+    Ok(compressed.stdout)
 }
 
 fn changelog(release: &Release) -> Result<String> {
     let at = format!("@{}", release.epoch);
-    let date = super::text(Command::new("date").env("LC_ALL", "C").args(["-u", "-R", "-d", &at]))?;
+    let date =
+        super::first_line(Command::new("date").env("LC_ALL", "C").args(["-u", "-R", "-d", &at]))?;
     Ok(format!(
-        "tandem ({}) unstable; urgency=medium\n\n  * What users see of it is in changelog.gz.\n\n \
+        "tandem ({}) unstable; urgency=medium\n\n  * See changelog.gz for user-visible changes.\n\n \
          -- Tandem developers <tandem@example.invalid>  {date}\n",
         release.version
     ))
 }
 
-/// Makes modes independent of the umask: folders 755, files 644, or 755 when the owner may run them.
-pub(super) fn settle_modes(dir: &Path) -> Result<()> {
+/// Makes modes independent of the umask: 755 for directories and executables, 644 for other files.
+pub(super) fn normalize_modes(dir: &Path) -> Result<()> {
     fs::set_permissions(dir, fs::Permissions::from_mode(0o755))?;
     for entry in fs::read_dir(dir)? {
         let entry = entry?;
         let meta = entry.metadata()?;
         if meta.is_dir() {
-            settle_modes(&entry.path())?;
+            normalize_modes(&entry.path())?;
         } else {
             let mode = if meta.permissions().mode() & 0o100 == 0 { 0o644 } else { 0o755 };
             fs::set_permissions(entry.path(), fs::Permissions::from_mode(mode))?;

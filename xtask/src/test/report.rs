@@ -1,4 +1,4 @@
-//! What became of each step.
+//! Step results and the summary of a test run.
 
 use crate::host;
 use anyhow::Result;
@@ -7,11 +7,11 @@ use std::fmt;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
-/// How a step that did not fail ended.
+/// Result of a step that did not fail.
 pub(crate) enum Done {
-    /// It holds; the text, if any, says what was measured.
+    /// The step passed. The text, if any, summarizes its measurements.
     Passed(String),
-    /// It could not be tried, for this reason.
+    /// The step could not run, for this reason.
     Skipped(String),
 }
 
@@ -38,21 +38,21 @@ enum Outcome {
 struct Record {
     name: &'static str,
     outcome: Outcome,
-    took: Duration,
+    duration: Duration,
     text: String,
     notes: Notes,
 }
 
-/// How many of its last lines a failed step is quoted with.
+/// Number of trailing output lines quoted for a failed step.
 const LAST_LINES: usize = 24;
-/// A quoted line is cut to so many characters: some hold the state of a whole cluster.
+/// Maximum length of a quoted line, in characters. Some lines contain the state of a whole cluster.
 const QUOTED_MAX: usize = 300;
 
-/// What the programs of a step printed, as far as the summary needs it.
+/// The parts of a step's output that the summary needs.
 #[derive(Default)]
 pub(crate) struct Notes {
     step: &'static str,
-    /// Reasons why single tests inside the step were not run: the lines that start with `SKIPPED:`.
+    /// Reasons for skipped tests within the step, from lines that start with `SKIPPED:`.
     skipped: Vec<String>,
     last: VecDeque<String>,
 }
@@ -64,7 +64,7 @@ impl Notes {
         self.line(line);
     }
 
-    /// Looks at a line of a program's output.
+    /// Records a line of output without printing it.
     pub(crate) fn line(&mut self, line: &str) {
         if let Some(reason) = skipped(line) {
             self.skipped.push(reason.to_owned());
@@ -76,7 +76,7 @@ impl Notes {
     }
 }
 
-/// The reason in a line `SKIPPED: reason`, or in one that libtest has begun with `test name ... `.
+/// Extracts the reason from `SKIPPED: reason`, which may follow libtest's `test name ... ` prefix.
 fn skipped(line: &str) -> Option<&str> {
     const MARK: &str = "SKIPPED:";
     let line = line.trim();
@@ -109,7 +109,7 @@ impl Report {
             Ok(Done::Skipped(reason)) => (Outcome::Skipped, reason),
             Err(error) => (Outcome::Failed, format!("{error:#}")),
         };
-        let record = Record { name, outcome, took: started.elapsed(), text, notes };
+        let record = Record { name, outcome, duration: started.elapsed(), text, notes };
         println!("---- {record}");
         self.records().push(record);
         outcome == Outcome::Passed
@@ -128,7 +128,7 @@ impl Report {
         self.records().push(Record {
             name,
             outcome: Outcome::Skipped,
-            took: Duration::ZERO,
+            duration: Duration::ZERO,
             text,
             notes,
         });
@@ -155,15 +155,15 @@ impl fmt::Display for Record {
             Outcome::Failed => "FAILED",
             Outcome::Skipped => "SKIPPED",
         };
-        write!(f, "{outcome:<8} {:>7.1} s  {}", self.took.as_secs_f64(), self.name)?;
+        write!(f, "{outcome:<8} {:>7.1} s  {}", self.duration.as_secs_f64(), self.name)?;
         self.text.lines().next().map_or(Ok(()), |line| write!(f, ": {line}"))
     }
 }
 
 impl fmt::Display for Report {
-    /// A table, then what single tests left out, then the last words of what failed, then the counts: who sees only the
-    /// end of a long log can tell what went wrong. A step with tests left out has still passed; each of them counts as
-    /// skipped, so that none goes unseen.
+    /// Prints the step table, the skipped tests, the last output of each failed step and the totals, so that the end of
+    /// a long log is enough to diagnose a failure. A step with skipped tests still passes, but each such test counts as
+    /// skipped.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         writeln!(f, "\n==== summary")?;
         let records = self.records();
@@ -199,7 +199,7 @@ mod tests {
     use anyhow::bail;
 
     #[test]
-    fn a_skipped_test_is_found_wherever_libtest_lets_it_print() {
+    fn skip_marker_is_found_with_and_without_libtest_prefix() {
         let rows = [
             ("SKIPPED: no BPF here", Some("no BPF here")),
             ("  SKIPPED: no BPF here ", Some("no BPF here")),
@@ -213,7 +213,7 @@ mod tests {
     }
 
     #[test]
-    fn the_last_line_counts_steps_and_every_test_left_out() {
+    fn last_line_counts_steps_and_skipped_tests() {
         let report = Report::start();
         assert!(report.run(Step::new("a", |_| Ok(Done::Passed(String::new())))));
         assert!(report.run(Step::new("b", |notes| {

@@ -1,8 +1,8 @@
-//! The steps, each a function that passes, skips with a reason, or fails.
+//! Steps of `cargo xtask test`. Each is a function that passes, skips with a reason, or fails.
 
 use super::report::{Done, Notes};
 use super::verdicts;
-use crate::host::{self, Chatter};
+use crate::host::{self, LogTarget};
 use crate::lab::{self, LastObject, Profile};
 use crate::{console, debian, guests, package, tidy, vm};
 use anyhow::{Context as _, Result, bail};
@@ -10,13 +10,13 @@ use serde_json::Value;
 use std::path::Path;
 use std::process::Command;
 
-/// Minutes of chaos.
+/// Duration of the chaos run.
 const CHAOS_MINUTES: u32 = 3;
-/// Power cuts while callers write, besides those at other moments.
+/// Number of power cuts during client writes, in addition to the targeted ones.
 const POWER_CUTS: u32 = 3;
-/// Subscribers of the storm: a debug build works on them for a few seconds.
+/// Number of subscribers in the login storm: a few seconds of work for a debug build.
 const STORM_CLIENTS: u32 = 2000;
-/// Where profile `ci` of `.config/nextest.toml` leaves its report.
+/// Path of the JUnit report of profile `ci` in `.config/nextest.toml`.
 const JUNIT: &str = "target/nextest/ci/junit.xml";
 /// Mutations of the corpus, per fuzz target.
 const MUTATIONS: u32 = 20_000;
@@ -26,7 +26,7 @@ fn passed() -> Done {
 }
 
 fn cargo(args: &[&str]) -> Result<Done> {
-    host::check(host::cargo().args(args), Chatter::Stdout).map(|()| passed())
+    host::check(host::cargo().args(args), LogTarget::Stdout).map(|()| passed())
 }
 
 pub(super) fn packages(_: &mut Notes) -> Result<Done> {
@@ -35,8 +35,8 @@ pub(super) fn packages(_: &mut Notes) -> Result<Done> {
         debian::LAB,
         debian::TESTS,
         debian::CHAOS,
-        debian::CLIENTS,
-        debian::COMPANIONS,
+        debian::DHCP_CLIENTS,
+        debian::MANAGED_SERVICES,
         debian::RADIUS,
         debian::ROUTING,
         debian::BROWSER,
@@ -44,9 +44,9 @@ pub(super) fn packages(_: &mut Notes) -> Result<Done> {
         debian::VM,
         debian::GUESTS,
         debian::PACKAGE,
-        debian::MACHINES,
+        debian::HOST_MANAGEMENT,
     ];
-    debian::ensure(&sets, Chatter::Stdout).map(|()| passed())
+    debian::ensure(&sets, LogTarget::Stdout).map(|()| passed())
 }
 
 pub(super) fn format(_: &mut Notes) -> Result<Done> {
@@ -56,7 +56,7 @@ pub(super) fn format(_: &mut Notes) -> Result<Done> {
 pub(super) fn clippy(notes: &mut Notes) -> Result<Done> {
     let mut cargo = host::idle_cargo();
     cargo.args(["clippy", "--workspace", "--all-targets", "--locked", "--", "-D", "warnings"]);
-    show(&mut cargo, notes)
+    run_logged(&mut cargo, notes)
 }
 
 pub(super) fn tidy(_: &mut Notes) -> Result<Done> {
@@ -69,7 +69,7 @@ pub(super) fn deny(_: &mut Notes) -> Result<Done> {
     }
     cargo(&["deny", "check", "bans", "licenses", "sources"])?;
     if !host::succeeds(host::cargo().args(["deny", "fetch", "db"])) {
-        let reason = "bans, licences and sources are good; the advisory database cannot be fetched";
+        let reason = "bans, licences and sources passed; the advisory database cannot be fetched";
         return Ok(Done::Skipped(reason.into()));
     }
     cargo(&["deny", "check", "advisories"])
@@ -79,14 +79,14 @@ pub(super) fn unit(notes: &mut Notes) -> Result<Done> {
     if host::succeeds(host::cargo().args(["nextest", "--version"])) {
         return nextest(notes);
     }
-    println!("cargo-nextest is not installed, so cargo test runs the tests");
+    println!("cargo-nextest is not installed, falling back to cargo test");
     let args = ["test", "--workspace", "--lib", "--bins", "--tests", "--examples", "--locked"];
     let mut cargo = host::cargo();
     cargo.args(args).args(["--no-fail-fast", "--", "--show-output"]);
-    show(&mut cargo, notes)
+    run_logged(&mut cargo, notes)
 }
 
-/// Profile `ci` writes the output of passed tests into a JUnit file instead of on the screen.
+/// Runs nextest, then scans its JUnit report: profile `ci` writes the output of passed tests only there.
 fn nextest(notes: &mut Notes) -> Result<Done> {
     let junit = host::root().join(JUNIT);
     if junit.exists() {
@@ -101,7 +101,7 @@ fn nextest(notes: &mut Notes) -> Result<Done> {
     tested
 }
 
-/// A line of element content without its tags and entities.
+/// Strips the XML tags from a line and decodes its entities.
 fn unescaped(line: &str) -> String {
     let text = line.trim_start();
     let text =
@@ -119,16 +119,16 @@ fn unescaped(line: &str) -> String {
 }
 
 pub(super) fn doc(notes: &mut Notes) -> Result<Done> {
-    show(host::idle_cargo().args(["test", "--workspace", "--doc", "--locked"]), notes)
+    run_logged(host::idle_cargo().args(["test", "--workspace", "--doc", "--locked"]), notes)
 }
 
 pub(super) fn fuzz(notes: &mut Notes) -> Result<Done> {
     let mut replay = host::idle_command(lab::binary(Profile::Debug)?.with_file_name("replay"));
-    show(replay.args(["--mutations", &MUTATIONS.to_string()]), notes)
+    run_logged(replay.args(["--mutations", &MUTATIONS.to_string()]), notes)
 }
 
-/// Builds tests and programs in one go: with other targets selected, cargo would choose other features of
-/// the dependencies and compile them a second time. The test of `api` that finds a stale OpenAPI document is among them.
+/// Builds tests and binaries together: with a different target selection, cargo would resolve different dependency
+/// features and compile them again. The tests include the one in `api` that detects a stale OpenAPI document.
 pub(super) fn build(_: &mut Notes) -> Result<Done> {
     cargo(&["build", "--workspace", "--all-targets", "--locked"])?;
     // Looked up now, because later clippy holds cargo's lock on the target directory.
@@ -139,13 +139,13 @@ pub(super) fn demo(notes: &mut Notes) -> Result<Done> {
     in_lab(&["demo"], notes, verdicts::demo)
 }
 
-/// Ends demos at several moments and looks for what they leave behind.
+/// Interrupts the demo at several points and checks for leftovers.
 pub(super) fn interrupted(notes: &mut Notes) -> Result<Done> {
     in_lab(&["interrupted"], notes, verdicts::interrupted)
 }
 
 pub(super) fn access(notes: &mut Notes) -> Result<Done> {
-    in_lab(&["access"], notes, verdicts::access)
+    in_lab(&["access"], notes, verdicts::check_counts)
 }
 
 pub(super) fn policy(notes: &mut Notes) -> Result<Done> {
@@ -153,7 +153,7 @@ pub(super) fn policy(notes: &mut Notes) -> Result<Done> {
 }
 
 pub(super) fn companions(notes: &mut Notes) -> Result<Done> {
-    in_lab(&["companions"], notes, verdicts::access)
+    in_lab(&["companions"], notes, verdicts::check_counts)
 }
 
 pub(super) fn radius(notes: &mut Notes) -> Result<Done> {
@@ -161,33 +161,33 @@ pub(super) fn radius(notes: &mut Notes) -> Result<Done> {
 }
 
 pub(super) fn console(notes: &mut Notes) -> Result<Done> {
-    let arguments = console::arguments(Chatter::Stdout)?;
+    let arguments = console::arguments(LogTarget::Stdout)?;
     let arguments: Vec<&str> = arguments.iter().map(String::as_str).collect();
-    in_lab(&arguments, notes, verdicts::access)
+    in_lab(&arguments, notes, verdicts::check_counts)
 }
 
-/// Makes the guest's image on the first run, out of packages of some 80 MB.
+/// Runs the VM lab. The first run builds the guest image from about 80 MB of packages.
 pub(super) fn vm(notes: &mut Notes) -> Result<Done> {
-    if let Some(reason) = vm::missing() {
+    if let Some(reason) = vm::unsupported_reason() {
         return Ok(Done::Skipped(reason));
     }
-    let arguments = vm::arguments(vm::RELEASE, Chatter::Stdout)?;
+    let arguments = vm::arguments(vm::RELEASE, LogTarget::Stdout)?;
     let arguments: Vec<&str> = arguments.iter().map(String::as_str).collect();
-    in_lab(&arguments, notes, verdicts::access)
+    in_lab(&arguments, notes, verdicts::check_counts)
 }
 
-/// The data plane's tests once more, under Debian's stock kernel.
+/// Repeats the data plane tests on Debian's stock kernel.
 pub(super) fn kernel(notes: &mut Notes) -> Result<Done> {
-    if let Some(reason) = guests::missing() {
+    if let Some(reason) = guests::unsupported_reason() {
         return Ok(Done::Skipped(reason));
     }
     let tests = guests::kernel_tests()?;
-    let tests = tests.to_str().context("the target directory is plain text")?;
+    let tests = tests.to_str().context("the target directory is not UTF-8")?;
     in_guests(&["kernel", "--tests", tests], notes)
 }
 
 pub(super) fn powercut(notes: &mut Notes) -> Result<Done> {
-    if let Some(reason) = guests::missing() {
+    if let Some(reason) = guests::unsupported_reason() {
         return Ok(Done::Skipped(reason));
     }
     in_guests(&["powercut", "--cuts", &POWER_CUTS.to_string()], notes)
@@ -197,7 +197,7 @@ pub(super) fn storm(notes: &mut Notes) -> Result<Done> {
     in_lab(&["storm", "--clients", &STORM_CLIENTS.to_string()], notes, verdicts::storm)
 }
 
-/// The benchmark in small: perfdhcp and PPPoE subscribers against the cluster, and Kea beside it.
+/// Runs a small session setup benchmark: perfdhcp and PPPoE clients against the cluster, with Kea as the baseline.
 pub(super) fn setup(notes: &mut Notes) -> Result<Done> {
     let size =
         ["--pppoe", "300", "--dialling", "100", "--offered", "500", "--rounds", "1", "--in-memory"];
@@ -205,7 +205,7 @@ pub(super) fn setup(notes: &mut Notes) -> Result<Done> {
 }
 
 pub(super) fn core(notes: &mut Notes) -> Result<Done> {
-    in_lab(&["core"], notes, verdicts::access)
+    in_lab(&["core"], notes, verdicts::check_counts)
 }
 
 pub(super) fn aaa(notes: &mut Notes) -> Result<Done> {
@@ -216,41 +216,48 @@ pub(super) fn chaos(notes: &mut Notes) -> Result<Done> {
     in_lab(&["chaos", "--minutes", &CHAOS_MINUTES.to_string()], notes, verdicts::chaos)
 }
 
-/// Packs the debug programs, lets the tools that are there look at the result, and installs it on machines of a lab.
+/// Packages the debug build, runs lintian and promtool if available, and installs the package on lab machines.
 pub(super) fn package(notes: &mut Notes) -> Result<Done> {
     if !host::succeeds(Command::new("dpkg-deb").arg("--version")) {
-        return Ok(Done::Skipped("no dpkg-deb here".into()));
+        return Ok(Done::Skipped("dpkg-deb is not installed".into()));
     }
-    let deb = package::assemble(Profile::Debug, &package::folder()?)?;
-    let deb = deb.to_str().context("the target directory is plain text")?;
+    let deb = package::assemble(Profile::Debug, &package::default_out_dir()?)?;
+    let deb = deb.to_str().context("the target directory is not UTF-8")?;
     if host::succeeds(Command::new("lintian").arg("--version")) {
         let mut lintian = host::command("lintian");
-        // Its warning about root's rights is no finding.
+        // `--allow-root` suppresses the warning about running as root.
         lintian.args(["--allow-root", "--fail-on", "error,warning", deb]);
-        host::check(&mut lintian, Chatter::Stdout)?;
+        host::check(&mut lintian, LogTarget::Stdout)?;
     } else {
-        notes.line("SKIPPED: lintian is not installed, so nobody looked at the package");
+        notes.line("SKIPPED: lintian is not installed, so the package was not linted");
     }
     if host::succeeds(Command::new("promtool").arg("--version")) {
         let tests = "deploy/prometheus/tandem.rules.test.yml";
-        host::check(host::command("promtool").args(["test", "rules", tests]), Chatter::Stdout)?;
+        host::check(host::command("promtool").args(["test", "rules", tests]), LogTarget::Stdout)?;
     } else {
-        notes.line("SKIPPED: promtool is not installed, so the alert rules were not tried");
+        notes.line("SKIPPED: promtool is not installed, so the alert rules were not tested");
     }
     in_lab(&["install", "--deb", deb], notes, verdicts::install)
 }
 
-/// Runs a lab task with `--json` and judges its last line.
+/// Runs a lab task with `--json` and applies `verdict` to its result.
 fn in_lab(args: &[&str], notes: &mut Notes, verdict: fn(&Value) -> Result<Done>) -> Result<Done> {
-    judged(&lab::binary(Profile::Debug)?, &[&["--isolated"], args].concat(), notes, verdict)
+    run_with_verdict(
+        &lab::binary(Profile::Debug)?,
+        &[&["--isolated"], args].concat(),
+        notes,
+        verdict,
+    )
 }
 
-/// The same with guests under Debian's stock kernel.
+/// Like [`in_lab`], for tasks that run in user-mode Linux guests.
 fn in_guests(args: &[&str], notes: &mut Notes) -> Result<Done> {
-    judged(&guests::binary()?, args, notes, |value| guests::verdict(value).map(Done::Passed))
+    run_with_verdict(&guests::binary()?, args, notes, |value| {
+        guests::verdict(value).map(Done::Passed)
+    })
 }
 
-fn judged(
+fn run_with_verdict(
     program: &Path,
     args: &[&str],
     notes: &mut Notes,
@@ -272,17 +279,17 @@ fn judged(
     let line = last.0.unwrap_or_default();
     notes.print(&line);
     if !succeeded {
-        let reason = reason.unwrap_or_else(|| format!("{} failed", host::shown(&command)));
+        let reason = reason.unwrap_or_else(|| format!("{} failed", host::command_line(&command)));
         bail!("{reason}");
     }
-    let value = serde_json::from_str(&line).context("the lab printed no line of JSON")?;
+    let value = serde_json::from_str(&line).context("the lab printed no JSON result")?;
     verdict(&value)
 }
 
-/// Runs a program, shows what it prints, and notes the tests that it left out.
-fn show(command: &mut Command, notes: &mut Notes) -> Result<Done> {
+/// Runs a command, prints its output and records the tests that it skipped.
+fn run_logged(command: &mut Command, notes: &mut Notes) -> Result<Done> {
     let succeeded = host::lines(command, |line| notes.print(line))?;
-    if succeeded { Ok(passed()) } else { bail!("{} failed", host::shown(command)) }
+    if succeeded { Ok(passed()) } else { bail!("{} failed", host::command_line(command)) }
 }
 
 #[cfg(test)]
@@ -290,7 +297,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_line_of_junit_loses_its_markup() {
+    fn markup_is_stripped_from_junit_lines() {
         let rows = [
             ("    <system-out>SKIPPED: a &lt;b&gt; &amp;amp;", "SKIPPED: a <b> &amp;"),
             ("SKIPPED: kernel</system-out>", "SKIPPED: kernel"),

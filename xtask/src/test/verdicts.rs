@@ -13,7 +13,7 @@ pub(super) fn demo(value: &Value) -> Result<Done> {
     let sessions = number(value, "/sessions/pppoe")? + number(value, "/sessions/dhcp")?;
     let (kept, owners) = (number(value, "/kept")?, number(value, "/owners_on_wire_max")?);
     ensure!(kept >= sessions, "kept {kept} of {sessions} sessions");
-    ensure!((1.0..2.0).contains(&owners), "{owners} owners on the wire at one time");
+    ensure!((1.0..2.0).contains(&owners), "{owners} nodes were active on the wire at once");
     let kill = (number(value, "/gap_ms/kill/p50")?, number(value, "/gap_ms/kill/max")?);
     let planned = (number(value, "/gap_ms/planned/p50")?, number(value, "/gap_ms/planned/max")?);
     Ok(Done::Passed(format!(
@@ -22,11 +22,11 @@ pub(super) fn demo(value: &Value) -> Result<Done> {
     )))
 }
 
-pub(super) fn access(value: &Value) -> Result<Done> {
+pub(super) fn check_counts(value: &Value) -> Result<Done> {
     let [ok, failed, skipped] =
         [number(value, "/ok")?, number(value, "/failed")?, number(value, "/skipped")?];
     ensure!(failed < 1.0, "{failed} checks failed");
-    ensure!(ok >= 1.0, "nothing was checked");
+    ensure!(ok >= 1.0, "no checks ran");
     Ok(Done::Passed(format!("{ok} checks, {skipped} skipped, {} s", number(value, "/seconds")?)))
 }
 
@@ -34,7 +34,7 @@ pub(super) fn policy(value: &Value) -> Result<Done> {
     let checks = value.get("checks").and_then(Value::as_array).context("no checks")?;
     let (failed, owners) = (number(value, "/failed")?, number(value, "/owners_on_wire_max")?);
     ensure!(!checks.is_empty() && failed < 1.0, "{failed} of {} checks failed", checks.len());
-    ensure!((1.0..2.0).contains(&owners), "{owners} owners on the wire at one time");
+    ensure!((1.0..2.0).contains(&owners), "{owners} nodes were active on the wire at once");
     Ok(Done::Passed(format!("{} checks before and after a takeover", checks.len())))
 }
 
@@ -54,10 +54,13 @@ pub(super) fn storm(value: &Value) -> Result<Done> {
         number(value, "/leader_changes")?,
         number(value, "/owner_changes")?,
     ];
-    let is_judged = value.get("changes_judged") != Some(&Value::Bool(false));
-    ensure!(!is_judged || leaders + owners < 1.0, "{leaders} changes of leader, {owners} of owner");
+    let must_be_stable = value.get("changes_judged") != Some(&Value::Bool(false));
+    ensure!(
+        !must_be_stable || leaders + owners < 1.0,
+        "{leaders} leader changes, {owners} failovers"
+    );
     let (dial, redial) = (number(value, "/dial/per_s")?, number(value, "/redial/per_s")?);
-    Ok(Done::Passed(format!("{clients} at once: {dial} logins/s, {redial} when dialling anew")))
+    Ok(Done::Passed(format!("{clients} at once: {dial} logins/s, {redial} on reconnect")))
 }
 
 pub(super) fn setup(value: &Value) -> Result<Done> {
@@ -73,7 +76,7 @@ pub(super) fn chaos(value: &Value) -> Result<Done> {
     let (faults, violations) = (number(value, "/faults")?, number(value, "/violations")?);
     let seed = value.get("seed").context("no seed")?;
     ensure!(violations < 1.0, "{violations} violations with seed {seed}");
-    ensure!(faults >= 1.0, "nothing was struck with seed {seed}");
+    ensure!(faults >= 1.0, "no fault was injected with seed {seed}");
     let recovery = number(value, "/recovery_ms/max")?;
     let skipped = value.get("skipped").and_then(Value::as_object).cloned().unwrap_or_default();
     let without = match skipped.keys().map(String::as_str).collect::<Vec<_>>().join(", ") {
@@ -86,7 +89,7 @@ pub(super) fn chaos(value: &Value) -> Result<Done> {
 
 pub(super) fn install(value: &Value) -> Result<Done> {
     if let Some(reason) = value.get("skipped").and_then(Value::as_str) {
-        return Ok(Done::Skipped(format!("packed, but not installed: {reason}")));
+        return Ok(Done::Skipped(format!("built, but not installed: {reason}")));
     }
     let (machines, kept) = (number(value, "/machines")?, number(value, "/kept")?);
     ensure!(kept >= 1.0, "no session was kept");
@@ -105,7 +108,7 @@ mod tests {
     use serde_json::json;
 
     #[test]
-    fn a_demo_that_lost_a_session_or_showed_two_owners_fails() {
+    fn demo_fails_on_a_lost_session_or_two_active_nodes() {
         let line = |kept: u32, owners: u32| {
             let gap = json!({"p50": 12.5, "max": 40});
             json!({"sessions": {"pppoe": 2, "dhcp": 3}, "kept": kept,
@@ -121,7 +124,7 @@ mod tests {
     }
 
     #[test]
-    fn a_policy_run_with_a_failed_check_or_none_fails() {
+    fn policy_run_fails_if_a_check_failed_or_none_ran() {
         let line = |failed: u32, owners: u32, checks: usize| {
             let row = json!({"check": "x", "before": "ok", "after": "ok"});
             json!({"checks": vec![row; checks], "failed": failed, "owners_on_wire_max": owners})
@@ -136,7 +139,7 @@ mod tests {
     }
 
     #[test]
-    fn a_storm_that_moved_the_leader_or_the_owner_fails() {
+    fn storm_fails_on_a_leader_change_or_failover() {
         let line = |leaders: u32, owners: u32| {
             let round = json!({"per_s": 900});
             json!({"clients": 5000, "leader_changes": leaders, "owner_changes": owners,
@@ -173,17 +176,17 @@ mod tests {
     }
 
     #[test]
-    fn a_run_of_the_access_lab_with_a_failed_check_or_without_any_fails() {
+    fn lab_fails_if_a_check_failed_or_none_ran() {
         let line =
             |ok: u32, failed: u32| json!({"ok": ok, "failed": failed, "skipped": 1, "seconds": 60});
-        let passed = access(&line(40, 0)).unwrap();
+        let passed = check_counts(&line(40, 0)).unwrap();
         assert!(matches!(passed, Done::Passed(text) if text == "40 checks, 1 skipped, 60 s"));
-        assert!(access(&line(40, 1)).is_err());
-        assert!(access(&line(0, 0)).is_err());
+        assert!(check_counts(&line(40, 1)).is_err());
+        assert!(check_counts(&line(0, 0)).is_err());
     }
 
     #[test]
-    fn an_install_that_could_not_be_tried_counts_as_skipped() {
+    fn install_that_cannot_run_counts_as_skipped() {
         let skipped = install(&json!({"skipped": "no systemd"})).unwrap();
         assert!(matches!(skipped, Done::Skipped(text) if text.ends_with("no systemd")));
         let good = install(&json!({"machines": 3, "kept": 2})).unwrap();

@@ -1,4 +1,4 @@
-//! Which crate may depend on which: `docs/internals/architecture.md`, "Folders".
+//! Allowed dependencies between workspace crates, as described in `docs/internals/architecture.md`.
 
 use anyhow::{Context as _, Result};
 use serde_json::Value;
@@ -6,20 +6,20 @@ use std::path::Path;
 
 /// A crate of the workspace.
 pub(crate) struct Crate {
-    /// Its name.
+    /// Package name.
     pub(crate) name: String,
-    /// Its folder, from the root of the workspace, with slashes.
+    /// Slash-separated directory, relative to the workspace root.
     pub(crate) folder: String,
     is_published: bool,
-    /// Other crates of the workspace: name, and whether only tests use it.
+    /// Dependencies within the workspace: the name, and whether it is a dev-dependency.
     uses: Vec<(String, bool)>,
 }
 
 const PROTOCOLS: &str = "protocols/";
-/// The node that the command line is tested with.
-const SERVER_OF_TESTS: (&str, &str) = ("cli", "node");
+/// The tests of `cli` may depend on `node`, which they run against.
+const CLI_TEST_DEPENDENCY: (&str, &str) = ("cli", "node");
 
-/// Crates and what they may use. `model` may be used by every crate's tests as well.
+/// Crates and their allowed dependencies. Any crate may also use `model` as a dev-dependency.
 const ALLOWED: &[(&str, &[&str])] = &[
     ("model", &[]),
     ("ether", &["model"]),
@@ -32,8 +32,8 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ("xtask", &[]),
 ];
 
-/// What the storeys may use besides the protocols, and `chaos-tests` with them.
-const STOREYS: &[(&str, &[&str])] = &[
+/// Upper-layer crates and their allowed dependencies. These may also use any protocol crate.
+const UPPER_LAYERS: &[(&str, &[&str])] = &[
     ("gateway", &["model", "dataplane", "raft-store", "api"]),
     ("management", &["model", "dataplane", "raft-store", "api", "gateway"]),
     ("server", &["model", "dataplane", "raft-store", "api", "gateway", "management"]),
@@ -48,7 +48,7 @@ const STOREYS: &[(&str, &[&str])] = &[
 /// Reads the workspace from `cargo metadata`.
 ///
 /// # Errors
-/// When the output has not the form that cargo documents.
+/// When the output does not have the documented format.
 pub(crate) fn crates(metadata: &Value) -> Result<Vec<Crate>> {
     let root = metadata["workspace_root"].as_str().context("no workspace_root")?;
     let packages = metadata["packages"].as_array().context("no packages")?;
@@ -76,25 +76,27 @@ fn read(package: &Value, root: &str) -> Result<Crate> {
     })
 }
 
-/// Checks names, `publish` and arrows.
+/// Checks each crate's name, `publish` setting and dependencies.
 pub(crate) fn check(crates: &[Crate]) -> Vec<String> {
     let mut findings = Vec::new();
     for krate in crates {
         let Crate { name, folder, .. } = krate;
         let manifest = format!("{folder}/Cargo.toml:1");
         if folder.rsplit('/').next() != Some(name) {
-            findings
-                .push(format!("{manifest}: the crate {name} lives in a folder of another name"));
+            findings.push(format!(
+                "{manifest}: the crate {name} is in a directory with a different name"
+            ));
         }
         if krate.is_published {
             findings.push(format!("{manifest}: {name} lacks publish = false"));
         }
-        for (used, in_tests) in &krate.uses {
-            let for_tests = used == "model" || (name.as_str(), used.as_str()) == SERVER_OF_TESTS;
-            let allowed = may_use(krate, used, crates) || (*in_tests && for_tests);
+        for (used, is_dev) in &krate.uses {
+            let for_tests =
+                used == "model" || (name.as_str(), used.as_str()) == CLI_TEST_DEPENDENCY;
+            let allowed = may_use(krate, used, crates) || (*is_dev && for_tests);
             if !allowed {
                 findings.push(format!(
-                    "{manifest}: {name} must not depend on {used}; the allowed arrows are in \
+                    "{manifest}: {name} must not depend on {used}; the allowed dependencies are in \
                      docs/internals/architecture.md and xtask/src/tidy/crates.rs"
                 ));
             }
@@ -111,9 +113,9 @@ fn may_use(krate: &Crate, used: &str, crates: &[Crate]) -> bool {
         return ["model", "ether"].contains(&used);
     }
     let is_protocol = crates.iter().any(|c| c.name == used && c.folder.starts_with(PROTOCOLS));
-    // Anything else is a new crate, which somebody has to place.
-    let storey = STOREYS.iter().find(|(name, _)| *name == krate.name);
-    storey.is_some_and(|(_, lower)| is_protocol || lower.contains(&used))
+    // A crate that is in neither table may depend on nothing until it is added to one.
+    let layer = UPPER_LAYERS.iter().find(|(name, _)| *name == krate.name);
+    layer.is_some_and(|(_, lower)| is_protocol || lower.contains(&used))
 }
 
 #[cfg(test)]
@@ -127,9 +129,9 @@ mod tests {
     }
 
     #[test]
-    fn only_arrows_of_the_design_pass() {
+    fn only_allowed_dependencies_pass() {
         let rows: &[(&str, &str, bool, bool)] = &[
-            // folder, uses, only in tests, allowed
+            // directory, dependency, is a dev-dependency, is allowed
             ("protocols/dhcp", "model", false, true),
             ("protocols/pppoe", "ether", false, true),
             ("protocols/pppoe", "dhcp", false, false),
@@ -160,15 +162,15 @@ mod tests {
             ("xtask", "model", false, false),
             ("newcomer", "model", false, false),
         ];
-        for (folder, used, in_tests, allowed) in rows {
-            let crates = [krate(folder, &[(used, *in_tests)]), krate("protocols/dhcp", &[])];
+        for (folder, used, is_dev, allowed) in rows {
+            let crates = [krate(folder, &[(used, *is_dev)]), krate("protocols/dhcp", &[])];
             let findings = check(&crates);
             assert_eq!(findings.is_empty(), *allowed, "{folder} -> {used}: {findings:?}");
         }
     }
 
     #[test]
-    fn a_crate_in_a_folder_of_another_name_or_ready_to_publish_is_found() {
+    fn misnamed_or_publishable_crate_is_reported() {
         let mut wrong = krate("protocols/dhcp", &[]);
         wrong.name = "dhcp4".into();
         wrong.is_published = true;

@@ -1,4 +1,4 @@
-//! References that moves leave broken: relative links in Markdown, and repository paths in the manual and in comments.
+//! Broken-reference check: relative links in Markdown, and repository paths in the manual and in comments.
 
 use super::Source;
 use std::collections::BTreeSet;

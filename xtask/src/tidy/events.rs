@@ -1,4 +1,4 @@
-//! Every event that an operator can see has a paragraph in `docs/reference/events.md`, and no other has.
+//! Checks that `docs/reference/events.md` documents exactly the event ids that the code emits.
 
 use super::Source;
 use std::collections::BTreeMap;
@@ -14,9 +14,9 @@ pub(crate) fn check(files: &[Source]) -> Vec<String> {
     };
     let described = described(document);
     let mut findings = Vec::new();
-    for (id, place) in &used {
+    for (id, location) in &used {
         if !described.contains_key(id) {
-            findings.push(format!("{place}: {id} has no paragraph in {DOCUMENT}"));
+            findings.push(format!("{location}: {id} has no paragraph in {DOCUMENT}"));
         }
     }
     for (id, (line, has_text)) in &described {
@@ -29,11 +29,12 @@ pub(crate) fn check(files: &[Source]) -> Vec<String> {
     findings
 }
 
-/// Ids in string literals, with the first place of each.
+/// Returns the event ids in string literals, each with its first location.
 fn used(files: &[Source]) -> BTreeMap<&str, String> {
     let mut used = BTreeMap::new();
-    let ours = files.iter().filter(|f| f.has_extension(&["rs"]) && !f.path.starts_with("xtask/"));
-    for file in ours {
+    let sources =
+        files.iter().filter(|f| f.has_extension(&["rs"]) && !f.path.starts_with("xtask/"));
+    for file in sources {
         for (number, line) in file.lines() {
             for piece in line.split('"').skip(1) {
                 if let Some(id) = id(piece) {
@@ -45,7 +46,7 @@ fn used(files: &[Source]) -> BTreeMap<&str, String> {
     used
 }
 
-/// Headings that are an id, with their line and whether text follows.
+/// Returns the headings that are event ids, each with its line number and whether text follows.
 fn described(document: &Source) -> BTreeMap<&str, (usize, bool)> {
     let mut described = BTreeMap::new();
     let mut current = None;
@@ -64,11 +65,11 @@ fn described(document: &Source) -> BTreeMap<&str, (usize, bool)> {
     described
 }
 
-/// The text, if all of it is an id.
+/// Returns `text` if all of it is an event id.
 fn id(text: &str) -> Option<&str> {
     let rest = text.strip_prefix(PREFIX)?;
-    let fits = |c: char| c.is_ascii_uppercase() || c.is_ascii_digit() || c == '-';
-    (!rest.is_empty() && rest.chars().all(fits)).then_some(text)
+    let is_id_char = |c: char| c.is_ascii_uppercase() || c.is_ascii_digit() || c == '-';
+    (!rest.is_empty() && rest.chars().all(is_id_char)).then_some(text)
 }
 
 #[cfg(test)]
@@ -77,7 +78,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_event_needs_a_paragraph_and_a_paragraph_an_event() {
+    fn undocumented_and_stale_events_are_reported() {
         let code = source(
             "node/src/a.rs",
             "info!(event = \"TANDEM-A-B\", \"x\");\n\nwarn!(event = \"TANDEM-C\");",

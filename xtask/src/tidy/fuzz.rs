@@ -1,4 +1,4 @@
-//! Every crate that reads octets of others has a fuzz target, and every target is complete.
+//! Checks that every crate that parses untrusted bytes has a fuzz target, and that every target is complete.
 
 use super::Source;
 use super::crates::Crate;
@@ -6,10 +6,10 @@ use super::crates::Crate;
 const LIBRARY: &str = "fuzz/src/lib.rs";
 const MANIFEST: &str = "fuzz/Cargo.toml";
 
-/// These read only what the lab itself has sent.
+/// Exempt crates: they parse only trusted input.
 const TOOLS: &[&str] = &["chaos-tests", "xtask", "cli", "fuzz"];
 
-/// Looks for decoders without target, and for targets without binary or corpus.
+/// Reports decoders without a fuzz target, and targets without a binary or corpus.
 pub(crate) fn check(files: &[Source], crates: &[Crate]) -> Vec<String> {
     let Some(library) = files.iter().find(|file| file.path == LIBRARY) else {
         return vec![format!("{LIBRARY}:1: missing")];
@@ -23,7 +23,7 @@ pub(crate) fn check(files: &[Source], crates: &[Crate]) -> Vec<String> {
             .filter(|f| f.path.starts_with("fuzz/src/"))
             .any(|f| f.text.as_ref().is_some_and(|text| text.contains(&path)));
         if !fuzzed {
-            findings.push(format!("{decoder}: {} reads octets but has no fuzz target", krate.name));
+            findings.push(format!("{decoder}: {} parses bytes but has no fuzz target", krate.name));
         }
     }
     let manifest = files
@@ -32,27 +32,29 @@ pub(crate) fn check(files: &[Source], crates: &[Crate]) -> Vec<String> {
         .and_then(|f| f.text.as_deref())
         .unwrap_or_default();
     for (number, name) in targets(library) {
-        let place = format!("{LIBRARY}:{number}: target {name}");
+        let location = format!("{LIBRARY}:{number}: target {name}");
         let main = format!("fuzz/fuzz_targets/{name}.rs");
         if !files.iter().any(|f| f.path == main) {
-            findings.push(format!("{place} lacks {main}"));
+            findings.push(format!("{location} lacks {main}"));
         }
         if !manifest.contains(&format!("name = \"{name}\"")) {
-            findings.push(format!("{place} lacks a [[bin]] in {MANIFEST}"));
+            findings.push(format!("{location} lacks a [[bin]] in {MANIFEST}"));
         }
         let corpus = format!("fuzz/corpus/{name}/");
         if !files.iter().any(|f| f.path.starts_with(&corpus)) {
-            findings.push(format!("{place} has no corpus in {corpus}"));
+            findings.push(format!("{location} has no corpus in {corpus}"));
         }
     }
     findings
 }
 
-/// Where a crate decodes: the first public function from octets.
+/// Returns the location of a crate's first public `parse*` or `decode*` function that takes bytes.
 fn decoder(files: &[Source], folder: &str) -> Option<String> {
     let sources = format!("{folder}/src/");
-    let ours = files.iter().filter(|f| f.path.starts_with(&sources) && f.has_extension(&["rs"]));
-    ours.flat_map(|file| file.lines().map(move |(number, line)| (file, number, line)))
+    let crate_files =
+        files.iter().filter(|f| f.path.starts_with(&sources) && f.has_extension(&["rs"]));
+    crate_files
+        .flat_map(|file| file.lines().map(move |(number, line)| (file, number, line)))
         .find(|(_, _, line)| decodes(line))
         .map(|(file, number, _)| format!("{}:{number}", file.path))
 }
@@ -106,7 +108,7 @@ mod tests {
         assert_eq!(
             findings,
             [
-                "protocols/quorum-lease/src/wire.rs:2: quorum-lease reads octets but has no fuzz target"
+                "protocols/quorum-lease/src/wire.rs:2: quorum-lease parses bytes but has no fuzz target"
             ]
         );
     }

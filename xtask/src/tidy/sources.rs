@@ -1,50 +1,48 @@
-//! Length of files, leftovers, and paths of one machine.
+//! Checks for overlong files, unfinished code and machine-specific paths.
 
 use super::Source;
 
-/// A file this long says two things; split it.
+/// Maximum length of a source file. A longer one should be split by subject.
 const LINES_MAX: usize = 600;
 
-/// What unfinished Rust looks like. Put together here, so that this file does not find itself.
+/// Markers of unfinished Rust code. Built with `concat!`, so that this file does not match itself.
 const UNFINISHED: &[&str] =
     &[concat!("to", "do!("), concat!("unimple", "mented!("), concat!("#[ig", "nore")];
 
-/// Words of a comment that promises work, in any language of the repository.
-const PROMISES: &[&str] = &[concat!("TO", "DO"), concat!("FIX", "ME")];
+/// Comment tags that mark pending work, in any source language.
+const PENDING_TAGS: &[&str] = &[concat!("TO", "DO"), concat!("FIX", "ME")];
 
-/// Folders that exist on one machine only.
-const MACHINE: &[&str] = &[concat!("/wo", "rk/"), concat!("/tmp", "/t-")];
+/// Machine-specific directories.
+const LOCAL_PATHS: &[&str] = &[concat!("/wo", "rk/"), concat!("/tmp", "/t-")];
 
-/// Looks at every file.
+/// Checks every file.
 pub(crate) fn check(files: &[Source]) -> Vec<String> {
     let mut findings = Vec::new();
     for file in files {
         if file.has_extension(&["rs", "c", "h", "proto"]) {
-            code(file, &mut findings);
+            check_code(file, &mut findings);
         }
         for (number, line) in file.lines() {
-            if let Some(path) = MACHINE.iter().find(|path| line.contains(*path)) {
-                findings.push(format!("{}:{number}: {path} exists on one machine only", file.path));
+            if let Some(path) = LOCAL_PATHS.iter().find(|path| line.contains(*path)) {
+                findings.push(format!("{}:{number}: {path} is machine-specific", file.path));
             }
         }
     }
     findings
 }
 
-fn code(file: &Source, findings: &mut Vec<String>) {
+fn check_code(file: &Source, findings: &mut Vec<String>) {
     let length = file.lines().count();
     if length > LINES_MAX {
-        findings.push(format!(
-            "{}:{LINES_MAX}: {length} lines, at most {LINES_MAX} are good to read",
-            file.path
-        ));
+        findings
+            .push(format!("{}:{LINES_MAX}: {length} lines, the limit is {LINES_MAX}", file.path));
     }
     for (number, line) in file.lines() {
         let is_comment = line.trim_start().starts_with("//");
         let unfinished = UNFINISHED.iter().find(|mark| !is_comment && line.contains(*mark));
-        let promise = PROMISES.iter().find(|word| words(line).any(|w| w == **word));
-        if let Some(found) = unfinished.or(promise) {
-            findings.push(format!("{}:{number}: {found} is left over", file.path));
+        let tag = PENDING_TAGS.iter().find(|word| words(line).any(|w| w == **word));
+        if let Some(found) = unfinished.or(tag) {
+            findings.push(format!("{}:{number}: {found} marks unfinished work", file.path));
         }
     }
 }
@@ -59,14 +57,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn leftovers_are_found_in_code_and_promises_everywhere() {
+    fn unfinished_code_tags_and_local_paths_are_reported() {
         let rows = [
             (format!("    {}later\")", UNFINISHED[0]), true),
             (format!("    // {}later\")", UNFINISHED[0]), false),
             (format!("{} = \"slow\"]", UNFINISHED[2]), true),
-            (format!("// {}: later", PROMISES[0]), true),
-            (format!("let {}S = 1;", PROMISES[0]), false),
-            (format!("\"{}main\"", MACHINE[0]), true),
+            (format!("// {}: later", PENDING_TAGS[0]), true),
+            (format!("let {}S = 1;", PENDING_TAGS[0]), false),
+            (format!("\"{}main\"", LOCAL_PATHS[0]), true),
             ("fn done() {}".to_owned(), false),
         ];
         for (line, found) in rows {
@@ -77,7 +75,7 @@ mod tests {
     }
 
     #[test]
-    fn a_long_file_is_found_and_other_files_may_be_long() {
+    fn line_limit_applies_only_to_source_files() {
         let long = "x\n".repeat(LINES_MAX + 1);
         assert_eq!(check(&[source("a/src/b.rs", &long)]).len(), 1);
         assert_eq!(check(&[source("a/src/b.rs", &"x\n".repeat(LINES_MAX))]).len(), 0);

@@ -1,48 +1,48 @@
-//! Kernel and first file system of the guest, from Debian's packages. Nothing of them is installed here.
+//! Kernel and initramfs of the guest, built from Debian packages without installing them on the host.
 
 use super::archive::Archive;
-use crate::host::{self, Chatter};
+use crate::host::{self, LogTarget};
 use anyhow::{Context as _, Result, ensure};
 use std::collections::BTreeSet;
 use std::ffi::OsStr;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-/// Drivers that the guest loads; what these need comes with them.
+/// Kernel modules that the guest loads. Their dependencies are added automatically.
 const MODULES: [&str; 5] = ["virtio_pci", "virtio_net", "af_packet", "8021q", "pppoe"];
-/// The end of a packed module's name.
-const PACKED: &str = ".xz";
-/// The guest's process 1.
+/// File name suffix of a compressed module.
+const XZ_SUFFIX: &str = ".xz";
+/// The guest's init script.
 const INIT: &str = "chaos-tests/src/vm/guest.sh";
-/// Folders that are links into `/usr` on Debian, whatever a package says.
+/// Directories that are symlinks into `/usr` (merged `/usr`), even if a package ships them as directories.
 const MERGED: [&str; 4] = ["bin", "sbin", "lib", "lib64"];
 
-/// What the guest boots from.
+/// Boot files of the guest.
 pub(super) struct Image {
     pub(super) kernel: PathBuf,
     pub(super) initrd: PathBuf,
 }
 
 impl Image {
-    /// Downloads and unpacks what is missing below `target/vm`, with the kernel of a release of Debian, and packs the guest's
-    /// files.
+    /// Builds the image under `target/vm` with the kernel of a Debian release. Packages are downloaded and unpacked
+    /// only once.
     ///
     /// # Errors
-    /// When a package cannot be had, or is not as expected.
-    pub(super) fn make(release: &str, chatter: Chatter) -> Result<Self> {
-        let all = host::target_dir()?.join("vm");
-        std::fs::create_dir_all(&all)?;
-        let archive = Archive::of(release, &all.join(format!("apt-{release}")))?;
-        let package = archive.kernel(chatter)?;
-        let home = all.join(&package);
+    /// When a package cannot be downloaded or has unexpected contents.
+    pub(super) fn build(release: &str, log: LogTarget) -> Result<Self> {
+        let vm_dir = host::target_dir()?.join("vm");
+        std::fs::create_dir_all(&vm_dir)?;
+        let archive = Archive::new(release, &vm_dir.join(format!("apt-{release}")))?;
+        let package = archive.kernel(log)?;
+        let home = vm_dir.join(&package);
         if !home.exists() {
-            chatter.say(&format!("making a virtual machine of {package}, ppp and busybox-static"));
-            let part = all.join("part");
+            log.print(&format!("building a VM image from {package}, ppp and busybox-static"));
+            let part = vm_dir.join("part");
             if part.exists() {
                 std::fs::remove_dir_all(&part)?;
             }
-            unpack_all(&part, &archive, &package, chatter)?;
-            // Only what is whole gets the name that is looked for.
+            unpack_all(&part, &archive, &package, log)?;
+            // Rename last, so that a partial tree is never mistaken for a cached one.
             std::fs::rename(&part, &home)?;
         }
         let (tree, initrd) = (home.join("tree"), home.join("initrd"));
@@ -51,13 +51,14 @@ impl Image {
             "chmod 755 init && find . -path ./usr/share -prune -o -print | bin/busybox cpio -o -H newc > \"$0\"",
             &[&initrd],
             &tree,
-            chatter,
+            log,
         )?;
         Ok(Self { kernel: home.join("vmlinuz"), initrd })
     }
 }
 
-/// Libraries that `ppp` needs, by package. Those for Perl and for logins are for its other programs.
+/// Returns the library packages that `pppd` needs. Perl and PAM modules are omitted: only other programs in `ppp` use
+/// them.
 fn libraries() -> Result<Vec<String>> {
     let mut command = Command::new("apt-cache");
     command.args(["depends", "--recurse"]);
@@ -65,10 +66,10 @@ fn libraries() -> Result<Vec<String>> {
         command.arg(format!("--no-{relation}"));
     }
     let out = host::output(command.arg("ppp"))?;
-    Ok(choose(&String::from_utf8_lossy(&out.stdout)))
+    Ok(select_libraries(&String::from_utf8_lossy(&out.stdout)))
 }
 
-fn choose(listed: &str) -> Vec<String> {
+fn select_libraries(listed: &str) -> Vec<String> {
     let is_needed = |name: &&str| {
         let is_other =
             ["-common", "-runtime", "-bin", "-modules"].iter().any(|e| name.ends_with(e));
@@ -78,8 +79,8 @@ fn choose(listed: &str) -> Vec<String> {
     names.into_iter().map(str::to_owned).collect()
 }
 
-/// Leaves `vmlinuz` and the guest's files, `tree`, in `home`.
-fn unpack_all(home: &Path, archive: &Archive, kernel: &str, chatter: Chatter) -> Result<()> {
+/// Downloads and unpacks the packages into `home`: the kernel as `vmlinuz`, the root file system as `tree`.
+fn unpack_all(home: &Path, archive: &Archive, kernel: &str, log: LogTarget) -> Result<()> {
     let (packages, tree, image) = (home.join("packages"), home.join("tree"), home.join("kernel"));
     for dir in [&packages, &image] {
         std::fs::create_dir_all(dir)?;
@@ -95,74 +96,84 @@ fn unpack_all(home: &Path, archive: &Archive, kernel: &str, chatter: Chatter) ->
     std::os::unix::fs::symlink("/run/lock", tree.join("var/lock"))?;
 
     let mut download = archive.command("apt-get");
-    host::check(download.args(["download", kernel]).current_dir(&packages), chatter)?;
+    host::check(download.args(["download", kernel]).current_dir(&packages), log)?;
     let mut command = Command::new("apt-get");
     command.args(["-o", "APT::Sandbox::User=root", "download", "ppp", "busybox-static"]);
-    host::check(command.args(libraries()?).current_dir(&packages), chatter)?;
+    host::check(command.args(libraries()?).current_dir(&packages), log)?;
     for file in std::fs::read_dir(&packages)? {
         let file = file?;
         let is_kernel = file.file_name().to_string_lossy().starts_with(kernel);
         let to = if is_kernel { &image } else { &tree };
         let unpack = "dpkg-deb --fsys-tarfile \"$0\" | tar -x --keep-directory-symlink -C \"$1\"";
-        shell(unpack, &[&file.path(), to], home, chatter)?;
+        shell(unpack, &[&file.path(), to], home, log)?;
     }
     std::os::unix::fs::symlink("busybox", tree.join("bin/sh"))?;
-    take_kernel(home, &image, &tree, chatter)?;
+    copy_kernel(home, &image, &tree, log)?;
     std::fs::remove_dir_all(&packages)?;
     std::fs::remove_dir_all(&image)?;
     Ok(())
 }
 
-/// Takes the kernel and a few of its modules out of the unpacked package.
-fn take_kernel(home: &Path, image: &Path, tree: &Path, chatter: Chatter) -> Result<()> {
-    // Since Debian 13 modules are below /usr, too.
-    let below = ["lib/modules", "usr/lib/modules"].map(|path| image.join(path));
-    let below = below.into_iter().find(|path| path.is_dir()).context("a kernel without modules")?;
-    let version = std::fs::read_dir(&below)?.next().context("a kernel without modules")??;
+/// Copies the kernel and the required modules from the unpacked package.
+fn copy_kernel(home: &Path, image: &Path, tree: &Path, log: LogTarget) -> Result<()> {
+    // Debian 13 and later ship modules under `/usr`.
+    let modules_dir = ["lib/modules", "usr/lib/modules"].map(|path| image.join(path));
+    let modules_dir = modules_dir
+        .into_iter()
+        .find(|path| path.is_dir())
+        .context("the kernel package has no modules")?;
+    let version =
+        std::fs::read_dir(&modules_dir)?.next().context("the kernel package has no modules")??;
     let version = version.file_name().to_string_lossy().into_owned();
     std::fs::copy(image.join(format!("boot/vmlinuz-{version}")), home.join("vmlinuz"))?;
 
-    let (from, to) = (below.join(&version), tree.join("lib/modules").join(&version));
-    let base = below.parent().and_then(Path::parent).context("modules stand below lib")?;
+    let (from, to) = (modules_dir.join(&version), tree.join("lib/modules").join(&version));
+    let base = modules_dir
+        .parent()
+        .and_then(Path::parent)
+        .context("the module directory is not under lib")?;
     let depmod = "tree/bin/busybox depmod -b \"$0\" \"$1\"";
-    shell(depmod, &[base, Path::new(&version)], home, chatter)?;
+    shell(depmod, &[base, Path::new(&version)], home, log)?;
     let dependencies = std::fs::read_to_string(from.join("modules.dep"))?;
     let builtin = std::fs::read_to_string(from.join("modules.builtin"))?;
-    let files = needed(&dependencies, &builtin)?;
+    let files = module_files(&dependencies, &builtin)?;
     for file in &files {
         let target = to.join(file);
         std::fs::create_dir_all(target.parent().unwrap_or(&to))?;
         std::fs::copy(from.join(file), &target)?;
-        if file.ends_with(PACKED) {
-            // The guest's modprobe cannot read it.
-            shell("tree/bin/busybox unxz \"$0\"", &[&target], home, chatter)?;
+        if file.ends_with(XZ_SUFFIX) {
+            // The guest's modprobe cannot read compressed modules.
+            shell("tree/bin/busybox unxz \"$0\"", &[&target], home, log)?;
         }
     }
-    let is_there = |line: &&str| line.split(':').next().is_some_and(|file| files.contains(file));
-    let lines: Vec<&str> = dependencies.lines().filter(is_there).collect();
-    std::fs::write(to.join("modules.dep"), lines.join("\n").replace(PACKED, "") + "\n")?;
+    let is_copied = |line: &&str| line.split(':').next().is_some_and(|file| files.contains(file));
+    let lines: Vec<&str> = dependencies.lines().filter(is_copied).collect();
+    std::fs::write(to.join("modules.dep"), lines.join("\n").replace(XZ_SUFFIX, "") + "\n")?;
     Ok(())
 }
 
-/// The files of [`MODULES`] and of what they need, by `modules.dep`: `a/b.ko: c/d.ko e/f.ko`.
-fn needed<'a>(dependencies: &'a str, builtin: &str) -> Result<BTreeSet<&'a str>> {
+/// Returns the files of [`MODULES`] and their dependencies. Lines of `modules.dep` look like `a/b.ko: c/d.ko e/f.ko`.
+fn module_files<'a>(dependencies: &'a str, builtin: &str) -> Result<BTreeSet<&'a str>> {
     let mut files = BTreeSet::new();
     for module in MODULES {
-        let is_it = |path: &str| {
+        let is_module = |path: &str| {
             let name = path.rsplit('/').next().and_then(|name| name.split('.').next());
             name.is_some_and(|name| name.replace('-', "_") == module)
         };
-        let line = dependencies.lines().find(|line| line.split(':').next().is_some_and(is_it));
-        ensure!(line.is_some() || builtin.lines().any(is_it), "the kernel has no module {module}");
+        let line = dependencies.lines().find(|line| line.split(':').next().is_some_and(is_module));
+        ensure!(
+            line.is_some() || builtin.lines().any(is_module),
+            "the kernel has no module {module}"
+        );
         let named = line.into_iter().flat_map(|line| line.split([':', ' ']));
         files.extend(named.filter(|file| !file.is_empty()));
     }
     Ok(files)
 }
 
-/// Runs a line of shell in a folder; `args` are `$0`, `$1` and so on.
-fn shell(line: &str, args: &[impl AsRef<OsStr>], dir: &Path, chatter: Chatter) -> Result<()> {
-    host::check(Command::new("sh").args(["-ec", line]).args(args).current_dir(dir), chatter)
+/// Runs a shell command in `dir`; `args` are `$0`, `$1` and so on.
+fn shell(line: &str, args: &[impl AsRef<OsStr>], dir: &Path, log: LogTarget) -> Result<()> {
+    host::check(Command::new("sh").args(["-ec", line]).args(args).current_dir(dir), log)
 }
 
 #[cfg(test)]
@@ -173,19 +184,19 @@ mod tests {
     fn only_libraries_of_pppd_are_fetched() {
         let listed = "ppp\n  Depends: libc6\nlibc6\nlibpam0g\nlibpam-modules\nlibperl5.36\nlibc6\n\
             <libnothing>\nperl-base\nlibaudit-common\n";
-        assert_eq!(choose(listed), ["libc6", "libpam0g"]);
+        assert_eq!(select_libraries(listed), ["libc6", "libpam0g"]);
     }
 
     #[test]
-    fn a_module_comes_with_what_it_needs() {
+    fn module_dependencies_are_included() {
         let dependencies = "kernel/net/8021q/8021q.ko: kernel/net/802/mrp.ko\n\
             kernel/net/802/mrp.ko:\nkernel/drivers/net/virtio_net.ko.xz: kernel/a/virtio.ko.xz\n\
             kernel/drivers/virtio/virtio-pci.ko:\nkernel/x/pppoe.ko: kernel/x/pppox.ko kernel/x/slhc.ko\n\
             kernel/x/other.ko:\n";
-        let files = needed(dependencies, "kernel/net/packet/af_packet.ko\n").unwrap();
+        let files = module_files(dependencies, "kernel/net/packet/af_packet.ko\n").unwrap();
         assert_eq!(files.len(), 8, "{files:?}");
         assert!(files.contains("kernel/x/slhc.ko") && !files.contains("kernel/x/other.ko"));
-        let error = needed(dependencies, "").unwrap_err().to_string();
+        let error = module_files(dependencies, "").unwrap_err().to_string();
         assert_eq!(error, "the kernel has no module af_packet");
     }
 }
