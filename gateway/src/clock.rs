@@ -1,4 +1,4 @@
-//! The only place of the daemon that reads a clock.
+//! Clock access. No other module of the daemon reads a clock.
 
 use api::ApiError;
 use api::types::timestamp;
@@ -6,19 +6,19 @@ use model::{Tick, UnixMs};
 use std::path::Path;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-/// How long work waits after a change of owner that grows with the number of sessions: it takes a core for a moment, and subscribers' packets are
-/// finding their new way just then.
+/// Delay after a failover for work that scales with the session count, so that it does not compete for CPU while
+/// subscriber traffic moves.
 pub(crate) const AFTER_MOVE: Duration = Duration::from_millis(50);
-/// How far a file may come from the future: clocks are set by small steps.
+/// Tolerance for file timestamps in the future, since clocks are adjusted in small steps.
 const FUTURE_MAX_S: u64 = 60;
 
-/// Now, on the clock of the fence: `CLOCK_BOOTTIME`, which counts through suspend.
+/// Returns `CLOCK_BOOTTIME`, which the fence uses and which keeps counting during suspend.
 #[must_use]
 pub fn now() -> Tick {
     dataplane::boottime_now()
 }
 
-/// The node's own wall clock; the leader's becomes replicated time (see `raft_store`).
+/// Returns this node's wall clock. The leader's wall clock becomes cluster time (see `raft_store`).
 #[must_use]
 #[expect(clippy::disallowed_methods, reason = "the one place that reads the wall clock")]
 pub fn wall() -> UnixMs {
@@ -30,15 +30,14 @@ fn unix(at: SystemTime) -> UnixMs {
     UnixMs(u64::try_from(since.as_millis()).unwrap_or(u64::MAX))
 }
 
-/// Refuses a wall clock that cannot be right, before a cluster takes its time from it: it is behind what was written on this machine,
-/// this program among it. One that nobody keeps right is only told of.
+/// Checks the wall clock before a cluster takes its time from it. Logs a warning if NTP does not synchronise it.
 ///
 /// # Errors
-/// [`ApiError::Conflict`].
+/// [`ApiError::Conflict`] if the clock is behind the modification time of local files, this executable included.
 pub fn check(data_dir: &Path) -> Result<(), ApiError> {
     let written = [
         Path::new("/proc/self/exe"),
-        // Where systemd-timesyncd keeps the time over restarts of a machine without a battery.
+        // systemd-timesyncd saves the time here for machines without an RTC battery.
         Path::new("/var/lib/systemd/timesync/clock"),
         Path::new("/var/log"),
         Path::new("/etc"),
@@ -49,7 +48,7 @@ pub fn check(data_dir: &Path) -> Result<(), ApiError> {
         tracing::warn!(
             event = "TANDEM-CLOCK-UNCONFIRMED",
             now = timestamp(wall()),
-            "the cluster takes its time from this machine's clock, which no NTP daemon keeps: see that it is right"
+            "cluster time comes from this machine's clock, which is not synchronised by NTP; check that it is correct"
         );
     }
     Ok(())
@@ -63,7 +62,7 @@ fn check_against(now: UnixMs, written: &[&Path]) -> Result<(), ApiError> {
     match newest {
         Some((at, path)) if at.as_secs() > now.as_secs() + FUTURE_MAX_S => {
             Err(ApiError::conflict(format!(
-                "this machine's clock says {}, but {} was written at {}. The cluster would take its time from it: set the clock first \
+                "this machine's clock reads {}, but {} was written at {}. The cluster would take its time from it: set the clock first \
                  (`timedatectl set-ntp true`, or `date --set`), then try again. Nothing was done",
                 timestamp(now),
                 path.display(),
@@ -74,7 +73,7 @@ fn check_against(now: UnixMs, written: &[&Path]) -> Result<(), ApiError> {
     }
 }
 
-/// Waits until `at`; returns at once when it has passed, never when there is none.
+/// Sleeps until `at`. Returns immediately if it has passed, and never if it is `None`.
 pub async fn until(at: Option<Tick>) {
     match at {
         Some(at) => tokio::time::sleep(at.since(now())).await,
@@ -87,11 +86,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_clock_behind_what_was_written_is_refused_with_the_way_out() {
+    fn clock_behind_file_timestamps_is_rejected_with_advice() {
         let dir = tempfile::tempdir().unwrap();
         assert_eq!(check_against(wall(), &[dir.path()]), Ok(()));
         assert_eq!(check_against(wall(), &[Path::new("/not/there")]), Ok(()));
-        // As on a machine that has lost its battery.
+        // Simulates a dead RTC battery.
         let error = check_against(UnixMs(0), &[Path::new("/not/there"), dir.path()]).unwrap_err();
         let text = error.to_string();
         for part in ["1970-01-01", dir.path().to_str().unwrap(), "timedatectl", "Nothing was done"]

@@ -1,6 +1,6 @@
-//! The daemon's own settings: one TOML file. The daemon's flags and environment say where it is and how to log.
+//! Node configuration (`bngd.toml`). Flags and environment variables select the file and control logging.
 //!
-//! What the cluster shares (groups, pools, users) is replicated and not in this file.
+//! Cluster-wide configuration (groups, pools, users) is replicated and is not in this file.
 
 mod access;
 
@@ -16,7 +16,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 use toml::Spanned;
 
-/// Why a configuration was refused. Each message names the key, and the line where one is known.
+/// An invalid configuration file. Each message names the key and, if known, the line.
 #[derive(Debug, thiserror::Error)]
 pub enum ConfigError {
     /// The file could not be read.
@@ -24,7 +24,7 @@ pub enum ConfigError {
     Read {
         /// The file.
         path: PathBuf,
-        /// Why.
+        /// The underlying error.
         source: std::io::Error,
     },
     /// The text is not TOML, or a key is unknown or of the wrong type.
@@ -32,19 +32,19 @@ pub enum ConfigError {
     Syntax {
         /// The file.
         path: PathBuf,
-        /// The parser's words, which name line, column and key.
+        /// The parser's message, which names line, column and key.
         message: String,
     },
-    /// A value cannot work.
+    /// A value is invalid.
     #[error("{path}:{line}: {key}: {problem}")]
     Value {
         /// The file.
         path: PathBuf,
-        /// Line, from 1.
+        /// Line number, starting at 1.
         line: usize,
         /// Dotted key.
         key: &'static str,
-        /// What is wrong and what to write instead.
+        /// The problem and how to fix it.
         problem: String,
     },
 }
@@ -56,56 +56,56 @@ pub struct Config {
     pub name: String,
     /// Data node or witness.
     pub role: NodeRole,
-    /// Raft log, snapshots, keys.
+    /// Directory for the Raft log, snapshots and keys.
     pub data_dir: PathBuf,
-    /// The key that encrypts log and snapshots.
+    /// Path of the key that encrypts the Raft log and snapshots.
     pub storage_key: PathBuf,
-    /// What a new log is written with.
+    /// Storage engine for a new Raft log.
     pub storage_engine: Engine,
-    /// Raft transport, as peers reach it.
+    /// Advertised address of the Raft transport.
     pub raft_addr: SocketAddr,
-    /// Quorum lease datagrams, as peers reach them.
+    /// Advertised address for quorum lease datagrams.
     pub lease_addr: SocketAddr,
-    /// Timers.
+    /// Timer profile.
     pub profile: Profile,
-    /// Writes of the log that stay longer than this make the node give its groups up.
+    /// Sustained Raft log write latency above which the node releases its groups.
     pub disk_slow: Duration,
     /// REST API listener.
     pub api_listen: SocketAddr,
-    /// REST API, as peers and joining nodes reach it.
+    /// Advertised address of the REST API, for peers and joining nodes.
     pub api_addr: SocketAddr,
     /// Certificate and key of the API; generated when absent.
     pub api_tls: Option<(PathBuf, PathBuf)>,
-    /// When the store is damaged, come back through the other members without being asked.
+    /// Whether to rejoin the cluster automatically if the store is damaged.
     pub auto_rejoin: bool,
-    /// The packet side; `None` on a witness.
+    /// Data plane settings; `None` on a witness.
     pub dataplane: Option<DataplaneConfig>,
 }
 
-/// Interfaces of a data node.
+/// Data plane settings of a data node.
 #[derive(Clone, Debug)]
 pub struct DataplaneConfig {
-    /// In memory instead of the kernel.
+    /// Whether to use an in-memory simulation instead of the kernel.
     pub simulated: bool,
-    /// Access ports, as the file has them.
+    /// Access ports, in file order.
     pub access: Vec<AccessConfig>,
-    /// Interface towards the core.
+    /// Core-facing interface.
     pub core: Option<String>,
     /// XDP attach mode.
     pub xdp: dataplane::XdpMode,
-    /// Whether plain packets may pass the IP stack by.
+    /// Whether the XDP fast path is enabled.
     pub fast: bool,
     /// Shaping backend.
     pub shaper: Shaper,
-    /// Folder with the sockets of FRR's daemons, when it is another than Debian's.
+    /// Directory of FRR's sockets, if it differs from Debian's default.
     pub frr_socket: Option<PathBuf>,
 }
 
-/// Timer profile: how often a lease is renewed and how long it lasts.
+/// Timer profile: the renewal interval and duration of the quorum lease.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Profile {
-    /// 10 / 80 ms; asks for fast disks and real-time scheduling.
+    /// 10 / 80 ms; requires fast disks and real-time scheduling.
     Fast,
     /// 25 / 200 ms.
     #[default]
@@ -115,8 +115,8 @@ pub enum Profile {
 }
 
 impl Profile {
-    /// What a write of the log may take when the configuration does not say: well above what a sound
-    /// disk needs under load, and at least as long as a takeover lasts.
+    /// Returns the default write latency threshold: well above that of a healthy disk under load, and at least the
+    /// duration of a takeover.
     #[must_use]
     pub fn disk_slow(self) -> Duration {
         Duration::from_millis(match self {
@@ -242,7 +242,7 @@ enum RawShaper {
 }
 
 impl Config {
-    /// Reads and checks a file.
+    /// Reads and validates a file.
     ///
     /// # Errors
     /// [`ConfigError`], which names the key and the line.
@@ -252,7 +252,7 @@ impl Config {
         Self::parse(&text, path)
     }
 
-    /// Checks the text of a file; `path` only stands in messages.
+    /// Parses and validates the text of a file. `path` is used only in messages.
     ///
     /// # Errors
     /// [`ConfigError`], which names the key and the line.
@@ -271,7 +271,7 @@ impl Config {
         let address = *raw.cluster.address.get_ref();
         if address.is_unspecified() {
             let problem =
-                format!("{address} is no address that peers can reach; give this node's own");
+                format!("{address} is not reachable by peers; use this node's own address");
             return Err(at(raw.cluster.address.span().start, "cluster.address", problem));
         }
         let disk_slow = disk_slow(raw.node.disk_slow_ms.as_ref(), raw.cluster.profile)
@@ -281,14 +281,10 @@ impl Config {
             (Some(cert), Some(key)) => Some((cert.into_inner(), key.into_inner())),
             (None, None) => None,
             (Some(cert), None) => {
-                return Err(at(
-                    cert.span().start,
-                    "api.tls_cert",
-                    "needs api.tls_key beside it".into(),
-                ));
+                return Err(at(cert.span().start, "api.tls_cert", "also needs api.tls_key".into()));
             }
             (None, Some(key)) => {
-                let problem = "needs api.tls_cert beside it";
+                let problem = "also needs api.tls_cert";
                 return Err(at(key.span().start, "api.tls_key", problem.into()));
             }
         };
@@ -344,14 +340,15 @@ fn storage_engine(name: Option<&Spanned<String>>) -> Result<Engine, (usize, Stri
     name.get_ref().parse().map_err(|problem| (name.span().start, problem))
 }
 
-/// Where the key is. A relative path would be another file after a start from elsewhere.
+/// Returns the key's path. Rejects a relative path, which would depend on the working directory.
 fn storage_key(raw: RawStorage, data_dir: &Path) -> Result<PathBuf, (usize, String)> {
     match raw.key_file {
         None => Ok(data_dir.join("storage.key")),
         Some(file) if file.get_ref().is_absolute() => Ok(file.into_inner()),
-        Some(file) => {
-            Err((file.span().start, format!("{} is no absolute path", file.get_ref().display())))
-        }
+        Some(file) => Err((
+            file.span().start,
+            format!("{} is not an absolute path", file.get_ref().display()),
+        )),
     }
 }
 
@@ -359,13 +356,13 @@ fn check_name(name: &Spanned<String>) -> Result<(), String> {
     let n = name.get_ref();
     let fits = (1..=32).contains(&n.len())
         && n.bytes().all(|b| b.is_ascii_lowercase() || b.is_ascii_digit() || b == b'-');
-    if fits { Ok(()) } else { Err(format!("{n:?} is not 1 to 32 of a-z, 0-9 and '-'")) }
+    if fits { Ok(()) } else { Err(format!("{n:?} is not 1 to 32 characters of a-z, 0-9 and '-'")) }
 }
 
-/// The offset of what is wrong, its key, and why.
-type Wrong = (usize, &'static str, String);
+/// An invalid value: byte offset, key and problem.
+type InvalidValue = (usize, &'static str, String);
 
-fn check_dataplane(section: Spanned<RawDataplane>) -> Result<DataplaneConfig, Wrong> {
+fn check_dataplane(section: Spanned<RawDataplane>) -> Result<DataplaneConfig, InvalidValue> {
     let offset = section.span().start;
     let raw = section.into_inner();
     let simulated = raw.kind == DataplaneKind::Simulated;
@@ -396,17 +393,18 @@ fn check_dataplane(section: Spanned<RawDataplane>) -> Result<DataplaneConfig, Wr
     })
 }
 
-fn shaper(kind: RawShaper, line: Option<&Spanned<String>>) -> Result<Shaper, Wrong> {
-    let wrong =
+fn shaper(kind: RawShaper, line: Option<&Spanned<String>>) -> Result<Shaper, InvalidValue> {
+    let invalid =
         |line: &Spanned<String>, problem| (line.span().start, "dataplane.overhead", problem);
     match (kind, line) {
         (RawShaper::Cake, None) => Ok(Shaper::Cake(Overhead::RAW)),
         (RawShaper::Cake, Some(line)) => {
-            line.get_ref().parse().map(Shaper::Cake).map_err(|problem| wrong(line, problem))
+            line.get_ref().parse().map(Shaper::Cake).map_err(|problem| invalid(line, problem))
         }
-        (RawShaper::Policer | RawShaper::Htb, Some(line)) => {
-            Err(wrong(line, "needs shaper = \"cake\"; the others do not count it".to_owned()))
-        }
+        (RawShaper::Policer | RawShaper::Htb, Some(line)) => Err(invalid(
+            line,
+            "needs shaper = \"cake\"; the other shapers ignore overhead".to_owned(),
+        )),
         (RawShaper::Policer, None) => Ok(Shaper::Policer),
         (RawShaper::Htb, None) => Ok(Shaper::Htb),
     }
@@ -429,7 +427,7 @@ interface = "acc"
 group = "g1"
 "#;
 
-    pub(super) fn refusal(text: &str) -> String {
+    pub(super) fn error_text(text: &str) -> String {
         Config::parse(text, Path::new("bngd.toml")).expect_err("must be refused").to_string()
     }
 
@@ -460,7 +458,7 @@ group = "g1"
     }
 
     #[test]
-    fn cake_knows_the_line() {
+    fn cake_accepts_link_overhead() {
         let shaper = |more: &str| {
             let text = GOOD.replace("[dataplane]", &format!("[dataplane]\nshaper = {more}"));
             Config::parse(&text, Path::new("x")).map(|cfg| cfg.dataplane.unwrap().shaper)
@@ -505,13 +503,13 @@ group = "g1"
             (GOOD.to_owned() + "outer_tpid = 1", "bngd.toml:12: dataplane.access.outer_tpid:"),
             (
                 GOOD.to_owned() + "[[dataplane.access]]\ninterface = \"b\"\ngroup = \"g2\"",
-                "bngd.toml:13: dataplane.access.port: 1 stands there twice",
+                "bngd.toml:13: dataplane.access.port: 1 is listed twice",
             ),
             (GOOD.replace("core = \"core\"", ""), "bngd.toml:7: dataplane.core: needs"),
             (GOOD.to_owned() + "[api]\ntls_key = \"k\"", "bngd.toml:13: api.tls_key:"),
         ];
         for (text, want) in rows {
-            let got = refusal(&text);
+            let got = error_text(&text);
             assert!(got.contains(want), "{want:?} not in {got:?}");
         }
     }

@@ -1,4 +1,4 @@
-//! Whether this node should own groups, as those say who find what is wrong with it.
+//! Node eligibility: the faults that prevent this node from owning groups.
 
 use crate::clock;
 use model::Tick;
@@ -6,27 +6,27 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
 use tokio::sync::watch;
 
-/// What keeps a node from owning groups.
+/// A fault that makes a node ineligible.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Fault {
     /// An access or core interface has no carrier.
     Carrier,
-    /// An access or core interface is missing, unfit, or made anew and not attached yet.
+    /// An access or core interface is missing, unsuitable, or recreated and not yet attached.
     Interface,
-    /// The disk under the log is slower than its bound.
+    /// The Raft log disk is slow, full or read-only.
     Disk,
-    /// The kernel refuses the replicated state, or cannot be compared with it.
+    /// The kernel rejects the replicated state, or reconciliation fails.
     Kernel,
     /// This build does not understand all of the running configuration.
     Configuration,
 }
 
 impl Fault {
-    /// All of them, in the order of the metrics.
+    /// All faults, in metric order.
     pub const ALL: [Self; 5] =
         [Self::Carrier, Self::Interface, Self::Disk, Self::Kernel, Self::Configuration];
 
-    /// The stable name, as in metrics and logs.
+    /// Returns the stable name used in metrics and logs.
     #[must_use]
     pub fn label(self) -> &'static str {
         match self {
@@ -38,14 +38,13 @@ impl Fault {
         }
     }
 
-    /// Whether a node with this fault serves nobody, so that a group is no better off with it than
-    /// without an owner.
+    /// Returns whether the fault prevents all forwarding, which rules the node out even as a last resort.
     ///
-    /// With a slow disk, a kernel that refuses a change or a configuration of a newer build, the sessions that are there go
-    /// on. Such a fault may strike all data nodes at once (shared storage, an entry that every kernel refuses),
-    /// and then one of them must serve.
+    /// Existing sessions survive a slow disk, a rejected kernel update or a configuration from a newer build. Such
+    /// faults can hit all data nodes at once (shared storage, an entry that every kernel rejects), and then one node
+    /// must still serve.
     #[must_use]
-    pub fn serves_nobody(self) -> bool {
+    pub fn prevents_forwarding(self) -> bool {
         match self {
             Self::Carrier | Self::Interface => true,
             Self::Disk | Self::Kernel | Self::Configuration => false,
@@ -53,46 +52,46 @@ impl Fault {
     }
 }
 
-/// The faults that last, each with words for people.
+/// Active faults, each with a human-readable description.
 pub type Faults = BTreeMap<Fault, String>;
 
-/// Shared by those who find faults and those who ask for them.
+/// This node's active faults, shared between the monitors and their readers.
 #[derive(Clone, Debug)]
-pub struct Fitness {
+pub struct Eligibility {
     faults: watch::Sender<Faults>,
-    /// When the last fault began or ended, or this process did.
+    /// When a fault was last raised or cleared; initially the process start.
     since: Arc<Mutex<Tick>>,
 }
 
-impl Default for Fitness {
+impl Default for Eligibility {
     fn default() -> Self {
         Self { faults: watch::Sender::default(), since: Arc::new(Mutex::new(clock::now())) }
     }
 }
 
-impl Fitness {
-    /// For how long there has been no fault, in ms.
+impl Eligibility {
+    /// Returns how long the node has been free of faults, in ms.
     #[must_use]
-    pub fn lasts_ms(&self) -> u64 {
+    pub fn fault_free_ms(&self) -> u64 {
         let since = *self.since.lock().unwrap_or_else(PoisonError::into_inner);
         let lasts = clock::now().since(since).as_millis();
         if self.faults.borrow().is_empty() { u64::try_from(lasts).unwrap_or(u64::MAX) } else { 0 }
     }
 
-    fn note(&self, is_news: bool) -> bool {
-        if is_news {
+    fn record_change(&self, changed: bool) -> bool {
+        if changed {
             *self.since.lock().unwrap_or_else(PoisonError::into_inner) = clock::now();
         }
-        is_news
+        changed
     }
 
-    /// Begins or ends a fault; returns whether that is news.
-    pub fn set(&self, fault: Fault, words: Option<String>) -> bool {
-        let is_news = self.faults.send_if_modified(|faults| {
+    /// Raises a fault (`Some`) or clears it (`None`). Returns whether its state changed.
+    pub fn set(&self, fault: Fault, description: Option<String>) -> bool {
+        let changed = self.faults.send_if_modified(|faults| {
             let had = faults.contains_key(&fault);
-            match words {
-                Some(words) => {
-                    faults.entry(fault).or_insert(words);
+            match description {
+                Some(description) => {
+                    faults.entry(fault).or_insert(description);
                 }
                 None => {
                     faults.remove(&fault);
@@ -100,42 +99,44 @@ impl Fitness {
             }
             faults.contains_key(&fault) != had
         });
-        self.note(is_news)
+        self.record_change(changed)
     }
 
-    /// Begins a fault, or gives one that lasts other words; returns whether it has begun.
-    pub fn explain(&self, fault: Fault, words: String) -> bool {
-        self.note(self.faults.send_if_modified(|faults| faults.insert(fault, words).is_none()))
+    /// Raises a fault or updates its description. Returns whether it was newly raised.
+    pub fn explain(&self, fault: Fault, description: String) -> bool {
+        self.record_change(
+            self.faults.send_if_modified(|faults| faults.insert(fault, description).is_none()),
+        )
     }
 
-    /// Whether the fault lasts.
+    /// Returns whether the fault is active.
     #[must_use]
     pub fn has(&self, fault: Fault) -> bool {
         self.faults.borrow().contains_key(&fault)
     }
 
-    /// Why this node would not take a group; `None` when it would.
+    /// Returns why this node is ineligible, or `None` if it is eligible.
     #[must_use]
     pub fn refusal(&self) -> Option<String> {
         let faults = self.faults.borrow();
-        (!faults.is_empty()).then(|| words(&faults))
+        (!faults.is_empty()).then(|| describe(&faults))
     }
 
-    /// Whether this node would serve a group when no other node is better.
+    /// Returns whether this node can serve as a last resort.
     #[must_use]
     pub fn last_resort(&self) -> bool {
-        !self.faults.borrow().keys().any(|f| f.serves_nobody())
+        !self.faults.borrow().keys().any(|f| f.prevents_forwarding())
     }
 
-    /// The faults and their changes.
+    /// Subscribes to the active faults.
     #[must_use]
     pub fn subscribe(&self) -> watch::Receiver<Faults> {
         self.faults.subscribe()
     }
 }
 
-/// All that is wrong, for people.
-pub(crate) fn words(faults: &Faults) -> String {
+/// Joins the descriptions of all faults.
+pub(crate) fn describe(faults: &Faults) -> String {
     faults.values().map(String::as_str).collect::<Vec<_>>().join("; ")
 }
 
@@ -144,19 +145,19 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_node_says_all_that_is_wrong_with_it_and_whether_it_could_serve_at_all() {
-        let fitness = Fitness::default();
-        assert_eq!(fitness.refusal(), None);
-        assert!(fitness.set(Fault::Disk, Some("the disk is slow".into())));
-        assert!(!fitness.set(Fault::Disk, Some("still".into())), "no news");
-        assert!(fitness.last_resort());
-        assert!(fitness.set(Fault::Carrier, Some("no carrier".into())));
-        assert!(!fitness.last_resort());
-        assert_eq!(fitness.refusal().as_deref(), Some("no carrier; the disk is slow"));
-        assert!(fitness.set(Fault::Carrier, None));
-        assert!(!fitness.explain(Fault::Disk, "the disk is gone".into()), "no news");
-        assert_eq!(fitness.refusal().as_deref(), Some("the disk is gone"));
-        assert!(fitness.set(Fault::Disk, None));
-        assert_eq!(fitness.refusal(), None);
+    fn reports_all_faults_and_last_resort_ability() {
+        let eligibility = Eligibility::default();
+        assert_eq!(eligibility.refusal(), None);
+        assert!(eligibility.set(Fault::Disk, Some("the disk is slow".into())));
+        assert!(!eligibility.set(Fault::Disk, Some("still".into())), "no change");
+        assert!(eligibility.last_resort());
+        assert!(eligibility.set(Fault::Carrier, Some("no carrier".into())));
+        assert!(!eligibility.last_resort());
+        assert_eq!(eligibility.refusal().as_deref(), Some("no carrier; the disk is slow"));
+        assert!(eligibility.set(Fault::Carrier, None));
+        assert!(!eligibility.explain(Fault::Disk, "the disk is gone".into()), "no change");
+        assert_eq!(eligibility.refusal().as_deref(), Some("the disk is gone"));
+        assert!(eligibility.set(Fault::Disk, None));
+        assert_eq!(eligibility.refusal(), None);
     }
 }

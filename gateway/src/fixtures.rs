@@ -1,4 +1,4 @@
-//! Members, groups and ports for tests.
+//! Test fixtures for nodes and groups.
 
 use model::{Epoch, Group, GroupId, GroupService, Node, NodeId, NodeRole, Placement, Revision};
 use std::net::Ipv4Addr;
@@ -15,7 +15,7 @@ pub(crate) fn node(id: u16) -> Node {
     }
 }
 
-/// A group that nobody owns.
+/// A group without an owner.
 pub(crate) fn group(id: u8) -> Group {
     Group {
         id: GroupId(id.into()),

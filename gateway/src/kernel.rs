@@ -1,5 +1,6 @@
 //! Kernel programming: keeps the data plane in sync with the replicated state.
 
+pub(crate) mod carrier;
 pub mod firewall_log;
 pub mod geoip;
 pub mod intergroup_routes;

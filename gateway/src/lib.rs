@@ -1,11 +1,13 @@
-//! The gateway of one node: what follows the replicated log and moves packets.
+//! The gateway of one node: applies the replicated state and serves subscribers.
 //!
-//! Read in this order: `member` (what runs once a node belongs to a cluster), `ownership` and `lease` (who acts, and until when),
-//! `programmer` (log to kernel), `access` (frames to log).
+//! Suggested reading order: `member` (the tasks of a cluster member), `cluster::ownership` and `lease` (active node
+//! selection and fencing), `kernel::programmer` (Raft log to kernel), `subscribers::access` (control frames to Raft
+//! log).
 
 pub mod clock;
 pub mod cluster;
 pub mod config;
+pub mod context;
 pub mod eligibility;
 #[cfg(test)]
 mod fixtures;

@@ -1,7 +1,7 @@
-//! A node that belongs to a cluster: its store, its lease, and everything that follows the log.
+//! A cluster member: starts the store, the quorum lease and all tasks that follow the Raft log.
 
-mod answers;
-mod waiting;
+mod handlers;
+mod pending_hosts;
 
 use crate::clock;
 use crate::cluster::disk;
@@ -10,26 +10,28 @@ use crate::cluster::ownership::{self, Manager};
 use crate::cluster::step_down;
 use crate::cluster::time;
 use crate::config::{Config, DataplaneConfig, Profile};
-use crate::eligibility::Fitness;
-use crate::kernel::firewall_log::Logged;
+use crate::context::NodeContext;
+use crate::eligibility::Eligibility;
+use crate::kernel::carrier;
+use crate::kernel::firewall_log::FirewallLog;
 use crate::kernel::geoip;
 use crate::kernel::intergroup_routes;
 use crate::kernel::links;
-use crate::kernel::nat_sync::{self, Mappings};
+use crate::kernel::nat_sync::{self, NatSync};
 use crate::kernel::programmer::Programmer;
 use crate::kernel::repair;
-use crate::kernel::vrid_conflicts::{self, Strangers};
+use crate::kernel::vrid_conflicts::{self, VridConflicts};
 use crate::lease;
-use crate::peer::{self, NodeContext};
-use crate::resync::Recheck;
+use crate::peer;
+use crate::resync::Resync;
 use crate::routing::interfaces;
 use crate::routing::uplinks::Uplinks;
-use crate::services::Companions;
+use crate::services::ManagedServices;
 use crate::subscribers::access::{Access, EventCounters, Ports, follow_tags};
 use crate::subscribers::counters::Traffic;
 use crate::subscribers::counters::last::LastCounts;
-use crate::subscribers::line_history::Lines;
-use crate::subscribers::pending_hosts::{WaitingList, tell};
+use crate::subscribers::line_history::LineHistory;
+use crate::subscribers::pending_hosts::{PendingHosts, sync};
 use crate::subscribers::radius::Radius;
 use crate::supervisor;
 use crate::vpn::wireguard::Tunnels;
@@ -47,84 +49,84 @@ use tokio::sync::watch;
 use tokio::task::AbortHandle;
 use tracing::error;
 
-/// How often a data plane is tried again that did not open.
-const REOPEN_EVERY: Duration = Duration::from_secs(10);
+/// Retry interval for a data plane that failed to open.
+const REOPEN_INTERVAL: Duration = Duration::from_secs(10);
 
-/// Why a member could not start.
+/// Error of starting a member.
 #[derive(Debug, thiserror::Error)]
 pub enum MemberError {
-    /// The Raft store did not open.
+    /// The Raft store failed to open.
     #[error(transparent)]
     Store(#[from] raft_store::OpenError),
-    /// The packet side did not open.
+    /// The data plane failed to open.
     #[error(transparent)]
     Dataplane(#[from] dataplane::DataplaneError),
     /// The lease socket could not be bound.
     #[error("cannot listen for lease datagrams on {addr}: {source}")]
     Lease {
-        /// Where.
+        /// The listen address.
         addr: SocketAddr,
-        /// Why.
+        /// The underlying error.
         source: std::io::Error,
     },
-    /// An interface could not be read.
+    /// A packet socket could not be opened.
     #[error(
-        "cannot open {interface} for control frames: {source}; does the interface exist, and has the daemon CAP_NET_RAW?"
+        "cannot open {interface} for control frames: {source}; does the interface exist, and does the daemon have CAP_NET_RAW?"
     )]
     Socket {
         /// The interface.
         interface: String,
-        /// Why.
+        /// The underlying error.
         source: std::io::Error,
     },
 }
 
-/// Answers what other nodes ask about operators' requests: only the storey above knows what those mean.
-pub type Above = Arc<
+/// Handles the peer requests that only the management layer understands.
+pub type ManagementHandler = Arc<
     dyn Fn(Arc<Member>, NodeId, peer::Request) -> BoxFuture<'static, Result<Vec<u8>, String>>
         + Send
         + Sync,
 >;
 
-/// The running parts that the API needs.
+/// The running components of a member, as used by the API.
 pub struct Member {
-    /// What this node knows of itself.
-    pub local: NodeContext,
-    /// Decides ownership while this node leads.
+    /// This node's shared handles.
+    pub context: NodeContext,
+    /// Decides ownership while this node is the leader.
     pub manager: Manager,
     /// Certificates of this node.
     pub identity: Identity,
-    /// The cluster's authority; every member holds it, so that each can admit new ones.
+    /// The cluster CA. Every member holds it, so that any member can admit new nodes.
     pub ca: OnceLock<ClusterCa>,
     /// Drop reasons and events of the access side.
     pub counters: Arc<EventCounters>,
     /// Packet counters of sessions.
     pub traffic: Arc<Traffic>,
-    /// Their present rates, and the last day of each line.
-    pub lines: Arc<Lines>,
-    /// RADIUS servers of subscribers.
+    /// Current rates and the last day of history of each subscriber line.
+    pub line_history: Arc<LineHistory>,
+    /// The RADIUS client for subscribers.
     pub radius: Arc<Radius>,
-    /// Differences between kernel and state that were repaired.
+    /// Number of repaired differences between kernel and state.
     pub drift: watch::Receiver<u64>,
-    /// Sources that wait to be let in.
-    pub waiting: Arc<WaitingList>,
-    /// Others who use the VRID of a group.
-    pub strangers: Strangers,
-    /// Asks for a comparison of the kernel with the replicated state.
-    pub recheck: Recheck,
-    /// Ports of subscribers behind NAT, for the other data nodes.
-    pub mappings: Arc<Mappings>,
-    /// Packets that rules have logged.
-    pub logged: Logged,
-    /// Tunnels that end here.
+    /// Unknown hosts awaiting admission.
+    pub pending_hosts: Arc<PendingHosts>,
+    /// Other VRRP routers that use a group's VRID.
+    pub vrid_conflicts: VridConflicts,
+    /// Requests a resync of the kernel with the replicated state.
+    pub resync: Resync,
+    /// CGNAT state sync with the other data nodes.
+    pub nat_sync: Arc<NatSync>,
+    /// Packets logged by firewall rules.
+    pub firewall_log: FirewallLog,
+    /// VPN tunnels that terminate on this node.
     pub tunnels: Tunnels,
-    /// Ways out, and what probes say of them.
+    /// Multi-WAN uplinks and their health.
     pub uplinks: Uplinks,
-    /// Daemons of others that run beside this one.
-    pub companions: Companions,
+    /// Managed services: chrony, Unbound, FRR and strongSwan.
+    pub services: ManagedServices,
 }
 
-/// Lease times of a profile.
+/// Returns the quorum lease timing of a profile.
 #[must_use]
 pub fn lease_timing(profile: Profile) -> Timing {
     match profile {
@@ -134,7 +136,7 @@ pub fn lease_timing(profile: Profile) -> Timing {
     }
 }
 
-/// Raft timers of a profile.
+/// Returns the Raft timers of a profile.
 pub fn raft_timing(profile: Profile) -> RaftTiming {
     let ms = Duration::from_millis;
     match profile {
@@ -158,7 +160,7 @@ pub async fn open_store(config: &Config, identity: &Identity) -> Result<Store, M
     Ok(Store::open(store_config(config, identity)).await?)
 }
 
-/// How the store of this node is opened under `identity`.
+/// Returns the store configuration of this node under `identity`.
 pub fn store_config(config: &Config, identity: &Identity) -> StoreConfig {
     StoreConfig {
         node: identity.node,
@@ -173,28 +175,36 @@ pub fn store_config(config: &Config, identity: &Identity) -> StoreConfig {
     }
 }
 
-/// The packet side as it opened, or why it did not: `None` without one.
-pub struct Packets(Result<Option<(Arc<Dataplane>, GroupSockets)>, MemberError>);
+/// The result of opening the data plane; `Ok(None)` on a witness.
+pub struct OpenedDataplane(Result<Option<(Arc<Dataplane>, GroupSockets)>, MemberError>);
 
-impl Packets {
-    /// Opens the data plane and the control sockets of its ports, if this node has any. Needs no store: fences stay as they are, and
-    /// what the kernel holds is compared with the state when there is a member.
+impl OpenedDataplane {
+    /// Opens the data plane and its control sockets, if this node has one. Needs no store: fences are left unchanged,
+    /// and the kernel is reconciled once the member starts.
     pub async fn open(config: &Config) -> Self {
-        Self(open_packets(config).await)
+        Self(open_with_sockets(config).await)
     }
 }
 
-/// What becomes of a member whose packet side does not open.
+/// Whether a member may start if its data plane fails to open.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum PacketSide {
-    /// It does not start, and who has just made it a member hears why.
-    Needed,
-    /// It votes and serves nobody: a member that starts again is needed for its vote, too.
-    Missed,
+pub enum DataplanePolicy {
+    /// Startup fails, and the error goes to the caller that bootstrapped or joined the node.
+    Required,
+    /// The member starts as a voter only. After a restart the cluster needs its vote.
+    Optional,
+}
+
+/// The data plane that a member starts with.
+pub struct DataplaneStartup {
+    /// The result of opening it.
+    pub dataplane: OpenedDataplane,
+    /// Whether a failure to open it is fatal.
+    pub policy: DataplanePolicy,
 }
 
 impl Member {
-    /// Starts everything on top of an open store.
+    /// Starts all tasks on top of an open store.
     ///
     /// # Errors
     /// [`MemberError`].
@@ -203,12 +213,12 @@ impl Member {
         identity: Identity,
         ca: Option<ClusterCa>,
         store: Store,
-        (Packets(opened), side): (Packets, PacketSide),
-        above: Above,
+        DataplaneStartup { dataplane: OpenedDataplane(opened), policy }: DataplaneStartup,
+        handler: ManagementHandler,
     ) -> Result<Arc<Self>, MemberError> {
         let opened = match opened {
-            Err(error) if side == PacketSide::Missed && may_open_later(&error) => {
-                error!(event = "TANDEM-DATAPLANE-FAILED", %error, "this node votes and owns no group; trying again every {} s", REOPEN_EVERY.as_secs());
+            Err(error) if policy == DataplanePolicy::Optional && may_open_later(&error) => {
+                error!(event = "TANDEM-DATAPLANE-FAILED", %error, "the data plane failed to open; this node only votes, and retries every {} s", REOPEN_INTERVAL.as_secs());
                 None
             }
             opened => opened?,
@@ -219,77 +229,78 @@ impl Member {
         let (programmed_tx, programmed) = watch::channel(Revision(0));
         let (drift_tx, drift) = watch::channel(0);
         let ports = ports_by_group(config);
-        let local = NodeContext {
+        let context = NodeContext {
             me: identity.node,
             store: store.clone(),
             lease,
             programmed: plane.as_ref().map(|_| programmed),
-            fitness: Fitness::default(),
+            eligibility: Eligibility::default(),
             served: Arc::new(ports.keys().cloned().collect()),
             config: Arc::new(config.clone()),
             dataplane: plane.clone(),
         };
-        let manager = Manager::new(local.clone(), timing);
+        let manager = Manager::new(context.clone(), timing);
         let counters = Arc::new(EventCounters::default());
         let ca = ca.map_or_else(OnceLock::new, OnceLock::from);
         let last = LastCounts::default();
-        let noted = counters.clone();
-        let lines = Lines::start(local.clone(), move || noted.take_echoes());
-        let traffic = Traffic::start(local.clone(), last.clone(), lines.clone());
-        let radius = Radius::start(local.clone(), traffic.clone(), last.clone(), counters.clone());
+        let echo_source = counters.clone();
+        let line_history = LineHistory::start(context.clone(), move || echo_source.take_echoes());
+        let traffic = Traffic::start(context.clone(), last.clone(), line_history.clone());
+        let radius =
+            Radius::start(context.clone(), traffic.clone(), last.clone(), counters.clone());
         let member = Arc::new(Self {
-            local: local.clone(),
+            context: context.clone(),
             manager: manager.clone(),
             identity,
             ca,
             counters,
             traffic,
-            lines,
+            line_history,
             radius,
             drift,
-            waiting: Arc::default(),
-            strangers: Strangers::default(),
-            recheck: Recheck::default(),
-            mappings: Arc::default(),
-            logged: Logged::default(),
+            pending_hosts: Arc::default(),
+            vrid_conflicts: VridConflicts::default(),
+            resync: Resync::default(),
+            nat_sync: Arc::default(),
+            firewall_log: FirewallLog::default(),
             tunnels: Tunnels::default(),
             uplinks: Uplinks::default(),
-            companions: Companions::start(&local),
+            services: ManagedServices::start(&context),
         });
-        answers::answer_requests(&member, above);
-        spawn_common(&local, manager);
+        handlers::register(&member, handler);
+        spawn_common(&context, manager);
         if let (Some(plane), Some(sockets)) = (plane, sockets) {
-            tokio::spawn(repair::keep(plane.clone(), drift_tx.clone()));
+            tokio::spawn(repair::run(plane.clone(), drift_tx.clone()));
             let programmer = Programmer {
                 store,
                 dataplane: plane,
                 ports,
                 programmed: programmed_tx,
                 drift: drift_tx,
-                fitness: local.fitness.clone(),
-                recheck: member.recheck.clone(),
+                eligibility: context.eligibility.clone(),
+                resync: member.resync.clone(),
                 last,
             };
-            supervisor::keep(programmer.run());
+            supervisor::spawn_vital(programmer.run());
             spawn_serving(&member, sockets);
         }
         Ok(member)
     }
 
-    /// Waits until the packet side, which did not open, would do so: a card may come late. Does not end where nothing is
-    /// missing.
-    pub async fn is_mended(&self) {
-        let config = &self.local.config;
-        if config.dataplane.is_none() || self.local.dataplane.is_some() {
+    /// Waits until a data plane that failed to open can be opened, for example because a NIC appeared late. Never
+    /// returns if the data plane is already open or not configured.
+    pub async fn wait_for_dataplane(&self) {
+        let config = &self.context.config;
+        if config.dataplane.is_none() || self.context.dataplane.is_some() {
             return std::future::pending().await;
         }
-        while open_packets(config).await.is_err() {
-            clock::until(Some(clock::now() + REOPEN_EVERY)).await;
+        while open_with_sockets(config).await.is_err() {
+            clock::until(Some(clock::now() + REOPEN_INTERVAL)).await;
         }
     }
 }
 
-/// Whether a data plane that did not open may do so without a new start by an operator.
+/// Returns whether the error may clear without an operator restarting the daemon.
 fn may_open_later(error: &MemberError) -> bool {
     match error {
         MemberError::Dataplane(DataplaneError::Privilege { .. })
@@ -299,8 +310,8 @@ fn may_open_later(error: &MemberError) -> bool {
     }
 }
 
-/// Opens the data plane and the control sockets of its ports, if this node has any.
-async fn open_packets(
+/// Opens the data plane and its control sockets, if this node has one.
+async fn open_with_sockets(
     config: &Config,
 ) -> Result<Option<(Arc<Dataplane>, GroupSockets)>, MemberError> {
     let Some(cfg) = &config.dataplane else { return Ok(None) };
@@ -311,42 +322,46 @@ async fn open_packets(
     Ok(Some((Arc::new(plane), open_sockets(cfg)?)))
 }
 
-/// Starts what a data node needs to own groups and serve them.
+/// Starts the tasks that a data node needs to own and serve groups.
 fn spawn_serving(member: &Arc<Member>, sockets: GroupSockets) {
-    let Member { local, manager, .. } = &**member;
-    local.lease.run_beside(ownership::follow(local.clone(), lease_timing(local.config.profile)));
-    supervisor::keep(peer::watch_carrier(local.clone()));
-    keep_links(local, &member.recheck, &sockets);
-    supervisor::keep(drain::watch(local.clone(), manager.clone()));
-    spawn_beside(member);
-    supervisor::keep(step_down::watch(local.clone(), manager.clone()));
-    supervisor::keep(serve_groups(member.clone(), sockets));
+    let Member { context, manager, .. } = &**member;
+    context.lease.spawn(ownership::follow(context.clone(), lease_timing(context.config.profile)));
+    supervisor::spawn_vital(carrier::watch(context.clone()));
+    spawn_link_tasks(context, &member.resync, &sockets);
+    supervisor::spawn_vital(drain::watch(context.clone(), manager.clone()));
+    spawn_auxiliary(member);
+    supervisor::spawn_vital(step_down::watch(context.clone(), manager.clone()));
+    supervisor::spawn_vital(serve_groups(member.clone(), sockets));
 }
 
-/// Starts what a data node does beside serving its groups.
-fn spawn_beside(member: &Member) {
-    let local = || member.local.clone();
-    tokio::spawn(tell::run(local(), member.waiting.clone()));
-    tokio::spawn(member.mappings.clone().run(local()));
-    tokio::spawn(nat_sync::full::watch(local()));
-    tokio::spawn(intergroup_routes::keep(local()));
-    tokio::spawn(geoip::watch(local().store, member.recheck.clone()));
-    tokio::spawn(member.logged.clone().run(local()));
-    tokio::spawn(member.tunnels.clone().run(local()));
-    tokio::spawn(member.uplinks.clone().run(local()));
-    tokio::spawn(vrid_conflicts::watch(local(), member.strangers.clone()));
-    tokio::spawn(ownership::tell_gaps(local()));
+/// Starts a data node's auxiliary tasks.
+fn spawn_auxiliary(member: &Member) {
+    let context = || member.context.clone();
+    tokio::spawn(sync::run(context(), member.pending_hosts.clone()));
+    tokio::spawn(member.nat_sync.clone().run(context()));
+    tokio::spawn(nat_sync::exhaustion::watch(context()));
+    tokio::spawn(intergroup_routes::run(context()));
+    tokio::spawn(geoip::watch(context().store, member.resync.clone()));
+    tokio::spawn(member.firewall_log.clone().run(context()));
+    tokio::spawn(member.tunnels.clone().run(context()));
+    tokio::spawn(member.uplinks.clone().run(context()));
+    tokio::spawn(vrid_conflicts::watch(context(), member.vrid_conflicts.clone()));
+    tokio::spawn(ownership::report_gaps(context()));
 }
 
-/// Starts what every member does, whether it forwards or only votes.
-fn spawn_common(local: &NodeContext, manager: Manager) {
-    let store = &local.store;
-    supervisor::keep(ownership::feed_lease(local.clone()));
-    supervisor::keep(manager.run());
-    supervisor::keep(disk::watch(store.clone(), local.fitness.clone(), local.config.disk_slow));
-    supervisor::keep(time::run(local.clone()));
-    if local.has_kernel() {
-        tokio::spawn(interfaces::keep(store.clone(), local.config.clone()));
+/// Starts the tasks common to data nodes and witnesses.
+fn spawn_common(context: &NodeContext, manager: Manager) {
+    let store = &context.store;
+    supervisor::spawn_vital(ownership::feed_lease(context.clone()));
+    supervisor::spawn_vital(manager.run());
+    supervisor::spawn_vital(disk::watch(
+        store.clone(),
+        context.eligibility.clone(),
+        context.config.disk_slow,
+    ));
+    supervisor::spawn_vital(time::run(context.clone()));
+    if context.has_kernel() {
+        tokio::spawn(interfaces::run(store.clone(), context.config.clone()));
     }
 }
 
@@ -361,7 +376,7 @@ fn start_lease(
         if let Some(plane) = &plane
             && let Err(error) = plane.set_fence(group, until)
         {
-            error!(%group, %error, "the kernel's fence could not be moved");
+            error!(%group, %error, "cannot update the kernel's fence");
         }
     });
     let settings = lease::Settings {
@@ -375,7 +390,7 @@ fn start_lease(
     lease::spawn(settings).map_err(|source| MemberError::Lease { addr: config.lease_addr, source })
 }
 
-/// Ports of each group that has one here, by group name.
+/// Returns the local access ports by group name.
 fn ports_by_group(config: &Config) -> BTreeMap<String, Vec<PortId>> {
     let mut ports: BTreeMap<String, Vec<PortId>> = BTreeMap::new();
     for port in config.dataplane.iter().flat_map(|d| &d.access) {
@@ -384,40 +399,46 @@ fn ports_by_group(config: &Config) -> BTreeMap<String, Vec<PortId>> {
     ports
 }
 
-async fn open_dataplane(own: &Config, cfg: &DataplaneConfig) -> Result<Dataplane, DataplaneError> {
+async fn open_dataplane(
+    node_config: &Config,
+    cfg: &DataplaneConfig,
+) -> Result<Dataplane, DataplaneError> {
     let config = dataplane::Config {
         access: cfg.access_ports(),
         core: cfg.core.clone(),
-        management: management(own, cfg).await?,
+        management: management(node_config, cfg).await?,
         xdp: cfg.xdp,
         fast: cfg.fast,
         shaper: cfg.shaper,
-        pin_dir: Path::new("/sys/fs/bpf/tandem").join(&own.name),
+        pin_dir: Path::new("/sys/fs/bpf/tandem").join(&node_config.name),
     };
     Dataplane::open(config).await
 }
 
-/// The interface with the address that the other members use, unless subscribers' packets go there.
-async fn management(own: &Config, cfg: &DataplaneConfig) -> Result<Option<String>, DataplaneError> {
-    let address = own.raft_addr.ip();
+/// Returns the interface with the cluster address, unless it also carries subscriber traffic.
+async fn management(
+    node_config: &Config,
+    cfg: &DataplaneConfig,
+) -> Result<Option<String>, DataplaneError> {
+    let address = node_config.raft_addr.ip();
     let links = Interfaces::open()?.there().await?;
-    let has_it = |link: &Link| link.addresses.keys().any(|net| net.addr() == address);
-    let name = links.into_iter().find(has_it).map(|link| link.name);
+    let has_address = |link: &Link| link.addresses.keys().any(|net| net.addr() == address);
+    let name = links.into_iter().find(has_address).map(|link| link.name);
     let is_forwarding = |name: &String| {
         cfg.core.as_ref() == Some(name) || cfg.access.iter().any(|a| a.interface == *name)
     };
     Ok(name.filter(|name| name != "lo" && !is_forwarding(name)))
 }
 
-/// Follows what becomes of the interfaces, and how the access network marks its frames.
-fn keep_links(local: &NodeContext, recheck: &Recheck, sockets: &GroupSockets) {
-    supervisor::keep(links::keep(local.clone(), recheck.clone(), sockets.clone()));
+/// Starts the tasks that track interface changes and the access network's VLAN TPIDs.
+fn spawn_link_tasks(context: &NodeContext, resync: &Resync, sockets: &GroupSockets) {
+    supervisor::spawn_vital(links::run(context.clone(), resync.clone(), sockets.clone()));
     for ports in sockets.values().cloned() {
-        supervisor::keep(follow_tags(local.clone(), recheck.clone(), ports));
+        supervisor::spawn_vital(follow_tags(context.clone(), resync.clone(), ports));
     }
 }
 
-/// Control sockets of one group's ports, by group name.
+/// Control sockets by group name.
 type GroupSockets = BTreeMap<String, Ports>;
 
 fn open_sockets(cfg: &DataplaneConfig) -> Result<GroupSockets, MemberError> {
@@ -441,29 +462,31 @@ fn open_sockets(cfg: &DataplaneConfig) -> Result<GroupSockets, MemberError> {
     Ok(groups)
 }
 
-/// Serves each group with a port here, from when the log knows it until it is gone.
+/// Runs an access task for each group with a local port, for as long as the group exists.
 async fn serve_groups(member: Arc<Member>, sockets: GroupSockets) {
-    let mut applied = member.local.store.applied();
+    let mut applied = member.context.store.applied();
     let mut served: BTreeMap<GroupId, (String, AbortHandle)> = BTreeMap::new();
     loop {
         applied.borrow_and_update();
-        let state = member.local.store.state();
-        // A group may also come again under the number of another one.
+        let state = member.context.store.state();
+        // A deleted group's ID may be reused by another group.
         served.retain(|id, (name, access)| {
-            let is_there = state.group(*id).is_some_and(|group| group.name == *name);
-            if !is_there {
+            let exists = state.group(*id).is_some_and(|group| group.name == *name);
+            if !exists {
                 access.abort();
             }
-            is_there
+            exists
         });
         for group in state.groups() {
             if let Some(ports) =
                 sockets.get(&group.name).filter(|_| !served.contains_key(&group.id))
             {
-                let (local, counters) = (member.local.clone(), member.counters.clone());
-                let (waiting, radius) = (member.waiting.clone(), member.radius.clone());
-                let access = Access::new(local, group.id, ports.clone(), counters, waiting, radius);
-                served.insert(group.id, (group.name.clone(), supervisor::keep(access.run())));
+                let (context, counters) = (member.context.clone(), member.counters.clone());
+                let (pending_hosts, radius) = (member.pending_hosts.clone(), member.radius.clone());
+                let access =
+                    Access::new(context, group.id, ports.clone(), counters, pending_hosts, radius);
+                served
+                    .insert(group.id, (group.name.clone(), supervisor::spawn_vital(access.run())));
             }
         }
         if applied.changed().await.is_err() {

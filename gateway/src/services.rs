@@ -1,36 +1,37 @@
-//! Daemons of others that run beside ours on every data node: for the time, for names, for BGP and for the keys of IPsec.
+//! Managed services that run on every data node: chrony (NTP), Unbound (DNS), FRR (BGP) and strongSwan (IPsec).
 //!
-//! The replicated configuration says what they do. Each data node writes their files (`chrony`, `unbound`, `frr`, `charon`), lets their own checkers judge them
-//! before a commit, and keeps them running (`keeper`), on standbys as on the owner: whoever takes a group over answers at once.
+//! Each data node generates their files from the replicated configuration (`chrony`, `unbound`, `frr`, `strongswan`),
+//! validates them with the daemons' own checkers before a commit, and keeps the daemons running (`manager`). They also
+//! run on standbys, so they respond immediately after a failover.
 
-mod blocked;
-mod charon;
+mod backoff;
+mod blocklist;
 mod chrony;
 mod daemon;
 mod files;
 mod frr;
-mod keeper;
 mod log;
-mod pauses;
+mod manager;
 mod runner;
 mod site;
+mod strongswan;
 mod unbound;
 
-pub use blocked::{is_used, names_key, names_of};
-pub(crate) use charon::socket as charon_socket;
-pub use chrony::{Heard, TIME, Tracking, sources, tracking};
+pub use blocklist::{is_used, names_key, names_of};
+pub use chrony::{NtpSource, TIME, Tracking, sources, tracking};
 pub use daemon::{Daemon, has_units};
 pub use runner::systemctl;
+pub(crate) use strongswan::socket as charon_socket;
 pub use unbound::{DNS, Statistics};
 
-use crate::peer::NodeContext;
+use crate::context::NodeContext;
 use api::types::Configuration;
 use api::types::service::ServiceInfo;
-use daemon::Places;
+use daemon::Dirs;
 use dataplane::DataplaneError;
 use futures::future::{join, join_all};
-use keeper::{Condition, Keeper};
 use log::Log;
+use manager::{ServiceManager, ServiceStatus};
 use model::NodeRole;
 use raft_store::State;
 use site::Site;
@@ -39,158 +40,168 @@ use std::sync::Arc;
 use std::time::SystemTime;
 use tokio::sync::{Mutex, Notify, watch};
 
-/// All of them.
-pub const DAEMONS: [&Daemon; 5] = [&TIME, &DNS, &frr::BGP, &frr::ZEBRA, &charon::IPSEC];
+/// All managed daemons.
+pub const DAEMONS: [&Daemon; 5] = [&TIME, &DNS, &frr::BGP, &frr::ZEBRA, &strongswan::IPSEC];
 
-/// Whether companions run on this node: it is a data node, and its machine is its own.
+/// Returns whether this node runs managed services, which requires a data node that is not simulated.
 #[must_use]
-pub fn has_companions(local: &NodeContext) -> bool {
-    local.config.role == NodeRole::Data && local.has_kernel()
+pub fn has_managed_services(context: &NodeContext) -> bool {
+    context.config.role == NodeRole::Data && context.has_kernel()
 }
 
-/// A daemon that a new configuration lets run otherwise than before.
+/// A daemon whose settings a new configuration changes.
 pub struct Change {
-    /// Which one.
+    /// The daemon.
     pub daemon: &'static Daemon,
-    judged: String,
+    checked: String,
 }
 
-/// Whether both configurations say the same of companions, whose plans look at no other sections.
+/// Returns whether two configurations agree in all sections that managed services depend on.
 fn has_same_settings(a: &Configuration, b: &Configuration) -> bool {
     let vpn = |of: &Configuration| (of.vpn.address, of.vpn.group.clone(), of.vpn.ipsec.clone());
     a.time == b.time && a.dns == b.dns && a.bgp == b.bgp && vpn(a) == vpn(b)
 }
 
-/// What companions would do otherwise with `after` than with `before`; those that end are left out.
+/// Returns the daemons whose settings differ between `before` and `after`, except those that get disabled.
 #[must_use]
 pub fn changes(
     before: &Configuration,
     after: &Configuration,
     state: &State,
-    local: &NodeContext,
+    context: &NodeContext,
 ) -> Vec<Change> {
     if has_same_settings(before, after) {
         return Vec::new();
     }
-    let site = Site::of(state, local.me);
+    let site = Site::of(state, context.me);
     let change = |daemon: &'static Daemon| {
-        let places = Places::of(daemon, &local.config.name);
-        let plan = |config| (daemon.plan)(config, &site, &places);
+        let dirs = Dirs::of(daemon, &context.config.name);
+        let plan = |config| (daemon.plan)(config, &site, &dirs);
         let new = plan(after)?;
-        (plan(before).as_ref() != Some(&new)).then_some(Change { daemon, judged: new.judged })
+        (plan(before).as_ref() != Some(&new)).then_some(Change { daemon, checked: new.checked })
     };
     DAEMONS.into_iter().filter_map(change).collect()
 }
 
 impl Change {
-    /// Why the daemon of this node would not start so; `None` also where it is not installed.
+    /// Runs the daemon's checker on the new settings. Returns its error, or `None` if they are valid or it is not
+    /// installed.
     pub async fn refusal(&self) -> Option<String> {
         let (checker, arguments) = self.daemon.checker?;
-        match checker.run(arguments, &self.judged).await {
-            // Who lacks the package is told by name.
+        match checker.run(arguments, &self.checked).await {
+            // A missing package is reported separately.
             Ok(_) | Err(DataplaneError::ToolMissing { .. }) => None,
             Err(error) => Some(error.to_string()),
         }
     }
 }
 
-/// What the unbound of this node has counted; `None` when none answers.
-pub async fn name_statistics(local: &NodeContext) -> Option<Statistics> {
-    let places = Places::of(&DNS, &local.config.name);
-    unbound::statistics(&places.main_file(&DNS)).await
+/// Returns this node's Unbound statistics, or `None` if it does not respond.
+pub async fn dns_statistics(context: &NodeContext) -> Option<Statistics> {
+    let dirs = Dirs::of(&DNS, &context.config.name);
+    unbound::statistics(&dirs.main_file(&DNS)).await
 }
 
-/// The folder with the sockets of the FRR that speaks BGP on this node, when it is another than Debian's.
+/// Returns the socket directory of this node's FRR, if it differs from Debian's default.
 #[must_use]
-pub fn frr_socket(local: &NodeContext) -> Option<PathBuf> {
-    if crate::settings::running(&local.store.state()).config.bgp.enabled {
-        return Some(Places::of(&frr::BGP, &local.config.name).state);
+pub fn frr_socket(context: &NodeContext) -> Option<PathBuf> {
+    if crate::settings::running(&context.store.state()).config.bgp.enabled {
+        return Some(Dirs::of(&frr::BGP, &context.config.name).state);
     }
-    local.config.dataplane.as_ref()?.frr_socket.clone()
+    context.config.dataplane.as_ref()?.frr_socket.clone()
 }
 
-/// The companions of this node.
+/// The managed services of this node.
 #[derive(Debug, Default)]
-pub struct Companions {
-    all: Vec<Companion>,
+pub struct ManagedServices {
+    all: Vec<ManagedService>,
     frr_socket: Option<PathBuf>,
 }
 
 #[derive(Debug)]
-struct Companion {
+struct ManagedService {
     daemon: &'static Daemon,
     log: Log,
-    condition: watch::Receiver<Condition>,
-    asked: Arc<Notify>,
-    /// The version of its program, as of when that was changed last: asking takes a process.
+    status: watch::Receiver<ServiceStatus>,
+    restart_requested: Arc<Notify>,
+    /// The program's version, cached by its modification time because a query spawns a process.
     version: Mutex<(Option<SystemTime>, String)>,
 }
 
-impl Companions {
-    /// Keeps them as the configuration says, from now on; there are none on a witness.
+impl ManagedServices {
+    /// Starts a manager for each service. A witness runs none.
     #[must_use]
-    pub fn start(local: &NodeContext) -> Self {
-        if !has_companions(local) {
+    pub fn start(context: &NodeContext) -> Self {
+        if !has_managed_services(context) {
             return Self::default();
         }
         let start = |daemon: &'static Daemon| {
-            let places = Places::of(daemon, &local.config.name);
-            let (log, asked) = (Log::of(daemon), Arc::new(Notify::new()));
-            let (tell, condition) = watch::channel(Condition::default());
-            let keeper = Keeper::new((daemon, places, log.clone()), tell, asked.clone());
-            tokio::spawn(keeper.run(local.store.clone(), local.me));
-            Companion { daemon, log, condition, asked, version: Mutex::default() }
+            let dirs = Dirs::of(daemon, &context.config.name);
+            let (log, restart_requested) = (Log::of(daemon), Arc::new(Notify::new()));
+            let (status_tx, status) = watch::channel(ServiceStatus::default());
+            let manager = ServiceManager::new(
+                daemon,
+                dirs,
+                log.clone(),
+                status_tx,
+                restart_requested.clone(),
+            );
+            tokio::spawn(manager.run(context.store.clone(), context.me));
+            ManagedService { daemon, log, status, restart_requested, version: Mutex::default() }
         };
-        let frr_socket = local.config.dataplane.as_ref().and_then(|plane| plane.frr_socket.clone());
+        let frr_socket =
+            context.config.dataplane.as_ref().and_then(|plane| plane.frr_socket.clone());
         Self { all: DAEMONS.into_iter().map(start).collect(), frr_socket }
     }
 
-    fn find(&self, name: &str) -> Option<&Companion> {
-        self.all.iter().find(|companion| companion.daemon.name == name)
+    fn find(&self, name: &str) -> Option<&ManagedService> {
+        self.all.iter().find(|service| service.daemon.name == name)
     }
 
-    /// How they are, and the machine's own FRR where it is installed.
+    /// Returns the status of all services, plus the host's own FRR if it is installed.
     pub async fn list(&self) -> Vec<ServiceInfo> {
         if self.all.is_empty() {
             return Vec::new();
         }
-        let ours = join_all(self.all.iter().map(Companion::info));
+        let ours = join_all(self.all.iter().map(ManagedService::info));
         let (mut all, frr) = join(ours, frr::info(self.frr_socket.as_deref())).await;
         all.extend(frr);
         all
     }
 
-    /// How one of them is; `None` where none runs.
+    /// Returns the status of a service, or `None` if this node does not manage it.
     pub async fn get(&self, name: &str) -> Option<ServiceInfo> {
         Some(self.find(name)?.info().await)
     }
 
-    /// Whether one of them runs.
+    /// Returns whether a service is running.
     #[must_use]
     pub fn is_running(&self, name: &str) -> bool {
-        self.find(name).is_some_and(|companion| companion.condition.borrow().running)
+        self.find(name).is_some_and(|service| service.status.borrow().running)
     }
 
-    /// Whether each runs that should, and how often it died, by name.
+    /// Returns each service's name, whether it is running (`None` if disabled), and its crash count.
     pub fn counts(&self) -> impl Iterator<Item = (&'static str, Option<bool>, u64)> {
-        self.all.iter().map(|companion| {
-            let condition = companion.condition.borrow();
-            let running = condition.enabled.then_some(condition.running);
-            (companion.daemon.name, running, condition.deaths)
+        self.all.iter().map(|service| {
+            let status = service.status.borrow();
+            let running = status.enabled.then_some(status.running);
+            (service.daemon.name, running, status.crashes)
         })
     }
 
-    /// Lets one start anew, if it is to run; whether it is installed, and `None` where none runs.
+    /// Requests a restart of a service, if enabled. Returns whether it is installed, or `None` if this node does not
+    /// manage it.
     pub fn restart(&self, name: &str) -> Option<bool> {
-        let companion = self.find(name)?;
-        companion.asked.notify_one();
-        Some(companion.daemon.is_installed())
+        let service = self.find(name)?;
+        service.restart_requested.notify_one();
+        Some(service.daemon.is_installed())
     }
 
-    /// The newest lines of its log that `is_wanted`, the oldest first; none where none runs.
+    /// Returns the last `count` log lines that match `is_wanted`, oldest first. Empty if this node does not manage the
+    /// service.
     ///
     /// # Errors
-    /// Why the log cannot be read.
+    /// The journal cannot be read.
     pub async fn log(
         &self,
         name: &str,
@@ -198,24 +209,24 @@ impl Companions {
         is_wanted: impl Fn(&str) -> bool,
     ) -> Result<Vec<String>, String> {
         match self.find(name) {
-            Some(companion) => companion.log.lines(count, is_wanted).await,
+            Some(service) => service.log.lines(count, is_wanted).await,
             None => Ok(Vec::new()),
         }
     }
 }
 
-impl Companion {
+impl ManagedService {
     async fn version(&self) -> String {
         let changed = self.daemon.path().metadata().and_then(|file| file.modified()).ok();
-        let mut known = self.version.lock().await;
-        if known.0 != changed {
-            *known = (changed, self.daemon.version().await);
+        let mut cached = self.version.lock().await;
+        if cached.0 != changed {
+            *cached = (changed, self.daemon.version().await);
         }
-        known.1.clone()
+        cached.1.clone()
     }
 
     async fn info(&self) -> ServiceInfo {
-        let Condition { enabled, running, deaths, problem } = self.condition.borrow().clone();
+        let ServiceStatus { enabled, running, crashes, problem } = self.status.borrow().clone();
         let installed = self.daemon.is_installed();
         ServiceInfo {
             name: self.daemon.name.to_owned(),
@@ -225,7 +236,7 @@ impl Companion {
             version: self.version().await,
             enabled,
             running,
-            restarts: deaths,
+            restarts: crashes,
             problem,
         }
     }

@@ -1,4 +1,4 @@
-//! What the replicated documents say, for whoever acts by them.
+//! Typed access to the replicated documents: running configuration, firewall and users.
 
 pub mod document;
 mod firewall;

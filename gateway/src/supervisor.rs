@@ -1,5 +1,4 @@
-//! How the process stands to its supervisor: what systemd is told (ready, doing what, stopping, still alive; nothing without
-//! systemd), and when the process ends itself to be started anew.
+//! Process supervision: systemd notifications (readiness, status, watchdog) and aborting when a vital task panics.
 
 use crate::clock;
 use crate::lease;
@@ -9,65 +8,65 @@ use std::panic::AssertUnwindSafe;
 use tokio::task::AbortHandle;
 use tracing::{debug, error};
 
-/// The API listens. A member may still be opening its store or waiting for the log, which has no bound: a
-/// node that is cut off from its peers must not count as failed for it.
+/// Reports readiness once the API listens. It does not wait for the store or the Raft log, so a partitioned node does
+/// not count as failed.
 pub fn ready() {
-    tell(&[NotifyState::Ready]);
+    notify(&[NotifyState::Ready]);
 }
 
-/// One line for `systemctl status`.
+/// Sets the status line for `systemctl status`.
 pub fn status(text: &str) {
-    tell(&[NotifyState::Status(text)]);
+    notify(&[NotifyState::Status(text)]);
 }
 
-/// An orderly stop has begun.
+/// Reports that an orderly shutdown has begun.
 pub fn stopping() {
-    tell(&[NotifyState::Stopping, NotifyState::Status("handing its groups over")]);
+    notify(&[NotifyState::Stopping, NotifyState::Status("handing its groups over")]);
 }
 
-/// Tells the supervisor that the process lives, as often as it asks for it, while both the runtime and the
-/// lease thread come round; there is none before the node is a member. It ends at once where no watchdog is set.
+/// Feeds the systemd watchdog while both the runtime and the lease thread respond. `lease` returns `None` until the
+/// node is a member. Returns immediately if no watchdog is set.
 pub async fn watchdog(lease: impl Fn() -> Option<lease::Handle>) {
-    let Some(patience) = sd_notify::watchdog_enabled() else { return };
-    // One third to wait and one third for the lease thread: a turn that just succeeds is still in time.
-    let interval = patience / 3;
+    let Some(timeout) = sd_notify::watchdog_enabled() else { return };
+    // Allow one third for the sleep and one third for the lease thread, so that a slow round is still in time.
+    let interval = timeout / 3;
     loop {
-        tell(&[NotifyState::Watchdog]);
+        notify(&[NotifyState::Watchdog]);
         clock::until(Some(clock::now() + interval)).await;
         if let Some(lease) = lease()
             && tokio::time::timeout(interval, lease.ping()).await.is_err()
         {
             error!(
                 event = "TANDEM-LEASE-THREAD-STUCK",
-                patience_s = patience.as_secs(),
-                "the lease thread does not come round; the watchdog will end this process"
+                patience_s = timeout.as_secs(),
+                "the lease thread is not responding; the watchdog will end this process"
             );
             return;
         }
     }
 }
 
-/// Runs a part that subscribers cannot do without. Should it panic, the process ends at once, so that another node takes the
-/// groups over and systemd starts this one anew: a node that lacks a part would keep its groups and not serve them.
-pub async fn vital(part: impl Future<Output = ()>) {
-    if AssertUnwindSafe(part).catch_unwind().await.is_err() {
+/// Runs a task that subscribers depend on, and aborts the process if it panics. Another node then takes over and
+/// systemd restarts this one. Otherwise the node would keep its groups without serving them.
+pub async fn vital(task: impl Future<Output = ()>) {
+    if AssertUnwindSafe(task).catch_unwind().await.is_err() {
         error!(
             event = "TANDEM-PANIC",
-            "a part of this node has failed by a defect; ending the process, so that another node takes over"
+            "a vital task panicked; aborting so that another node takes over"
         );
         std::process::abort();
     }
 }
 
-/// Starts a part that subscribers cannot do without; see [`vital`].
-pub fn keep(part: impl Future<Output = ()> + Send + 'static) -> AbortHandle {
-    tokio::spawn(vital(part)).abort_handle()
+/// Spawns a task under [`vital`].
+pub fn spawn_vital(task: impl Future<Output = ()> + Send + 'static) -> AbortHandle {
+    tokio::spawn(vital(task)).abort_handle()
 }
 
-fn tell(states: &[NotifyState]) {
-    // A supervisor that is gone is nothing that a gateway should stop for.
+fn notify(states: &[NotifyState]) {
+    // A missing supervisor must not stop the gateway.
     if let Err(error) = sd_notify::notify(states) {
-        debug!(%error, "the supervisor could not be told");
+        debug!(%error, "cannot notify systemd");
     }
 }
 
@@ -78,19 +77,19 @@ mod tests {
     use std::process::{Command, Stdio};
 
     const SIGABRT: i32 = 6;
-    /// Set in the process that is to end.
-    const VICTIM: &str = "TANDEM_TEST_VICTIM";
+    /// Set in the child process that is expected to abort.
+    const CHILD_MARKER: &str = "TANDEM_TEST_VICTIM";
 
     #[tokio::test]
-    async fn a_part_that_panics_ends_the_process() {
-        if std::env::var_os(VICTIM).is_some() {
-            keep(async { panic!("as wanted") });
+    async fn panic_in_a_vital_task_aborts_the_process() {
+        if std::env::var_os(CHILD_MARKER).is_some() {
+            spawn_vital(async { panic!("expected panic") });
             return std::future::pending().await;
         }
         vital(async {}).await;
-        let mut again = Command::new(std::env::current_exe().unwrap());
-        again.args(["--exact", "supervisor::tests::a_part_that_panics_ends_the_process"]);
-        let quiet = again.env(VICTIM, "").stdout(Stdio::null()).stderr(Stdio::null());
+        let mut child = Command::new(std::env::current_exe().unwrap());
+        child.args(["--exact", "supervisor::tests::panic_in_a_vital_task_aborts_the_process"]);
+        let quiet = child.env(CHILD_MARKER, "").stdout(Stdio::null()).stderr(Stdio::null());
         assert_eq!(quiet.status().unwrap().signal(), Some(SIGABRT));
     }
 }

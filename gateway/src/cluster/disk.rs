@@ -1,7 +1,8 @@
-//! The disk under the log: whether it takes writes, and fast enough for an owner, and for profile `fast` at all.
+//! Disk health monitor for the Raft log: detects a full, read-only or slow disk, and checks the requirements of profile
+//! `fast`.
 
 use crate::clock;
-use crate::eligibility::{Fault, Fitness};
+use crate::eligibility::{Eligibility, Fault};
 use model::Tick;
 use raft_store::{DiskHealth, DiskLack, Store};
 use std::fs::File;
@@ -10,93 +11,94 @@ use std::path::Path;
 use std::time::Duration;
 use tracing::{info, warn};
 
-/// The slow disk must be fast again for so many times its bound before the node takes part again.
-const CALM_BOUNDS: u32 = 4;
-/// Fast again means: within the bound divided by this.
-const CALM_DIVISOR: u32 = 2;
-/// After so many times the bound without a flush, the last ones say nothing about now.
-const STALE_BOUNDS: u32 = 10;
+/// A slow disk must stay fast for this multiple of the threshold before the node is eligible again.
+const RECOVERY_PERIODS: u32 = 4;
+/// A recovering disk counts as fast at or below the threshold divided by this.
+const RECOVERY_DIVISOR: u32 = 2;
+/// Latency samples are stale after this multiple of the threshold without a flush.
+const STALE_PERIODS: u32 = 10;
 
-/// For so long a disk must have had room until it counts as one that has.
-const ROOM_FOR: Duration = Duration::from_secs(2);
+/// How long a disk must stay writable before its fault clears.
+const WRITABLE_HOLD_DOWN: Duration = Duration::from_secs(2);
 
-/// What the disk lacks, for as long as it does and a while longer.
+/// Tracks a full or read-only disk, with a hold-down before the fault clears.
 #[derive(Debug, Default)]
-struct Room {
+struct SpaceMonitor {
     lack: Option<(DiskLack, Tick)>,
 }
 
-impl Room {
-    /// Takes a look; returns whether the node is to think otherwise from now on.
+impl SpaceMonitor {
+    /// Records a sample. Returns whether the fault was raised or cleared.
     fn step(&mut self, found: Option<DiskLack>, now: Tick) -> bool {
-        let former = self.lack;
-        match (found, former) {
+        let previous = self.lack;
+        match (found, previous) {
             (Some(lack), _) => self.lack = Some((lack, now)),
-            (None, Some((_, at))) if now >= at + ROOM_FOR => self.lack = None,
+            (None, Some((_, at))) if now >= at + WRITABLE_HOLD_DOWN => self.lack = None,
             (None, _) => {}
         }
-        former.is_some() != self.lack.is_some()
+        previous.is_some() != self.lack.is_some()
     }
 }
 
-/// A change of what is thought of the disk.
+/// A change in the disk's latency state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Turn {
-    /// Writes have taken longer than the bound for a whole bound.
+enum Transition {
+    /// Write latency has exceeded the threshold for one threshold period.
     Slow {
-        /// How long now.
+        /// Current write latency.
         took: Duration,
     },
-    /// It has been fast for long enough.
+    /// The disk has been fast for long enough.
     Recovered,
 }
 
 /// Decides when a disk counts as slow, with hysteresis.
 #[derive(Debug)]
 struct Monitor {
-    bound: Duration,
+    threshold: Duration,
     slow: bool,
-    /// Since when the figure contradicts what is thought of the disk.
-    against_since: Option<Tick>,
+    /// Since when samples have contradicted the current state.
+    contradicted_since: Option<Tick>,
     probed_at: Option<Tick>,
 }
 
 impl Monitor {
-    fn new(bound: Duration) -> Self {
-        Self { bound, slow: false, against_since: None, probed_at: None }
+    fn new(threshold: Duration) -> Self {
+        Self { threshold, slow: false, contradicted_since: None, probed_at: None }
     }
 
-    fn step(&mut self, health: DiskHealth, now: Tick) -> Option<Turn> {
-        let fresh = health.last_ended.is_some_and(|ago| ago <= self.bound * STALE_BOUNDS);
-        // A slow disk is not forgiven for being idle: probes will tell.
+    fn step(&mut self, health: DiskHealth, now: Tick) -> Option<Transition> {
+        let fresh = health.last_ended.is_some_and(|ago| ago <= self.threshold * STALE_PERIODS);
+        // A slow disk does not recover by being idle; probe writes decide.
         let recent = health.recent.filter(|_| fresh || self.slow).unwrap_or_default();
         let unfinished = health.unfinished.unwrap_or_default();
         let took = recent.max(unfinished);
-        let (against, patience) = if self.slow {
-            // A single write may take its time, here as on a disk that was always fast.
-            let calm = recent <= self.bound / CALM_DIVISOR && unfinished <= self.bound;
-            (calm, self.bound * CALM_BOUNDS)
+        let (contradicts, hold_time) = if self.slow {
+            // A single write may take up to the full threshold, as on a healthy disk.
+            let is_fast =
+                recent <= self.threshold / RECOVERY_DIVISOR && unfinished <= self.threshold;
+            (is_fast, self.threshold * RECOVERY_PERIODS)
         } else {
-            (took > self.bound, self.bound)
+            (took > self.threshold, self.threshold)
         };
-        if !against {
-            self.against_since = None;
+        if !contradicts {
+            self.contradicted_since = None;
             return None;
         }
-        let since = *self.against_since.get_or_insert(now);
-        if now < since + patience {
+        let since = *self.contradicted_since.get_or_insert(now);
+        if now < since + hold_time {
             return None;
         }
         self.slow = !self.slow;
-        self.against_since = None;
-        Some(if self.slow { Turn::Slow { took } } else { Turn::Recovered })
+        self.contradicted_since = None;
+        Some(if self.slow { Transition::Slow { took } } else { Transition::Recovered })
     }
 
-    /// Whether a slow disk should be tried: nothing is being written, and nothing was lately.
+    /// Returns whether a probe write is due: the disk is slow and idle.
     fn wants_probe(&mut self, health: DiskHealth, now: Tick) -> bool {
-        let idle =
-            health.unfinished.is_none() && health.last_ended.is_none_or(|ago| ago >= self.bound);
-        let due = self.probed_at.is_none_or(|at| now >= at + self.bound);
+        let idle = health.unfinished.is_none()
+            && health.last_ended.is_none_or(|ago| ago >= self.threshold);
+        let due = self.probed_at.is_none_or(|at| now >= at + self.threshold);
         let wants = self.slow && idle && due;
         if wants {
             self.probed_at = Some(now);
@@ -105,45 +107,43 @@ impl Monitor {
     }
 }
 
-/// Watches the disk of `store`; while it is full or read-only, or its writes stay above `bound`, the node is unfit.
-pub async fn watch(store: Store, fitness: Fitness, bound: Duration) {
-    let poll = (bound / 8).clamp(Duration::from_millis(5), Duration::from_millis(100));
-    let bound_ms = bound.as_millis();
+/// Monitors the disk of `store`. The node is ineligible while the disk is full or read-only, or write latency stays
+/// above `threshold`.
+pub async fn watch(store: Store, eligibility: Eligibility, threshold: Duration) {
+    let poll = (threshold / 8).clamp(Duration::from_millis(5), Duration::from_millis(100));
+    let bound_ms = threshold.as_millis();
     let raft = store.status();
-    let (mut monitor, mut room) = (Monitor::new(bound), Room::default());
-    let (mut slow, mut told) = (None, None);
+    let (mut monitor, mut space) = (Monitor::new(threshold), SpaceMonitor::default());
+    let (mut slow, mut reported) = (None, None);
     while raft.has_changed().is_ok() {
         let (health, now) = (store.disk(), clock::now());
-        if room.step(store.disk_lack(), now) {
-            tell_room(&room);
+        if space.step(store.disk_lack(), now) {
+            log_space(&space);
         }
         match monitor.step(health, now) {
-            Some(Turn::Slow { took }) => {
+            Some(Transition::Slow { took }) => {
                 let took_ms = took.as_millis();
                 warn!(
                     event = "TANDEM-DISK-SLOW",
                     took_ms,
                     bound_ms,
-                    "the disk under the log is slow; this node owns no group while it lasts"
+                    "the Raft log disk is slow; this node is ineligible until it recovers"
                 );
-                let words = format!(
-                    "its disk is slow: a write took {took_ms} ms, the bound is {bound_ms} ms"
+                let message = format!(
+                    "its disk is slow: a write took {took_ms} ms, the limit is {bound_ms} ms"
                 );
-                slow = Some(words);
+                slow = Some(message);
             }
-            Some(Turn::Recovered) => {
-                info!(
-                    event = "TANDEM-DISK-RECOVERED",
-                    bound_ms, "the disk under the log is fast again"
-                );
+            Some(Transition::Recovered) => {
+                info!(event = "TANDEM-DISK-RECOVERED", bound_ms, "the Raft log disk has recovered");
                 slow = None;
             }
             None => {}
         }
-        let why = slow.clone().or_else(|| room.lack.map(|(lack, _)| lack.to_string()));
-        if why != told {
-            fitness.set(Fault::Disk, why.clone());
-            told = why;
+        let why = slow.clone().or_else(|| space.lack.map(|(lack, _)| lack.to_string()));
+        if why != reported {
+            eligibility.set(Fault::Disk, why.clone());
+            reported = why;
         }
         if monitor.wants_probe(health, now) {
             store.probe_disk();
@@ -152,36 +152,36 @@ pub async fn watch(store: Store, fitness: Fitness, bound: Duration) {
     }
 }
 
-fn tell_room(room: &Room) {
-    match room.lack {
+fn log_space(space: &SpaceMonitor) {
+    match space.lack {
         Some((lack, _)) => warn!(
             event = "TANDEM-DISK-FULL",
             %lack,
-            "this node owns no group and does not lead while another one can; writes of callers are refused where it leads"
+            "the Raft log disk is not writable; this node is ineligible, leads only if no other node can, and rejects API writes as leader"
         ),
-        None => info!(event = "TANDEM-DISK-HAS-ROOM", "the disk under the log takes writes again"),
+        None => info!(event = "TANDEM-DISK-HAS-ROOM", "the Raft log disk is writable again"),
     }
 }
 
-/// Flushes measured for profile `fast`.
+/// Number of flushes measured for profile `fast`.
 const SAMPLES: usize = 100;
-/// Octets of each: about one entry with its frame.
-const SAMPLE_OCTETS: usize = 4096;
-/// A disk that is this slow needs no further samples.
+/// Size of each sample write: about one framed log entry.
+const SAMPLE_BYTES: usize = 4096;
+/// Time limit for the whole measurement.
 const MEASURE_MAX: Duration = Duration::from_secs(3);
-/// What 99 of 100 flushes must stay below.
+/// Limit for the 99th percentile of flush latency.
 const FAST_FLUSH: Duration = Duration::from_millis(5);
 
-/// Profile `fast` asks for more than this machine gives.
+/// This machine does not meet the requirements of profile `fast`.
 #[derive(Debug, thiserror::Error)]
-pub enum FastRefused {
-    /// Real-time scheduling was refused, the disk is slow, or both.
+pub enum FastProfileError {
+    /// Real-time scheduling was denied, the disk is too slow, or both.
     #[error(
-        "profile \"fast\" cannot be kept here: {}. Or set cluster.profile = \"default\" on all nodes",
+        "profile \"fast\" is not supported on this machine: {}. Or set cluster.profile = \"default\" on all nodes",
         failures.join("; ")
     )]
-    Unfit {
-        /// What failed, the figure, and what to do.
+    Unsupported {
+        /// Each unmet requirement, with its measurement and remedy.
         failures: Vec<String>,
     },
     /// The measurement itself failed.
@@ -189,26 +189,26 @@ pub enum FastRefused {
     Measure {
         /// The data directory.
         dir: String,
-        /// Why.
+        /// The underlying error.
         source: std::io::Error,
     },
 }
 
-/// Checks that this machine can keep profile `fast`. Blocks for at most a few seconds.
+/// Checks that this machine meets the requirements of profile `fast`. Blocks for at most a few seconds.
 ///
 /// # Errors
-/// [`FastRefused`] says which of real-time scheduling and the disk failed, and what to do.
-pub fn check_fast(data_dir: &Path) -> Result<(), FastRefused> {
-    // In a thread of its own, since the priority stays with the thread.
+/// [`FastProfileError`] names the unmet requirements and their remedies.
+pub fn check_fast(data_dir: &Path) -> Result<(), FastProfileError> {
+    // Use a separate thread, because the raised priority stays with the thread.
     let realtime = std::thread::spawn(dataplane::raise_thread_priority).join().unwrap_or(false);
-    let failed = |source| FastRefused::Measure { dir: data_dir.display().to_string(), source };
+    let failed = |source| FastProfileError::Measure { dir: data_dir.display().to_string(), source };
     let mut flushes = measure(data_dir).map_err(failed)?;
     let p99 = p99(&mut flushes);
     info!(realtime, p99_us = p99.as_micros(), flushes = flushes.len(), "profile fast: measured");
-    verdict(realtime, p99)
+    evaluate(realtime, p99)
 }
 
-fn verdict(realtime: bool, p99: Duration) -> Result<(), FastRefused> {
+fn evaluate(realtime: bool, p99: Duration) -> Result<(), FastProfileError> {
     let mut failures = Vec::new();
     if !realtime {
         failures.push(
@@ -219,19 +219,19 @@ fn verdict(realtime: bool, p99: Duration) -> Result<(), FastRefused> {
     }
     if p99 >= FAST_FLUSH {
         failures.push(format!(
-            "99 of 100 flushes in the data directory took up to {:.1} ms, the bound is {} ms; use a faster disk",
+            "the 99th percentile of flushes in the data directory is {:.1} ms, the limit is {} ms; use a faster disk",
             p99.as_secs_f64() * 1000.0,
             FAST_FLUSH.as_millis()
         ));
     }
-    if failures.is_empty() { Ok(()) } else { Err(FastRefused::Unfit { failures }) }
+    if failures.is_empty() { Ok(()) } else { Err(FastProfileError::Unsupported { failures }) }
 }
 
-/// Times of real flushes in `dir`, in a file that is removed afterwards.
+/// Measures flush latency with a temporary file in `dir`.
 fn measure(dir: &Path) -> std::io::Result<Vec<Duration>> {
     let path = dir.join(".flush-check");
     let flushes = File::create(&path).and_then(|mut file| {
-        let block = [0x5a_u8; SAMPLE_OCTETS];
+        let block = [0x5a_u8; SAMPLE_BYTES];
         let began = clock::now();
         let mut flushes = Vec::with_capacity(SAMPLES);
         while flushes.len() < SAMPLES && clock::now().since(began) < MEASURE_MAX {
@@ -247,7 +247,7 @@ fn measure(dir: &Path) -> std::io::Result<Vec<Duration>> {
     flushes.and_then(|flushes| removed.map(|()| flushes))
 }
 
-/// The value that 99 of 100 do not exceed; of fewer samples, the largest.
+/// Returns the 99th percentile, which is the maximum for fewer than 100 samples.
 fn p99(flushes: &mut [Duration]) -> Duration {
     flushes.sort_unstable();
     let rank = (flushes.len() * 99).div_ceil(100);

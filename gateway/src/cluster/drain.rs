@@ -1,37 +1,37 @@
-//! Maintenance of this node: while the log says that it is drained, its groups go to others.
+//! Node drain: moves this node's groups to other nodes while the replicated state marks it as drained.
 //!
-//! The lead follows in [`crate::cluster::ownership`]. Nothing here is remembered by this process, so a restart or another leader
-//! changes nothing.
+//! [`crate::cluster::ownership`] transfers Raft leadership. This task keeps no state, so a restart or a leader change
+//! does not affect it.
 
 use crate::clock;
 use crate::cluster::ownership::Manager;
-use crate::peer::NodeContext;
+use crate::context::NodeContext;
 use model::MoveReason;
 use std::time::Duration;
 use tracing::{debug, info};
 
-/// How often the node looks whether it is drained.
-const LOOK: Duration = Duration::from_millis(100);
-/// Pause after a group that nobody else could take.
-const ASK_AGAIN: Duration = Duration::from_secs(2);
+/// How often the drain flag is polled.
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
+/// Delay after no other node could take a group.
+const RETRY_DELAY: Duration = Duration::from_secs(2);
 
-/// Hands groups over as long as the node is drained and owns some. Runs until the store stops.
-pub async fn watch(local: NodeContext, manager: Manager) {
+/// Hands over this node's groups while it is drained. Runs until the store stops.
+pub async fn watch(context: NodeContext, manager: Manager) {
     loop {
-        clock::until(Some(clock::now() + LOOK)).await;
-        if local.store.status().has_changed().is_err() {
+        clock::until(Some(clock::now() + POLL_INTERVAL)).await;
+        if context.store.status().has_changed().is_err() {
             return;
         }
-        if !local.is_drained() {
+        if !context.is_drained() {
             continue;
         }
-        let open: Vec<_> = local.lease.status().borrow().open.keys().copied().collect();
+        let open: Vec<_> = context.lease.status().borrow().open.keys().copied().collect();
         for group in open {
             match manager.move_away(group, MoveReason::Drained).await {
-                Ok(moved) => info!(%group, to = %moved.to, "drained: the group went on"),
+                Ok(moved) => info!(%group, to = %moved.to, "drain: group moved"),
                 Err(error) => {
-                    debug!(%group, error, "drained, but nobody else takes the group");
-                    clock::until(Some(clock::now() + ASK_AGAIN)).await;
+                    debug!(%group, %error, "drain: no other node can take the group");
+                    clock::until(Some(clock::now() + RETRY_DELAY)).await;
                 }
             }
         }

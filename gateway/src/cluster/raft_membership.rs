@@ -1,10 +1,10 @@
-//! Raft's voters and learners follow the replicated list of nodes; the leader carries it out.
+//! Raft membership changes: the leader reconciles voters and learners with the replicated node list.
 //!
-//! A node that joined becomes a learner, then a voter once it has caught up. A node that was removed
-//! leaves. One change at a time, with a pause that the quorum lease asks for between two of them.
+//! A joining node becomes a learner, then a voter once it has caught up. A removed node is dropped. Changes are made
+//! one at a time, separated by the quarantine that the quorum lease requires.
 
 use crate::clock;
-use crate::peer::NodeContext;
+use crate::context::NodeContext;
 use model::NodeId;
 use quorum_lease::Timing;
 use raft_store::{RaftStatus, Role};
@@ -12,8 +12,8 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 use tracing::{debug, info};
 
-const LOOK: Duration = Duration::from_millis(100);
-/// A learner this close to the leader's log may vote.
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
+/// Maximum lag, in log entries, at which a learner is promoted.
 const LAG_MAX: u64 = 100;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -24,38 +24,38 @@ enum Step {
 }
 
 /// Runs until the store stops.
-pub async fn run(local: NodeContext, timing: Timing) {
+pub async fn run(context: NodeContext, timing: Timing) {
     loop {
-        clock::until(Some(clock::now() + LOOK)).await;
-        if local.store.status().has_changed().is_err() {
+        clock::until(Some(clock::now() + POLL_INTERVAL)).await;
+        if context.store.status().has_changed().is_err() {
             return;
         }
-        let status = local.store.status().borrow().clone();
+        let status = context.store.status().borrow().clone();
         if status.role != Role::Leader {
             continue;
         }
-        let state = local.store.state();
-        let wanted: BTreeSet<NodeId> = state.nodes().map(|n| n.id).collect();
-        let Some(step) = next_step(&wanted, &status) else { continue };
+        let state = context.store.state();
+        let desired: BTreeSet<NodeId> = state.nodes().map(|n| n.id).collect();
+        let Some(step) = next_step(&desired, &status) else { continue };
         let result = match step {
             Step::AddLearner(id) => match state.node(id) {
-                Some(node) => local.store.add_learner(id, node.raft_addr).await,
+                Some(node) => context.store.add_learner(id, node.raft_addr).await,
                 None => Ok(()),
             },
-            Step::Promote(id) => local.store.promote(id).await,
-            Step::Remove(id) => local.store.remove(id).await,
+            Step::Promote(id) => context.store.promote(id).await,
+            Step::Remove(id) => context.store.remove(id).await,
         };
         match result {
             Ok(()) => info!(?step, "membership changed"),
-            Err(error) => debug!(?step, %error, "membership not changed yet"),
+            Err(error) => debug!(?step, %error, "membership change failed; retrying"),
         }
         clock::until(Some(clock::now() + timing.quarantine())).await;
     }
 }
 
-fn next_step(wanted: &BTreeSet<NodeId>, status: &RaftStatus) -> Option<Step> {
-    // Nothing while joint or before anything is known: an empty list is a state not yet read.
-    if wanted.is_empty() || status.membership.voters.len() != 1 {
+fn next_step(desired: &BTreeSet<NodeId>, status: &RaftStatus) -> Option<Step> {
+    // Do nothing during joint consensus. An empty node list means that the state is not loaded yet.
+    if desired.is_empty() || status.membership.voters.len() != 1 {
         return None;
     }
     let voters = &status.membership.voters[0];
@@ -63,14 +63,14 @@ fn next_step(wanted: &BTreeSet<NodeId>, status: &RaftStatus) -> Option<Step> {
     let matched = |id: &NodeId| status.peers.get(id).copied().flatten().unwrap_or(0);
     let caught_up =
         |id: &&NodeId| matched(id) > 0 && status.last_log.saturating_sub(matched(id)) <= LAG_MAX;
-    if let Some(id) = learners.iter().filter(|id| wanted.contains(id)).find(caught_up) {
+    if let Some(id) = learners.iter().filter(|id| desired.contains(id)).find(caught_up) {
         return Some(Step::Promote(*id));
     }
-    // First, since the newcomer may have the address of the one that it replaces.
-    if let Some(id) = voters.iter().chain(learners).find(|id| !wanted.contains(id)) {
+    // Remove before adding, because the new node may reuse the address of the one it replaces.
+    if let Some(id) = voters.iter().chain(learners).find(|id| !desired.contains(id)) {
         return Some(Step::Remove(*id));
     }
-    let absent = wanted.iter().find(|id| !voters.contains(id) && !learners.contains(id));
+    let absent = desired.iter().find(|id| !voters.contains(id) && !learners.contains(id));
     absent.map(|id| Step::AddLearner(*id))
 }
 
@@ -85,7 +85,7 @@ mod tests {
 
     #[test]
     fn members_follow_the_list_of_nodes_one_step_at_a_time() {
-        // wanted, voters, learners, their match, step
+        // desired nodes, voters, learners, their matched index, expected step
         type Row<'a> = (&'a [u64], &'a [&'a [u64]], &'a [u64], u64, Option<Step>);
         let rows: &[Row<'_>] = &[
             (&[], &[&[1]], &[], 0, None),
@@ -99,7 +99,7 @@ mod tests {
             (&[1, 3], &[&[1, 2]], &[], 950, Some(Step::Remove(NodeId(2)))),
             (&[1, 3], &[&[1]], &[2], 950, Some(Step::Remove(NodeId(2)))),
         ];
-        for (wanted, voters, learners, matched, want) in rows {
+        for (desired, voters, learners, matched, want) in rows {
             let status = RaftStatus {
                 last_log: 1_000,
                 membership: Membership {
@@ -111,9 +111,9 @@ mod tests {
                 ..RaftStatus::default()
             };
             assert_eq!(
-                next_step(&set(wanted), &status),
+                next_step(&set(desired), &status),
                 *want,
-                "{wanted:?} {voters:?} {learners:?} {matched}"
+                "{desired:?} {voters:?} {learners:?} {matched}"
             );
         }
     }

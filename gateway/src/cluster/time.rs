@@ -1,12 +1,12 @@
-//! What the leader does for the replicated time: it takes down what has an end by it, compares it with the wall clocks of the members, and puts
-//! it right when an operator has asked for that.
+//! Cluster time, maintained by the leader: expires sessions, compares cluster time with the members' wall clocks, and
+//! corrects it on an operator's request.
 //!
-//! Putting it right must not end a lease early: its holder counts on the seconds that it was told. A time that is ahead is held back,
-//! so leases last longer. A time that is behind steps forward, and leases that were given before the step end so much later. The
-//! same holds when all members were down and the clocks on the walls had to say for how long.
+//! A correction must not end a DHCP lease early, because the client relies on the lease time it was given. If cluster
+//! time is ahead, it is held back and leases last longer. If it is behind, it steps forward and existing leases are
+//! extended by the step. The same applies after a full cluster outage, whose length only the wall clocks can give.
 
 use crate::clock;
-use crate::peer::NodeContext;
+use crate::context::NodeContext;
 use crate::settings::document;
 use api::types::clock::ClockInfo;
 use model::{Collection, DownReason, NodeId, Revision, Session, SessionId, SessionKind, UnixMs};
@@ -17,45 +17,46 @@ use std::sync::Arc;
 use std::time::Duration;
 use tracing::{info, warn};
 
-/// How often ends that have passed are looked for.
+/// Interval between expiry checks.
 const EXPIRE_INTERVAL: Duration = Duration::from_secs(1);
-/// How often the clocks are compared: every so many looks for ends.
+/// Clocks are compared once per this many expiry checks.
 const COMPARE_EVERY: u32 = 10;
-/// Clocks that are so near to each other agree, in milliseconds.
+/// Clocks within this many milliseconds of each other agree.
 const AGREE_MS: i64 = 5_000;
-/// A clock, or the replicated time, that is further off is told of, in milliseconds.
-const APART_MS: i64 = 30_000;
-/// A time that is so near to the clocks is right, in milliseconds.
-const RIGHT_MS: i64 = 1_000;
-/// After an outage of all members that was shorter, by their clocks, leases end when they are over.
+/// A wall clock or cluster time that is off by this many milliseconds is logged.
+const WARN_OFFSET_MS: i64 = 30_000;
+/// Cluster time within this many milliseconds of the wall clocks needs no correction.
+const TOLERANCE_MS: i64 = 1_000;
+/// A full cluster outage shorter than this, by the wall clocks, does not extend leases.
 const OUTAGE_MIN: Duration = Duration::from_secs(60);
-/// Sessions that are ended at once while others only seem to be over.
-const END_MAX: usize = 256;
-/// No cluster was down for so long, in milliseconds: ten years. Some have noted the time since 1970 when they began.
+/// Maximum sessions expired per check while other leases are extended.
+const EXPIRE_BATCH_MAX: usize = 256;
+/// Upper bound for a step: ten years. Some clusters stored the time since 1970 as a step at bootstrap.
 const STEP_MAX_MS: u64 = 10 * 365 * 86_400_000;
 /// Key of [`Plan`] in [`Collection::Setting`].
 const KEY: &str = "clock";
-/// Key in [`Collection::Config`] of a commit that goes back unless it is confirmed in time.
+/// Key in [`Collection::Config`] of a commit that rolls back unless confirmed in time.
 const CONFIRM: &str = "confirm";
 
-/// What is to become of the replicated time. In the log, so that the next leader goes on.
+/// Correction state of cluster time. Replicated, so that the next leader can continue.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Plan {
-    /// An operator has asked for it to be put right.
-    pub asked: bool,
-    /// The time has stepped forward by so much since leases were given that were not touched after this document.
+    /// An operator has requested a correction.
+    #[serde(rename = "asked")]
+    pub requested: bool,
+    /// Total forward step. Leases not modified after this document are extended by it.
     #[serde(default)]
     pub stepped_ms: u64,
 }
 
 impl Plan {
-    /// The plan that the log has; the usual one when it has none.
+    /// Returns the stored plan, or the default if there is none.
     pub fn of(state: &State) -> Self {
-        Self::since(state).0
+        Self::with_revision(state).0
     }
 
-    /// The plan, and since when it is there.
-    fn since(state: &State) -> (Self, Revision) {
+    /// Returns the plan and the revision at which it was written.
+    fn with_revision(state: &State) -> (Self, Revision) {
         let document = state.document(Collection::Setting, KEY);
         let plan = document.and_then(|found| Some((document::read(found)?, found.modified)));
         let (plan, since): (Self, _) = plan.unwrap_or_default();
@@ -63,7 +64,7 @@ impl Plan {
         (Self { stepped_ms, ..plan }, since)
     }
 
-    /// What writes the plan into the log.
+    /// Returns the operation that stores the plan.
     pub fn op(&self) -> raft_store::DocumentOp {
         document::put(Collection::Setting, KEY, self, Expect::Any)
     }
@@ -74,24 +75,24 @@ impl Plan {
     }
 }
 
-/// What has an end that has passed by the replicated time.
+/// The sessions to expire, out of those whose end has passed in cluster time.
 #[derive(Debug, PartialEq, Eq)]
-enum Over {
-    /// All of it is over.
+enum Expired {
+    /// All of them.
     All,
-    /// Some of it only seems so, because the time has stepped forward since its holders were told their seconds.
-    Only(Vec<Ended>),
+    /// Only these. The others hold leases that were extended by a forward step.
+    Only(Vec<ExpiredSession>),
 }
 
-/// A session whose time has passed, as it was then: its client may renew it before the log hears of its end.
+/// An expired session and its revision. The client may still renew before the expiry is committed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-struct Ended {
+struct ExpiredSession {
     session: SessionId,
     revision: Revision,
     reason: DownReason,
 }
 
-impl Ended {
+impl ExpiredSession {
     fn command(self) -> Command {
         let Self { session, revision, reason } = self;
         let check = Command::CheckSession { session, revision };
@@ -100,13 +101,13 @@ impl Ended {
     }
 }
 
-/// Tells what is over from what only seems so.
-fn over(state: &State, now: UnixMs) -> Over {
-    let (plan, since) = Plan::since(state);
+/// Separates expired sessions from leases that were extended by a forward step.
+fn expired(state: &State, now: UnixMs) -> Expired {
+    let (plan, since) = Plan::with_revision(state);
     if plan.stepped_ms == 0 {
-        return Over::All;
+        return Expired::All;
     }
-    let (mut over, mut all) = (Vec::new(), true);
+    let (mut expired, mut all) = (Vec::new(), true);
     for session in state.sessions() {
         let Some(end) = session.ends_at().filter(|end| *end <= now) else { continue };
         let is_lease = matches!(session.kind, SessionKind::Dhcp(_));
@@ -114,30 +115,34 @@ fn over(state: &State, now: UnixMs) -> Over {
             all = false;
         } else {
             let reason = if is_lease { DownReason::Expired } else { DownReason::SessionTimeout };
-            over.push(Ended { session: session.id, revision: session.modified, reason });
+            expired.push(ExpiredSession {
+                session: session.id,
+                revision: session.modified,
+                reason,
+            });
         }
     }
-    if all { Over::All } else { Over::Only(over) }
+    if all { Expired::All } else { Expired::Only(expired) }
 }
 
-/// How far the wall clocks of most of the members are from the replicated time, if they agree with each other.
-pub(crate) fn agreed(clocks: &BTreeMap<NodeId, i64>, members: usize) -> Option<i64> {
+/// Returns the median offset of the members' wall clocks from cluster time, if a majority agrees on it.
+pub(crate) fn majority_offset(clocks: &BTreeMap<NodeId, i64>, members: usize) -> Option<i64> {
     let mut sorted: Vec<_> = clocks.values().copied().collect();
     sorted.sort_unstable();
-    let middle = *sorted.get(sorted.len().saturating_sub(1) / 2)?;
-    let agree = sorted.iter().filter(|apart| apart.abs_diff(middle) <= AGREE_MS.unsigned_abs());
-    (2 * agree.count() > members).then_some(middle)
+    let median = *sorted.get(sorted.len().saturating_sub(1) / 2)?;
+    let agree = sorted.iter().filter(|offset| offset.abs_diff(median) <= AGREE_MS.unsigned_abs());
+    (2 * agree.count() > members).then_some(median)
 }
 
-/// What the API shows of the time.
-pub async fn look(local: &NodeContext) -> ClockInfo {
-    let (clocks, state) = (local.store.clocks().await, local.store.state());
-    let (plan, now) = (Plan::of(&state), local.store.now());
+/// Returns the clock status for the API.
+pub async fn status(context: &NodeContext) -> ClockInfo {
+    let (clocks, state) = (context.store.clocks().await, context.store.state());
+    let (plan, now) = (Plan::of(&state), context.store.now());
     let seconds = |ms: i64| ms / 1000;
     ClockInfo {
         time: now.as_secs(),
-        offset_s: agreed(&clocks, state.nodes().count()).map(seconds),
-        is_being_set: plan.asked,
+        offset_s: majority_offset(&clocks, state.nodes().count()).map(seconds),
+        is_being_set: plan.requested,
         leases_longer_s: plan.stepped_ms / 1000,
         synchronised: dataplane::clock_is_synchronised(),
         nodes: state
@@ -150,41 +155,41 @@ pub async fn look(local: &NodeContext) -> ClockInfo {
     }
 }
 
-/// Does this as long as the node runs.
-pub async fn run(local: NodeContext) {
-    let mut keeper = Keeper { local, told: BTreeSet::new(), is_told: false };
-    for turn in 0_u32.. {
+/// Maintains cluster time for the life of the node.
+pub async fn run(context: NodeContext) {
+    let mut timekeeper =
+        Timekeeper { context, wrong_clocks: BTreeSet::new(), is_wrong_logged: false };
+    for round in 0_u32.. {
         clock::until(Some(clock::now() + EXPIRE_INTERVAL)).await;
-        if keeper.local.store.status().borrow().role != Role::Leader {
-            keeper.local.store.hold_time(false);
+        if timekeeper.context.store.status().borrow().role != Role::Leader {
+            timekeeper.context.store.hold_time(false);
             continue;
         }
         let done = async {
-            let is_thorough = turn.is_multiple_of(COMPARE_EVERY);
-            if is_thorough {
-                keeper.compare().await?;
+            let full_scan = round.is_multiple_of(COMPARE_EVERY);
+            if full_scan {
+                timekeeper.compare().await?;
             }
-            keeper.expire(is_thorough).await
+            timekeeper.expire(full_scan).await
         };
         if let Err(error) = done.await {
-            warn!(%error, "expired leases not taken down yet");
+            warn!(%error, "cannot expire leases; retrying");
         }
     }
 }
 
-struct Keeper {
-    local: NodeContext,
-    /// Members whose clocks were told to be wrong.
-    told: BTreeSet<NodeId>,
-    /// Whether it was told that the replicated time is wrong.
-    is_told: bool,
+struct Timekeeper {
+    context: NodeContext,
+    /// Members whose clocks have been logged as wrong.
+    wrong_clocks: BTreeSet<NodeId>,
+    /// Whether cluster time has been logged as wrong.
+    is_wrong_logged: bool,
 }
 
-impl Keeper {
-    /// Takes down what has an end that has passed, by the replicated time: a wall clock that was set back would keep it for as long as it
-    /// is behind.
-    async fn expire(&mut self, is_thorough: bool) -> Result<(), ProposeError> {
-        let store = &self.local.store;
+impl Timekeeper {
+    /// Expires sessions by cluster time. A wall clock that was set back would delay expiry by its error.
+    async fn expire(&mut self, full_scan: bool) -> Result<(), ProposeError> {
+        let store = &self.context.store;
         let guessed = store.guessed_time();
         if !guessed.is_zero() {
             let state = store.state();
@@ -193,24 +198,24 @@ impl Keeper {
                 info!(
                     event = "TANDEM-LEASES-KEPT",
                     outage_s = guessed.as_secs(),
-                    "all members were down: leases last longer by as much, in case a clock is wrong"
+                    "all members were down; leases are extended by the outage in case a clock is wrong"
                 );
             }
-            self.local.store.guess_is_cared_for();
+            self.context.store.guess_is_cared_for();
         }
-        let store = &self.local.store;
+        let store = &self.context.store;
         let (state, now) = (store.state(), store.now());
         if state.next_expiry().is_none_or(|at| at > now) {
             return Ok(());
         }
-        // To tell them apart takes a look at every session.
-        if Plan::of(&state).stepped_ms > 0 && !is_thorough {
+        // With extended leases, expiry needs a scan of all sessions.
+        if Plan::of(&state).stepped_ms > 0 && !full_scan {
             return Ok(());
         }
-        match over(&state, now) {
-            Over::All => store.propose(Command::Expire).await.map(|_| ()),
-            Over::Only(over) => {
-                for ended in over.into_iter().take(END_MAX) {
+        match expired(&state, now) {
+            Expired::All => store.propose(Command::Expire).await.map(|_| ()),
+            Expired::Only(expired) => {
+                for ended in expired.into_iter().take(EXPIRE_BATCH_MAX) {
                     store.propose(ended.command()).await?;
                 }
                 Ok(())
@@ -220,94 +225,87 @@ impl Keeper {
 
     async fn write(&self, plan: Plan) -> Result<(), ProposeError> {
         let command = Command::Documents(vec![plan.op()].into());
-        self.local.store.propose(command).await.map(|_| ())
+        self.context.store.propose(command).await.map(|_| ())
     }
 
-    /// Compares the clocks, says what is wrong, once, and does what an operator has asked for.
+    /// Compares the clocks, logs each discrepancy once and applies a requested correction.
     async fn compare(&mut self) -> Result<(), ProposeError> {
-        let clocks = self.local.store.clocks().await;
-        let state = self.local.store.state();
-        let Some(apart) = agreed(&clocks, state.nodes().count()) else {
-            self.local.store.hold_time(false);
+        let clocks = self.context.store.clocks().await;
+        let state = self.context.store.state();
+        let Some(offset) = majority_offset(&clocks, state.nodes().count()) else {
+            self.context.store.hold_time(false);
             return Ok(());
         };
-        let (plan, since) = Plan::since(&state);
+        let (plan, since) = Plan::with_revision(&state);
         let is_older = |session: &Arc<Session>| {
             matches!(session.kind, SessionKind::Dhcp(_)) && session.modified <= since
         };
         if plan.stepped_ms > 0 && !state.sessions().any(is_older) {
-            // Every lease was given or renewed since.
+            // Every lease has been granted or renewed since the step.
             self.write(Plan { stepped_ms: 0, ..plan }).await?;
         }
-        self.tell_of_members(&state, &clocks, apart);
-        let is_wrong = apart.abs() >= APART_MS;
-        if is_wrong && !self.is_told {
+        self.log_member_clocks(&state, &clocks, offset);
+        let is_wrong = offset.abs() >= WARN_OFFSET_MS;
+        if is_wrong && !self.is_wrong_logged {
             warn!(
                 event = "TANDEM-CLUSTER-TIME-WRONG",
-                offset_s = apart / 1000,
-                "the replicated time is not that of the members' clocks: `bngctl cluster clock --set` puts it right"
+                offset_s = offset / 1000,
+                "cluster time differs from the members' clocks; correct it with `bngctl cluster clock --set`"
             );
-        } else if !is_wrong && self.is_told {
-            info!(
-                event = "TANDEM-CLUSTER-TIME-RIGHT",
-                "the replicated time is that of the members' clocks"
-            );
+        } else if !is_wrong && self.is_wrong_logged {
+            info!(event = "TANDEM-CLUSTER-TIME-RIGHT", "cluster time matches the members' clocks");
         }
-        self.is_told = is_wrong;
-        let own = clocks.get(&self.local.me).copied().unwrap_or(apart);
-        self.set(&state, apart, own).await
+        self.is_wrong_logged = is_wrong;
+        let own = clocks.get(&self.context.me).copied().unwrap_or(offset);
+        self.correct(&state, offset, own).await
     }
 
-    /// Says whose wall clock is wrong, and whose is right again.
-    fn tell_of_members(&mut self, state: &State, clocks: &BTreeMap<NodeId, i64>, apart: i64) {
+    /// Logs members whose wall clock has become wrong or correct again.
+    fn log_member_clocks(&mut self, state: &State, clocks: &BTreeMap<NodeId, i64>, offset: i64) {
         for (id, clock) in clocks {
             let name = state.node(*id).map_or_else(|| id.to_string(), |node| node.name.clone());
-            let offset_s = clock.saturating_sub(apart) / 1000;
-            if clock.abs_diff(apart) < APART_MS.unsigned_abs() {
-                if self.told.remove(id) {
+            let offset_s = clock.saturating_sub(offset) / 1000;
+            if clock.abs_diff(offset) < WARN_OFFSET_MS.unsigned_abs() {
+                if self.wrong_clocks.remove(id) {
                     info!(
                         event = "TANDEM-CLOCK-RIGHT",
                         node = name,
-                        "its clock agrees with the others"
+                        "the node's clock agrees with the others"
                     );
                 }
-            } else if self.told.insert(*id) {
+            } else if self.wrong_clocks.insert(*id) {
                 warn!(
                     event = "TANDEM-CLOCK-WRONG",
                     node = name,
                     offset_s,
-                    "its clock differs from most of the others: set it, or let NTP do so"
+                    "the node's clock differs from the majority; set it or enable NTP"
                 );
             }
         }
     }
 
-    async fn set(&mut self, state: &State, apart: i64, own: i64) -> Result<(), ProposeError> {
-        let (store, plan) = (&self.local.store, Plan::of(state));
-        // The time follows this node's own clock, which must be one of those that agree.
-        let may = plan.asked && own.abs_diff(apart) <= AGREE_MS.unsigned_abs();
-        store.hold_time(may && apart < -RIGHT_MS);
-        if !may || apart < -RIGHT_MS {
+    async fn correct(&mut self, state: &State, offset: i64, own: i64) -> Result<(), ProposeError> {
+        let (store, plan) = (&self.context.store, Plan::of(state));
+        // Cluster time follows this node's clock, so that clock must agree with the majority.
+        let may_correct = plan.requested && own.abs_diff(offset) <= AGREE_MS.unsigned_abs();
+        store.hold_time(may_correct && offset < -TOLERANCE_MS);
+        if !may_correct || offset < -TOLERANCE_MS {
             return Ok(());
         }
-        let mut done = Plan { asked: false, ..plan };
-        if apart > RIGHT_MS {
+        let mut done = Plan { requested: false, ..plan };
+        if offset > TOLERANCE_MS {
             if state.document(Collection::Config, CONFIRM).is_some() {
-                // Its deadline would be over at once.
+                // A step would expire the commit's confirmation deadline.
                 return Ok(());
             }
-            let step = Duration::from_millis(apart.unsigned_abs());
+            let step = Duration::from_millis(offset.unsigned_abs());
             done = done.after_step(step);
-            // First what keeps the leases: if this node dies before the step, the next leader is still asked.
-            self.write(Plan { asked: true, ..done }).await?;
+            // Extend the leases first. If this node dies before the step, the next leader still sees the request.
+            self.write(Plan { requested: true, ..done }).await?;
             store.step_time(step);
         }
         self.write(done).await?;
-        info!(
-            event = "TANDEM-CLUSTER-TIME-SET",
-            stepped_ms = apart,
-            "the replicated time was put right"
-        );
+        info!(event = "TANDEM-CLUSTER-TIME-SET", stepped_ms = offset, "cluster time corrected");
         Ok(())
     }
 }
@@ -323,7 +321,7 @@ mod tests {
     use raft_store::{Bootstrap, Entry, LeaseGrant, Refusal, Reply, SessionBatch, SessionOp};
 
     #[test]
-    fn the_clocks_of_most_members_say_what_the_time_is() {
+    fn majority_of_clocks_determines_the_offset() {
         let rows: &[(&[i64], usize, Option<i64>)] = &[
             (&[-7_200_000], 1, Some(-7_200_000)),
             (&[-7_200_000, 40], 3, None),
@@ -335,14 +333,14 @@ mod tests {
         ];
         for (clocks, members, want) in rows {
             let clocks = (1..).map(NodeId).zip(clocks.iter().copied()).collect();
-            assert_eq!(agreed(&clocks, *members), *want, "{clocks:?} of {members}");
+            assert_eq!(majority_offset(&clocks, *members), *want, "{clocks:?} of {members}");
         }
     }
 
-    /// A state with a group of this node's, and its next revision.
-    struct Bench(State, u64);
+    /// A state with one group owned by this node, and its revision.
+    struct Fixture(State, u64);
 
-    impl Bench {
+    impl Fixture {
         fn run(&mut self, command: Command) {
             let reply = self.apply(command);
             assert!(!matches!(reply, Reply::Refused(_)), "{reply:?}");
@@ -362,7 +360,7 @@ mod tests {
 
     const GROUP: GroupId = GroupId(1);
 
-    fn bench() -> Bench {
+    fn fixture() -> Fixture {
         let group = Group { services: vec![GroupService::Dhcp], ..group(1) };
         let pool = Pool {
             name: "dhcp".into(),
@@ -379,8 +377,8 @@ mod tests {
             ipv6: None,
             relays: BTreeMap::new(),
         };
-        let mut bench = Bench(State::new(), 0);
-        bench.run(Command::Bootstrap(Box::new(Bootstrap {
+        let mut fixture = Fixture(State::new(), 0);
+        fixture.run(Command::Bootstrap(Box::new(Bootstrap {
             level: raft_store::LEVEL_SUPPORTED,
             cluster_id: ClusterId("c-1".into()),
             nodes: vec![node(1)],
@@ -391,8 +389,8 @@ mod tests {
             jwt_secret: Secret::new("0123456789abcdef"),
             cookie_key: [0; 32],
         })));
-        bench.run(Command::Acquire { group: GROUP, node: NodeId(1), epoch: Epoch(1) });
-        bench
+        fixture.run(Command::Acquire { group: GROUP, node: NodeId(1), epoch: Epoch(1) });
+        fixture
     }
 
     fn lease(last: u8) -> SessionOp {
@@ -405,40 +403,42 @@ mod tests {
 
     #[test]
     fn no_lease_ends_early_because_the_time_stepped_forward() {
-        let mut bench = bench();
-        bench.session(lease(1));
-        bench.session(lease(2));
+        let mut fixture = fixture();
+        fixture.session(lease(1));
+        fixture.session(lease(2));
         let end = UnixMs(61_000);
-        assert_eq!(over(&bench.0, end), Over::All, "nothing has stepped");
+        assert_eq!(expired(&fixture.0, end), Expired::All, "nothing has stepped");
         let plan = Plan::default().after_step(Duration::from_secs(3600));
-        bench.run(Command::Documents(vec![plan.op()].into()));
-        assert_eq!(over(&bench.0, end), Over::Only(vec![]));
-        assert_eq!(over(&bench.0, UnixMs(end.0 + 3_599_999)), Over::Only(vec![]));
-        assert_eq!(over(&bench.0, UnixMs(end.0 + 3_600_000)), Over::All);
-        // One that was renewed since has its end by the time of now.
-        let session = bench.0.sessions().next().unwrap().id;
-        bench.session(SessionOp::LeaseRenew { session, lease_s: 60 });
-        let Over::Only(ended) = over(&bench.0, end) else { panic!("nothing seems over") };
+        fixture.run(Command::Documents(vec![plan.op()].into()));
+        assert_eq!(expired(&fixture.0, end), Expired::Only(vec![]));
+        assert_eq!(expired(&fixture.0, UnixMs(end.0 + 3_599_999)), Expired::Only(vec![]));
+        assert_eq!(expired(&fixture.0, UnixMs(end.0 + 3_600_000)), Expired::All);
+        // A lease renewed after the step is not extended.
+        let session = fixture.0.sessions().next().unwrap().id;
+        fixture.session(SessionOp::LeaseRenew { session, lease_s: 60 });
+        let Expired::Only(ended) = expired(&fixture.0, end) else {
+            panic!("expected an extended lease")
+        };
         let [ended] = ended[..] else { panic!("{ended:?}") };
         assert_eq!((ended.session, ended.reason), (session, DownReason::Expired));
-        // Its client renews it once more before its end is in the log.
-        bench.session(SessionOp::LeaseRenew { session, lease_s: 60 });
-        let reply = bench.apply(ended.command());
+        // The client renews again before the expiry is committed.
+        fixture.session(SessionOp::LeaseRenew { session, lease_s: 60 });
+        let reply = fixture.apply(ended.command());
         assert!(matches!(reply, Reply::Refused(Refusal::SessionConflict { .. })), "{reply:?}");
-        let revision = bench.0.session(session).unwrap().modified;
+        let revision = fixture.0.session(session).unwrap().modified;
         assert_eq!(
-            bench.apply(Ended { revision, ..ended }.command()),
+            fixture.apply(ExpiredSession { revision, ..ended }.command()),
             Reply::Documents { keys: vec![] }
         );
-        assert_eq!(bench.0.session(session), None);
+        assert_eq!(fixture.0.session(session), None);
     }
 
     #[test]
-    fn a_step_as_long_as_all_time_was_none() {
-        let mut bench = bench();
-        bench.session(lease(1));
+    fn implausibly_large_step_is_ignored() {
+        let mut fixture = fixture();
+        fixture.session(lease(1));
         let plan = Plan::default().after_step(Duration::from_secs(1_798_105_012));
-        bench.run(Command::Documents(vec![plan.op()].into()));
-        assert_eq!(over(&bench.0, UnixMs(61_000)), Over::All);
+        fixture.run(Command::Documents(vec![plan.op()].into()));
+        assert_eq!(expired(&fixture.0, UnixMs(61_000)), Expired::All);
     }
 }

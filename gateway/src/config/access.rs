@@ -1,6 +1,6 @@
-//! The access ports of a node: `[[dataplane.access]]` in its file.
+//! Access port settings: `[[dataplane.access]]` in `bngd.toml`.
 
-use super::{DataplaneConfig, Wrong};
+use super::{DataplaneConfig, InvalidValue};
 use dataplane::AccessPort;
 use ether::ethertype;
 use model::{ParseVlansError, PortId, VlanSet};
@@ -16,14 +16,15 @@ pub struct AccessConfig {
     pub group: String,
     /// Logical port number, the same on every data node.
     pub port: u16,
-    /// TPID of the outer VLAN tag towards subscribers. Without it, that of two tags is 0x88a8 and a single one 0x8100.
+    /// TPID of the outer VLAN tag towards subscribers. Defaults to 0x88a8 for QinQ and 0x8100 for a single tag.
     pub outer_tpid: Option<u16>,
-    /// The outer VLANs of the interface that are this port's. Without any it has all that no other port there has.
+    /// Outer VLANs that belong to this port. If empty, the port gets all VLANs that no other port on the interface
+    /// claims.
     pub vlans: VlanSet,
 }
 
 impl DataplaneConfig {
-    /// The access ports as the data plane knows them.
+    /// Returns the access ports in the data plane's format.
     #[must_use]
     pub fn access_ports(&self) -> Vec<AccessPort> {
         let port = |access: &AccessConfig| AccessPort {
@@ -35,23 +36,23 @@ impl DataplaneConfig {
         self.access.iter().map(port).collect()
     }
 
-    /// The outer VLANs whose frames are a port's; `None` for all, where no other port has the same interface.
+    /// Returns the outer VLANs of a port, or `None` (all VLANs) if it lists none and does not share its interface.
     #[must_use]
     pub fn vlans_of(&self, access: &AccessConfig) -> Option<VlanSet> {
         if !access.vlans.is_empty() {
             return Some(access.vlans.clone());
         }
-        let is_beside = |other: &&AccessConfig| {
+        let shares_interface = |other: &&AccessConfig| {
             other.interface == access.interface && other.port != access.port
         };
-        let mut others = self.access.iter().filter(is_beside).peekable();
+        let mut others = self.access.iter().filter(shares_interface).peekable();
         others.peek()?;
         Some(VlanSet::rest(others.map(|other| &other.vlans)))
     }
 }
 
 impl AccessConfig {
-    /// Whether the outer tag is a service tag, if that is set.
+    /// Returns whether the outer tag is an S-tag, if the TPID is configured.
     #[must_use]
     pub fn service_tag(&self) -> Option<bool> {
         self.outer_tpid.map(|tpid| tpid == ethertype::SVLAN)
@@ -68,9 +69,9 @@ pub(super) struct RawAccess {
     vlans: Option<Spanned<RawVlans>>,
 }
 
-/// VLANs as people write them: `"100-199,300"`, `300`, `["100-199", 300]`.
+/// Accepted VLAN notations: `"100-199,300"`, `300`, `["100-199", 300]`.
 #[derive(Deserialize)]
-#[serde(untagged, expecting = "wants VLANs, such as \"100-199,300\"")]
+#[serde(untagged, expecting = "expected VLANs, such as \"100-199,300\"")]
 enum RawVlans {
     One(i64),
     Text(String),
@@ -87,21 +88,24 @@ impl RawVlans {
     }
 }
 
-pub(super) fn check_access(raw: RawAccess, others: &[AccessConfig]) -> Result<AccessConfig, Wrong> {
+pub(super) fn check_access(
+    raw: RawAccess,
+    others: &[AccessConfig],
+) -> Result<AccessConfig, InvalidValue> {
     let port = raw.port.as_ref().map_or(1, |port| *port.get_ref());
     let at = raw.port.as_ref().map_or(raw.interface.span(), Spanned::span).start;
     if port == 0 {
         return Err((at, "dataplane.access.port", "ports count from 1".into()));
     }
     if others.iter().any(|other| other.port == port) {
-        let problem = format!("{port} stands there twice; give each entry a port of its own");
+        let problem = format!("{port} is listed twice; give each entry a port of its own");
         return Err((at, "dataplane.access.port", problem));
     }
     if let Some(tpid) = &raw.outer_tpid
         && ![ethertype::VLAN, ethertype::SVLAN].contains(tpid.get_ref())
     {
         let at = tpid.span().start;
-        return Err((at, "dataplane.access.outer_tpid", "is 0x8100 or 0x88a8".into()));
+        return Err((at, "dataplane.access.outer_tpid", "must be 0x8100 or 0x88a8".into()));
     }
     let vlans_at = raw.vlans.as_ref().map(|vlans| vlans.span().start);
     let vlans = raw.vlans.map(|vlans| vlans.get_ref().text().parse()).transpose();
@@ -121,7 +125,7 @@ pub(super) fn check_access(raw: RawAccess, others: &[AccessConfig]) -> Result<Ac
     }
 }
 
-/// Why two entries cannot both have what they say of one interface.
+/// Returns the key and problem if two entries claim the same VLANs of one interface.
 fn conflict(access: &AccessConfig, other: &AccessConfig) -> Option<(&'static str, String)> {
     let AccessConfig { interface, port, group, vlans, .. } = access;
     if other.interface != *interface {
@@ -131,7 +135,7 @@ fn conflict(access: &AccessConfig, other: &AccessConfig) -> Option<(&'static str
         format!("port {} (group {:?}) and port {port} (group {group:?})", other.port, other.group);
     if vlans.is_empty() && other.vlans.is_empty() {
         let problem = format!(
-            "{interface} stands there twice, for {entries}; say which outer VLANs are whose, such as vlans = \"100-199\""
+            "{interface} is listed twice, for {entries}; assign outer VLANs to each port, such as vlans = \"100-199\""
         );
         return Some(("dataplane.access.interface", problem));
     }
@@ -144,10 +148,10 @@ fn conflict(access: &AccessConfig, other: &AccessConfig) -> Option<(&'static str
 #[cfg(test)]
 mod tests {
     use super::super::Config;
-    use super::super::tests::{GOOD, refusal};
+    use super::super::tests::{GOOD, error_text};
     use std::path::Path;
 
-    /// Three entries of one interface; the last has what these words say.
+    /// Returns a file with three entries on one interface, the last with the settings in `last`.
     fn shared(last: &str) -> String {
         let entry = |port, rest: &str| {
             format!(
@@ -168,16 +172,16 @@ mod tests {
     }
 
     #[test]
-    fn two_entries_that_want_the_same_vlan_are_both_named() {
+    fn vlan_overlap_error_names_both_entries() {
         let both = "port 2 (group \"g2\") and port 3 (group \"g3\") both have VLAN 150-199 of acc";
         let rows = [
             ("vlans = \"150-250\"", format!("bngd.toml:21: dataplane.access.vlans: {both}")),
             ("vlans = \"\"", "bngd.toml:21: dataplane.access.vlans: names no VLAN".to_owned()),
             ("vlans = -7", "bngd.toml:21: dataplane.access.vlans: \"-\" is no VLAN".to_owned()),
-            ("", "bngd.toml:18: dataplane.access.interface: acc stands there twice, for port 1 (group \"g1\") and port 3".to_owned()),
+            ("", "bngd.toml:18: dataplane.access.interface: acc is listed twice, for port 1 (group \"g1\") and port 3".to_owned()),
         ];
         for (last, want) in rows {
-            let got = refusal(&shared(last));
+            let got = error_text(&shared(last));
             assert!(got.contains(&want), "{want:?} not in {got:?}");
         }
     }

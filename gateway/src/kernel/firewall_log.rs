@@ -1,6 +1,6 @@
-//! The last packets that rules have logged in this node's kernel.
+//! Ring buffer of the packets that firewall rules logged on this node.
 
-use crate::peer::NodeContext;
+use crate::context::NodeContext;
 use crate::settings::running;
 use api::types::firewall::{LoggedPacket, LoggedQuery, RuleAction};
 use dataplane::{PacketLog, Seen};
@@ -8,19 +8,19 @@ use std::collections::VecDeque;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use tracing::warn;
 
-const KEPT: usize = LoggedQuery::LIMIT_MAX as usize;
+const CAPACITY: usize = LoggedQuery::LIMIT_MAX as usize;
 
-/// The packets, the newest first.
+/// Recently logged packets, newest first.
 #[derive(Clone, Debug, Default)]
-pub struct Logged(Arc<Mutex<VecDeque<LoggedPacket>>>);
+pub struct FirewallLog(Arc<Mutex<VecDeque<LoggedPacket>>>);
 
-fn shown(seen: Seen, local: &NodeContext) -> LoggedPacket {
-    let running = running(&local.store.state());
+fn to_logged_packet(seen: Seen, context: &NodeContext) -> LoggedPacket {
+    let running = running(&context.store.state());
     let rule = running.config.firewall.rules.get(&seen.rule);
     let has_passed = rule.is_some_and(|rule| rule.action == RuleAction::Pass);
     LoggedPacket {
-        at_ms: local.store.now().0,
-        node: local.config.name.clone(),
+        at_ms: context.store.now().0,
+        node: context.config.name.clone(),
         rule: seen.rule,
         action: if has_passed { "pass" } else { "block" }.to_owned(),
         interface: seen.interface,
@@ -32,33 +32,33 @@ fn shown(seen: Seen, local: &NodeContext) -> LoggedPacket {
     }
 }
 
-impl Logged {
+impl FirewallLog {
     fn lock(&self) -> MutexGuard<'_, VecDeque<LoggedPacket>> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// At most so many, the newest first.
+    /// Returns up to `limit` packets, newest first.
     #[must_use]
     pub fn newest(&self, limit: usize) -> Vec<LoggedPacket> {
         self.lock().iter().take(limit).cloned().collect()
     }
 
-    /// Listens to the kernel, for the life of the daemon.
-    pub(crate) async fn run(self, local: NodeContext) {
-        if local.has_kernel()
-            && let Err(error) = self.listen(&local).await
+    /// Reads the kernel's packet log for the life of the daemon.
+    pub(crate) async fn run(self, context: NodeContext) {
+        if context.has_kernel()
+            && let Err(error) = self.listen(&context).await
         {
-            warn!(event = "TANDEM-PACKET-LOG-FAILED", %error, "this node lists no logged packets; the kernel's log has them");
+            warn!(event = "TANDEM-PACKET-LOG-FAILED", %error, "cannot read logged packets on this node; see the kernel log");
         }
     }
 
-    async fn listen(&self, local: &NodeContext) -> std::io::Result<()> {
+    async fn listen(&self, context: &NodeContext) -> std::io::Result<()> {
         let log = PacketLog::open()?;
         loop {
             for seen in log.next().await? {
-                let packet = shown(seen, local);
+                let packet = to_logged_packet(seen, context);
                 let mut all = self.lock();
-                all.truncate(KEPT - 1);
+                all.truncate(CAPACITY - 1);
                 all.push_front(packet);
             }
         }

@@ -1,7 +1,7 @@
-//! Where addresses are, by a file in MaxMind's format that each node has for itself, and that another program keeps up to date.
+//! GeoIP lookup for firewall rules. Each node reads its own MaxMind database file, which an external program updates.
 
 use crate::clock;
-use crate::resync::{RECHECK_TIMEOUT, Recheck};
+use crate::resync::{RESYNC_TIMEOUT, Resync};
 use crate::settings::running;
 use maxminddb::{LookupResult, Reader, WithinOptions, path};
 use model::firewall::{Country, Firewall, IpNet, NamedSet};
@@ -13,20 +13,20 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, SystemTime};
 use tracing::{info, warn};
 
-/// Time between two looks at a file that is in use.
-const LOOK: Duration = Duration::from_secs(5);
-/// The largest file, in octets: those with cities have some 100 MB.
-const OCTETS_MAX: u64 = 512 << 20;
-/// The most networks in one: a damaged tree may have no end.
+/// How often a database in use is checked for changes.
+const POLL_INTERVAL: Duration = Duration::from_secs(5);
+/// Maximum file size. City databases are about 100 MB.
+const FILE_BYTES_MAX: u64 = 512 << 20;
+/// Maximum number of networks, since a corrupt tree may be endless.
 const NETWORKS_MAX: usize = 50_000_000;
 
-/// A file as it was read.
-pub struct Countries {
+/// A loaded GeoIP database.
+pub struct Database {
     reader: Reader<Vec<u8>>,
     networks: BTreeMap<Country, Vec<IpNet>>,
 }
 
-/// What an entry says: where the addresses are used, else where their holder is.
+/// Returns an entry's country, falling back to the registered country.
 fn country(entry: &LookupResult<'_, Vec<u8>>) -> Option<Country> {
     let code = |of| entry.decode_path::<&str>(&path![of, "iso_code"]).ok().flatten();
     code("country").or_else(|| code("registered_country")).and_then(Country::read)
@@ -37,10 +37,10 @@ fn network(entry: &LookupResult<'_, Vec<u8>>) -> Option<IpNet> {
     IpNet::new(network.ip(), network.prefix()).ok()
 }
 
-impl Countries {
-    fn read(octets: Vec<u8>) -> Result<Self, String> {
+impl Database {
+    fn read(bytes: Vec<u8>) -> Result<Self, String> {
         let damaged = |error| format!("it is not in MaxMind's format, or damaged ({error})");
-        let reader = Reader::from_source(octets).map_err(damaged)?;
+        let reader = Reader::from_source(bytes).map_err(damaged)?;
         let mut networks = BTreeMap::<Country, Vec<IpNet>>::new();
         // Many networks share an entry.
         let mut entries = BTreeMap::new();
@@ -55,141 +55,147 @@ impl Countries {
             }
         }
         if networks.is_empty() {
-            return Err("it names no country: is it one of networks' owners?".to_owned());
+            return Err("it contains no countries; is it an ASN database?".to_owned());
         }
         networks.values_mut().for_each(|all| *all = IpNet::aggregate(all));
         Ok(Self { reader, networks })
     }
 
-    /// The country of an address, and the network around it that is there as well.
+    /// Returns the country of an address and the enclosing network in the database.
     #[must_use]
     pub fn look_up(&self, address: IpAddr) -> Option<(Country, IpNet)> {
         let entry = self.reader.lookup(address.to_canonical()).ok()?;
         country(&entry).zip(network(&entry))
     }
 
-    /// When the file was made, in seconds since 1970.
+    /// Returns the database's build time, in seconds since the Unix epoch.
     #[must_use]
     pub fn built_at(&self) -> u64 {
         self.reader.metadata().build_epoch
     }
 
-    /// Whether it has any network there.
+    /// Returns whether the database has any network in `country`.
     #[must_use]
-    pub fn knows(&self, country: Country) -> bool {
+    pub fn has_country(&self, country: Country) -> bool {
         self.networks.contains_key(&country)
     }
 }
 
-/// What tells that a file is another one.
-type Stamp = Option<(SystemTime, u64)>;
+/// Modification time and size, which identify a version of the file.
+type FileVersion = Option<(SystemTime, u64)>;
 
-/// What has come of a file.
+/// The cached result of loading a file.
 #[derive(Clone, Default)]
-struct Known {
-    stamp: Stamp,
-    /// The last one that could be read.
-    good: Option<Arc<Countries>>,
-    /// Why the present one cannot.
-    trouble: Option<String>,
+struct CacheEntry {
+    version: FileVersion,
+    /// The last version that loaded successfully.
+    database: Option<Arc<Database>>,
+    /// The error, if the current version failed to load.
+    error: Option<String>,
 }
 
-/// By path. Reading takes a second or so: a commit does it beforehand, and [`watch`] when the file changes.
-fn known() -> MutexGuard<'static, BTreeMap<String, Known>> {
-    static KNOWN: Mutex<BTreeMap<String, Known>> = Mutex::new(BTreeMap::new());
-    KNOWN.lock().unwrap_or_else(PoisonError::into_inner)
+/// Locks the cache, keyed by path. Loading takes about a second, so a commit preloads the file and [`watch`] reloads it
+/// on change.
+fn cache() -> MutexGuard<'static, BTreeMap<String, CacheEntry>> {
+    static CACHE: Mutex<BTreeMap<String, CacheEntry>> = Mutex::new(BTreeMap::new());
+    CACHE.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-fn read(file: &str) -> Result<Countries, String> {
-    let about = fs::metadata(file).map_err(|error| error.to_string())?;
-    if !about.is_file() || about.len() > OCTETS_MAX {
-        return Err(format!("it is no plain file of at most {} MiB", OCTETS_MAX >> 20));
+fn read(file: &str) -> Result<Database, String> {
+    let metadata = fs::metadata(file).map_err(|error| error.to_string())?;
+    if !metadata.is_file() || metadata.len() > FILE_BYTES_MAX {
+        return Err(format!("it is not a regular file of at most {} MiB", FILE_BYTES_MAX >> 20));
     }
-    Countries::read(fs::read(file).map_err(|error| error.to_string())?)
+    Database::read(fs::read(file).map_err(|error| error.to_string())?)
 }
 
-/// Reads a file unless it is known as it is.
-async fn refresh(file: &str) -> Known {
-    /// Those who ask at once share one reading.
+/// Loads a file unless the cached version is current.
+async fn refresh(file: &str) -> CacheEntry {
+    /// Concurrent callers share one load.
     static READING: tokio::sync::Mutex<()> = tokio::sync::Mutex::const_new(());
     let _reading = READING.lock().await;
-    let stamp = fs::metadata(file).and_then(|about| Ok((about.modified()?, about.len()))).ok();
-    let before = known().get(file).cloned().unwrap_or_default();
-    if before.stamp == stamp && before.good.is_some() && before.trouble.is_none() {
+    let version =
+        fs::metadata(file).and_then(|metadata| Ok((metadata.modified()?, metadata.len()))).ok();
+    let before = cache().get(file).cloned().unwrap_or_default();
+    if before.version == version && before.database.is_some() && before.error.is_none() {
         return before;
     }
     let path = file.to_owned();
     let read = tokio::task::spawn_blocking(move || read(&path)).await;
     let now = match read.unwrap_or_else(|error| Err(error.to_string())) {
-        Ok(new) => Known { stamp, good: Some(Arc::new(new)), trouble: None },
-        Err(why) => Known { stamp, good: before.good, trouble: Some(why) },
+        Ok(new) => CacheEntry { version, database: Some(Arc::new(new)), error: None },
+        Err(why) => CacheEntry { version, database: before.database, error: Some(why) },
     };
-    known().insert(file.to_owned(), now.clone());
+    cache().insert(file.to_owned(), now.clone());
     now
 }
 
-/// The file as it is, or as it last could be read.
+/// Returns the current database, or the last version that loaded.
 ///
 /// # Errors
-/// Why there is none, with the next step.
-pub async fn open(file: &str) -> Result<Arc<Countries>, String> {
-    let Known { good, trouble, .. } = refresh(file).await;
-    good.ok_or_else(|| {
+/// A message with the cause and a remedy, if no version has loaded.
+pub async fn open(file: &str) -> Result<Arc<Database>, String> {
+    let CacheEntry { database, error, .. } = refresh(file).await;
+    database.ok_or_else(|| {
         format!(
             "{file} cannot be read: {}. The package geoipupdate fetches such a file, and firewall.countries_file names another",
-            trouble.unwrap_or_default()
+            error.unwrap_or_default()
         )
     })
 }
 
-/// Gives the rules the networks of the countries that they name. Without a file such rules match nothing.
+/// Adds the networks of each country that the rules reference. Without a database such rules match nothing.
 pub(crate) async fn fill(firewall: &mut Firewall, file: &str) {
     let named = firewall.countries();
     if named.is_empty() {
         return;
     }
-    let known = known().get(file).cloned();
-    let known = match known {
-        Some(known) => known,
+    let cache = cache().get(file).cloned();
+    let cache = match cache {
+        Some(cache) => cache,
         None => refresh(file).await,
     };
     for country in named {
-        let networks = known.good.as_ref().and_then(|all| all.networks.get(&country));
+        let networks = cache.database.as_ref().and_then(|all| all.networks.get(&country));
         let networks = NamedSet::Networks(networks.cloned().unwrap_or_default());
         firewall.sets.insert(country.set(), networks);
     }
 }
 
-/// Has the kernel told anew when the file is another, until the store stops.
-pub(crate) async fn watch(store: Store, recheck: Recheck) {
-    let mut seen: Option<Known> = None;
+/// Requests a kernel resync when the database file changes. Runs until the store stops.
+pub(crate) async fn watch(store: Store, resync: Resync) {
+    let mut seen: Option<CacheEntry> = None;
     while store.status().has_changed().is_ok() {
-        clock::until(Some(clock::now() + LOOK)).await;
+        clock::until(Some(clock::now() + POLL_INTERVAL)).await;
         let running = running(&store.state());
         let file = running.config.firewall.countries_file();
         let is_used = {
-            let mut known = known();
-            known.retain(|path, _| path == file);
-            known.contains_key(file)
+            let mut cache = cache();
+            cache.retain(|path, _| path == file);
+            cache.contains_key(file)
         };
         if !is_used {
             continue;
         }
         let (now, before) = (refresh(file).await, seen.take().unwrap_or_default());
-        let is_named = running.config.firewall.plan().is_ok_and(|all| !all.countries().is_empty());
-        match &now.trouble {
-            _ if !is_named => {}
-            Some(why) if now.trouble != before.trouble => {
-                let meanwhile =
-                    if now.good.is_some() { "go by the former one" } else { "match nothing" };
+        let is_referenced =
+            running.config.firewall.plan().is_ok_and(|all| !all.countries().is_empty());
+        match &now.error {
+            _ if !is_referenced => {}
+            Some(why) if now.error != before.error => {
+                let fallback = if now.database.is_some() {
+                    "use the previous database"
+                } else {
+                    "match nothing"
+                };
                 warn!(
                     event = "TANDEM-COUNTRIES-UNREADABLE",
-                    file, why, "rules about countries {meanwhile} on this node"
+                    file, why, "GeoIP rules {fallback} on this node"
                 );
             }
-            None if now.stamp != before.stamp || before.trouble.is_some() => {
-                info!(file, "rules about countries go by the file as it is now");
-                recheck.ask(RECHECK_TIMEOUT).await;
+            None if now.version != before.version || before.error.is_some() => {
+                info!(file, "GeoIP database reloaded");
+                resync.request(RESYNC_TIMEOUT).await;
             }
             Some(_) | None => {}
         }
@@ -201,7 +207,7 @@ pub(crate) async fn watch(store: Store, recheck: Recheck) {
 mod tests {
     use super::*;
 
-    /// Addresses for documentation, written by MaxMind's own writer (Perl's `MaxMind::DB::Writer`).
+    /// Documentation addresses, generated with MaxMind's own writer (Perl's `MaxMind::DB::Writer`).
     const FILE: &[u8] = include_bytes!("geoip/sample.mmdb");
 
     fn country(code: &str) -> Country {
@@ -209,8 +215,8 @@ mod tests {
     }
 
     #[test]
-    fn a_file_tells_the_country_of_an_address_and_the_networks_of_a_country() {
-        let all = Countries::read(FILE.to_vec()).unwrap();
+    fn database_maps_addresses_to_countries_and_back() {
+        let all = Database::read(FILE.to_vec()).unwrap();
         for (address, want) in [
             ("198.51.100.77", Some(("NZ", "198.51.100.0/24"))),
             ("::ffff:198.51.100.77", Some(("NZ", "198.51.100.0/24"))),
@@ -223,19 +229,19 @@ mod tests {
         }
         let networks = |code| all.networks[&country(code)].iter().map(ToString::to_string);
         assert!(networks("nz").eq(["198.51.100.0/24", "2001:db8:1::/48"]));
-        assert!(networks("is").eq(["203.0.113.0/24"]), "one half has only its holder there");
+        assert!(networks("is").eq(["203.0.113.0/24"]), "one half has only a registered country");
     }
 
     #[tokio::test]
-    async fn a_file_that_is_missing_is_named_and_a_damaged_one_leaves_the_former_in_force() {
+    async fn missing_file_is_an_error_and_damaged_file_keeps_previous_version() {
         let dir = tempfile::tempdir().unwrap();
         let file = dir.path().join("all.mmdb").display().to_string();
         let missing = open(&file).await.err().unwrap();
         assert!(missing.contains("all.mmdb cannot be read: No such file"), "{missing}");
         fs::write(&file, FILE).unwrap();
-        assert!(open(&file).await.unwrap().knows(country("NZ")));
+        assert!(open(&file).await.unwrap().has_country(country("NZ")));
         fs::write(&file, &FILE[..FILE.len() / 2]).unwrap();
-        assert!(open(&file).await.unwrap().knows(country("NZ")));
-        assert!(refresh(&file).await.trouble.unwrap().contains("damaged"));
+        assert!(open(&file).await.unwrap().has_country(country("NZ")));
+        assert!(refresh(&file).await.error.unwrap().contains("damaged"));
     }
 }

@@ -1,11 +1,12 @@
-//! The way from subscribers of this node to those of groups that another node owns.
+//! Routes from this node's subscribers to subscribers of groups that are active on another node.
 //!
-//! Every data node has routes to all subscribers, so that it can take their group over at once; but while another one owns the group, nothing leaves there.
-//! Packets from access ports therefore look first at routes by way of the core, to the address of the group that moves with its owner.
+//! Every data node has routes to all subscribers so that it can take over immediately, but the fence blocks them on a
+//! standby. Packets from access ports therefore first consult a table that routes through the core to the other group's
+//! virtual address.
 
 use crate::clock;
-use crate::peer::NodeContext;
-use crate::routing::interfaces::taken;
+use crate::context::NodeContext;
+use crate::routing::interfaces::next_deletion;
 use crate::settings::{RUNNING, settings};
 use dataplane::{DataplaneError, ELSEWHERE_TABLE, Monitor, StaticRoutes};
 use model::{Collection, Ipv4Net, NodeId, Pool, StaticRoute};
@@ -15,14 +16,14 @@ use std::net::{IpAddr, Ipv4Addr};
 use std::time::Duration;
 use tracing::{error, warn};
 
-/// How often the kernel is looked at: it drops routes when their interface goes down.
-const LOOK: Duration = Duration::from_secs(5);
-/// How long after a change.
-const AFTER: Duration = Duration::from_millis(50);
+/// How often routes are reconciled. The kernel drops routes when their interface goes down.
+const RECONCILE_INTERVAL: Duration = Duration::from_secs(5);
+/// Delay between a change and reconciliation.
+const SETTLE_DELAY: Duration = Duration::from_millis(50);
 
 /// Runs until the store stops.
-pub async fn keep(local: NodeContext) {
-    let Some(plane) = local.config.dataplane.as_ref().filter(|plane| !plane.simulated) else {
+pub async fn run(context: NodeContext) {
+    let Some(plane) = context.config.dataplane.as_ref().filter(|plane| !plane.simulated) else {
         return;
     };
     let Some(core) = &plane.core else { return };
@@ -31,47 +32,47 @@ pub async fn keep(local: NodeContext) {
     let routes = match StaticRoutes::open_elsewhere() {
         Ok(routes) => routes,
         Err(error) => {
-            error!(event = "TANDEM-ROUTES-FAILED", %error, "subscribers of different owners cannot reach each other");
+            error!(event = "TANDEM-ROUTES-FAILED", %error, "subscribers on different active nodes cannot reach each other");
             return;
         }
     };
-    let (mut told, mut monitor) = (None, Monitor::open().ok());
-    while local.store.status().has_changed().is_ok() {
-        let state = local.store.state();
-        let why = match set(&routes, &access, &wanted(&state, local.me, core)).await {
+    let (mut logged, mut monitor) = (None, Monitor::open().ok());
+    while context.store.status().has_changed().is_ok() {
+        let state = context.store.state();
+        let why = match set(&routes, &access, &desired(&state, context.me, core)).await {
             Ok(refused) => refused,
             Err(error) => Some(error.to_string()),
         };
-        if let Some(why) = why.as_ref().filter(|why| told.as_ref() != Some(*why)) {
-            warn!(event = "TANDEM-ROUTE-REFUSED", %why, "subscribers of different owners cannot all reach each other; trying again");
+        if let Some(why) = why.as_ref().filter(|why| logged.as_ref() != Some(*why)) {
+            warn!(event = "TANDEM-ROUTE-REFUSED", %why, "subscribers on different active nodes cannot all reach each other; trying again");
         }
-        told = why;
-        let Ok(mut feed) = local.store.changes(state.applied()) else { continue };
-        let news = async { while feed.next().await.is_ok_and(|batch| !is_about_ways(&batch)) {} };
+        logged = why;
+        let Ok(mut feed) = context.store.changes(state.applied()) else { continue };
+        let changed =
+            async { while feed.next().await.is_ok_and(|batch| !affects_routes(&batch)) {} };
         tokio::select! {
-            () = news => {}
-            // Some tools take out rules that are not theirs.
-            () = taken(&mut monitor) => {}
-            () = clock::until(Some(clock::now() + LOOK)) => {}
+            () = changed => {}
+            // Some tools delete policy rules that they did not create.
+            () = next_deletion(&mut monitor) => {}
+            () = clock::until(Some(clock::now() + RECONCILE_INTERVAL)) => {}
         }
-        // A takeover goes before.
-        clock::until(Some(clock::now() + AFTER)).await;
+        // Let a takeover finish first.
+        clock::until(Some(clock::now() + SETTLE_DELAY)).await;
     }
 }
 
-/// Returns why the kernel refuses a route, if it does.
+/// Installs the routes. Returns the reason if the kernel rejects one.
 async fn set(
     routes: &StaticRoutes,
     access: &[String],
-    wanted: &BTreeSet<StaticRoute>,
+    desired: &BTreeSet<StaticRoute>,
 ) -> Result<Option<String>, DataplaneError> {
     routes.set_rules(access).await?;
-    let refused = routes.set(wanted).await?.refused.into_iter().next();
-    Ok(refused
-        .map(|(route, why)| format!("{} by way of {}: {why}", route.destination, route.gateway)))
+    let refused = routes.set(desired).await?.refused.into_iter().next();
+    Ok(refused.map(|(route, why)| format!("{} via {}: {why}", route.destination, route.gateway)))
 }
 
-fn is_about_ways(batch: &ChangeBatch) -> bool {
+fn affects_routes(batch: &ChangeBatch) -> bool {
     batch.changes.iter().any(|change| {
         if let Change::DocumentPut { collection, key } = change {
             return *collection == Collection::Config && **key == *RUNNING;
@@ -83,11 +84,12 @@ fn is_about_ways(batch: &ChangeBatch) -> bool {
     })
 }
 
-/// Routes to the public networks of groups that other nodes own, and to networks behind their subscribers; nobody gets
-/// to a private one from outside. What is elsewhere still, but lies within one of them, is left to the other tables.
-fn wanted(state: &State, me: NodeId, core: &str) -> BTreeSet<StaticRoute> {
+/// Returns routes to the public networks of remotely owned groups and to the networks behind their subscribers. NAT
+/// pools are unreachable from outside and get no route. More specific networks within these routes fall through to the
+/// other tables.
+fn desired(state: &State, me: NodeId, core: &str) -> BTreeSet<StaticRoute> {
     let owner = |pool: &Pool| state.group(pool.group).and_then(|group| group.owner);
-    let is_elsewhere = |pool: &Pool| owner(pool).is_some_and(|owner| owner != me);
+    let is_remote = |pool: &Pool| owner(pool).is_some_and(|owner| owner != me);
     let networks: Vec<(&Pool, Ipv4Net)> =
         state.pools().filter_map(|pool| Some((pool, pool.network()?))).collect();
     let mut routes = settings(state).static_routes();
@@ -98,18 +100,19 @@ fn wanted(state: &State, me: NodeId, core: &str) -> BTreeSet<StaticRoute> {
         Some((*pool, route.destination))
     });
     let public = networks.iter().filter(|(pool, _)| pool.nat.is_none()).copied();
-    let ways = public.chain(behind).filter(|(pool, _)| is_elsewhere(pool));
-    let ways = ways.filter_map(|(pool, destination)| {
+    let next_hops = public.chain(behind).filter(|(pool, _)| is_remote(pool));
+    let next_hops = next_hops.filter_map(|(pool, destination)| {
         Some((destination, state.group(pool.group)?.core_address))
     });
-    let mut ways: BTreeMap<Ipv4Net, Ipv4Addr> = ways.collect();
-    // This table is asked first, so a wide network in it would hide a narrow one that is not there.
-    let own = networks.iter().filter(|(pool, _)| !is_elsewhere(pool)).map(|(_, network)| *network);
-    let others = routes.iter().map(|route| route.destination).filter(|to| !ways.contains_key(to));
-    let near: Vec<Ipv4Net> = own.chain(others).chain(around_nodes(state)).collect();
-    for narrow in near {
-        if ways.keys().any(|wide| wide.covers(narrow)) {
-            ways.insert(narrow, StaticRoutes::NEXT_TABLE);
+    let mut next_hops: BTreeMap<Ipv4Net, Ipv4Addr> = next_hops.collect();
+    // This table is consulted first, so a covering route would shadow a more specific one in another table.
+    let own = networks.iter().filter(|(pool, _)| !is_remote(pool)).map(|(_, network)| *network);
+    let others =
+        routes.iter().map(|route| route.destination).filter(|to| !next_hops.contains_key(to));
+    let specific: Vec<Ipv4Net> = own.chain(others).chain(infrastructure_networks(state)).collect();
+    for narrow in specific {
+        if next_hops.keys().any(|wide| wide.covers(narrow)) {
+            next_hops.insert(narrow, StaticRoutes::NEXT_TABLE);
         }
     }
     let route = |(destination, gateway): (Ipv4Net, Ipv4Addr)| StaticRoute {
@@ -119,11 +122,11 @@ fn wanted(state: &State, me: NodeId, core: &str) -> BTreeSet<StaticRoute> {
         interface: (gateway != StaticRoutes::NEXT_TABLE).then(|| core.to_owned()),
         table: ELSEWHERE_TABLE,
     };
-    ways.into_iter().map(route).collect()
+    next_hops.into_iter().map(route).collect()
 }
 
-/// Where the members are, and what is beside them on the core.
-fn around_nodes(state: &State) -> impl Iterator<Item = Ipv4Net> + '_ {
+/// Returns the members' addresses and the core subnets.
+fn infrastructure_networks(state: &State) -> impl Iterator<Item = Ipv4Net> + '_ {
     let nodes = state.nodes().flat_map(|node| [node.raft_addr, node.lease_addr, node.api_addr]);
     let nodes = nodes.filter_map(|address| match address.ip() {
         IpAddr::V4(address) => Some(Ipv4Net::host(address)),
@@ -159,13 +162,13 @@ mod tests {
         }
     }
 
-    /// Group 1 belongs to node 1, group 2 to node 2.
+    /// Node 1 owns group 1 and node 2 owns group 2.
     fn state(pools: Vec<Pool>) -> State {
         let routes = serde_json::json!({"config": {"routes": {
             "203.0.113.0/24": {"gateway": "100.66.0.9"},
             "203.0.113.128/25": {"gateway": "192.0.2.254"},
             "198.18.0.0/15": {"gateway": "100.67.0.9"},
-            // Around the members.
+            // These cover the members' addresses.
             "127.0.0.0/8": {"gateway": "100.66.0.9"},
             "192.0.0.0/8": {"gateway": "100.66.0.9"},
             "198.51.100.0/24": {"gateway": "192.0.2.254"},
@@ -205,7 +208,7 @@ mod tests {
     }
 
     #[test]
-    fn public_networks_of_other_owners_and_what_lies_behind_them_are_reached_through_the_core() {
+    fn remote_public_pools_and_their_routes_go_through_the_core() {
         let public = "203.0.113.250-203.0.113.253".parse().unwrap();
         let private = Pool {
             nat: Some(NatPool { public, ports_per_block: 64 }),
@@ -215,15 +218,17 @@ mod tests {
             pool(1, "100.65.0.2-100.65.0.9", 16),
             pool(1, "10.7.0.2-10.7.0.9", 16),
             pool(2, "100.66.0.2-100.66.0.9", 16),
-            // Around one of this node's own.
+            // Covers one of this node's own pools.
             pool(2, "10.0.0.2-10.0.0.9", 8),
             private,
         ]);
-        let ways = |me| {
-            let wanted = wanted(&state, NodeId(me), "core0").into_iter();
-            wanted.map(|way| format!("{} {}", way.destination, way.gateway)).collect::<Vec<_>>()
+        let next_hops = |me| {
+            let desired = desired(&state, NodeId(me), "core0").into_iter();
+            desired
+                .map(|route| format!("{} {}", route.destination, route.gateway))
+                .collect::<Vec<_>>()
         };
-        // What has no gateway is left to the other tables: the own pool, the members, the core, and what is beyond it.
+        // Routes without a gateway fall through: the local pool, the members, the core and networks beyond it.
         let expected = [
             "10.0.0.0/8 192.0.2.2",
             "10.7.0.0/16 0.0.0.0",
@@ -236,7 +241,7 @@ mod tests {
             "203.0.113.0/24 192.0.2.2",
             "203.0.113.128/25 0.0.0.0",
         ];
-        assert_eq!(ways(1), expected);
-        assert_eq!(ways(2), ["10.7.0.0/16 192.0.2.1", "100.65.0.0/16 192.0.2.1"]);
+        assert_eq!(next_hops(1), expected);
+        assert_eq!(next_hops(2), ["10.7.0.0/16 192.0.2.1", "100.65.0.0/16 192.0.2.1"]);
     }
 }

@@ -1,50 +1,52 @@
-//! Ports of subscribers behind NAT, told to the other data nodes before they are needed: so connections live on when one of these takes over.
+//! CGNAT state sync: replicates port mappings to the other data nodes so that connections survive a failover.
 //!
-//! The programs say which mappings began or changed. They go out beside the log, some milliseconds later, and stand in the kernels of the
-//! others at once. A node that has missed some, or has just started, gets all of them in slices.
+//! The eBPF programs report new and changed mappings. These bypass the Raft log, are sent within milliseconds and are
+//! installed in the peers' kernels on arrival. A peer that missed updates or has just started gets a full sync, page by
+//! page.
 
-pub mod full;
+pub mod exhaustion;
 pub mod queue;
 
 use crate::clock;
-use crate::peer::mappings::Told;
-use crate::peer::{NodeContext, Request};
+use crate::context::NodeContext;
+use crate::peer::Request;
+use crate::peer::mappings::MappingBatch;
 use dataplane::{Dataplane, Mapping, MappingsAt};
 use model::{GroupId, NodeId, NodeRole};
-use queue::{Load, Queue};
+use queue::{Pending, Queue};
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use tokio::sync::Notify;
 use tracing::{debug, info, warn};
 
-/// How often the programs are asked for news: what an unplanned takeover may miss.
-const EVERY: Duration = Duration::from_millis(10);
-/// How long a node may take to learn a part.
-const WITHIN: Duration = Duration::from_secs(1);
-/// Pause after a part that did not arrive.
-const AGAIN: Duration = Duration::from_millis(100);
-/// How often a node is asked whether it still is the one that was told, when there is nothing to tell.
-const IDLE: Duration = Duration::from_secs(1);
-/// Pause between the slices of a whole copy: others need the processor.
-const BETWEEN: Duration = Duration::from_millis(2);
+/// How often the eBPF programs are polled for changes. A failover can lose the mappings of one interval.
+const POLL_INTERVAL: Duration = Duration::from_millis(10);
+/// Timeout for a peer to install one batch.
+const SEND_TIMEOUT: Duration = Duration::from_secs(1);
+/// Delay after a failed batch.
+const RETRY_DELAY: Duration = Duration::from_millis(100);
+/// Interval of empty batches on an idle link, which detect a peer restart.
+const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(1);
+/// Delay between the pages of a full sync, to leave CPU for other tasks.
+const PAGE_DELAY: Duration = Duration::from_millis(2);
 
-/// What a node keeps for each of the others.
+/// Send state for one peer.
 #[derive(Debug, Default)]
 struct Peer {
     queue: Mutex<Queue>,
-    news: Notify,
+    wakeup: Notify,
 }
 
-/// Tells, and learns what others tell.
+/// Sends this node's NAT mappings and installs those of its peers.
 #[derive(Debug)]
-pub struct Mappings {
-    /// Another number after each start: a machine that starts anew has forgotten what it was told.
+pub struct NatSync {
+    /// Random per process. A new value shows peers that this node restarted and needs a full sync.
     incarnation: u64,
     peers: Mutex<BTreeMap<NodeId, Arc<Peer>>>,
 }
 
-impl Default for Mappings {
+impl Default for NatSync {
     fn default() -> Self {
         Self { incarnation: rand::random(), peers: Mutex::default() }
     }
@@ -54,114 +56,122 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-impl Mappings {
-    /// Answers [`Request::Mappings`] with the number of this process.
+impl NatSync {
+    /// Installs a peer's mappings and returns this process's incarnation.
     ///
     /// # Errors
-    /// Why they are not in the kernel; the sender tries again.
-    pub fn on_told(&self, local: &NodeContext, told: &Told) -> Result<u64, String> {
-        let mappings = told.read().ok_or("these are no mappings")?;
-        if let Some(plane) = &local.dataplane {
+    /// The batch is malformed or the kernel rejected it. The sender retries.
+    pub fn on_batch(&self, context: &NodeContext, batch: &MappingBatch) -> Result<u64, String> {
+        let mappings = batch.read().ok_or("malformed NAT mappings")?;
+        if let Some(plane) = &context.dataplane {
             plane.learn_mappings(&mappings).map_err(|e| e.to_string())?;
         }
         Ok(self.incarnation)
     }
 
-    /// Returns for each other data node how many mappings it still has to hear of, and for how long the first of them has waited.
+    /// Returns, for each peer, the number of queued mappings and the age of the oldest.
     #[must_use]
-    pub fn behind(&self) -> Vec<(NodeId, usize, Duration)> {
+    pub fn backlog(&self) -> Vec<(NodeId, usize, Duration)> {
         let now = clock::now();
-        let behind = |peer: &Peer| lock(&peer.queue).behind(now);
+        let backlog = |peer: &Peer| lock(&peer.queue).backlog(now);
         let peers = lock(&self.peers);
-        peers.iter().map(|(id, peer)| (*id, behind(peer))).map(|(id, (n, t))| (id, n, t)).collect()
+        peers.iter().map(|(id, peer)| (*id, backlog(peer))).map(|(id, (n, t))| (id, n, t)).collect()
     }
 
-    /// Passes on what the programs say, for the life of the daemon.
-    pub async fn run(self: Arc<Self>, local: NodeContext) {
-        let Some(plane) = local.dataplane.clone() else { return };
+    /// Queues mapping changes for all peers. Runs for the life of the daemon.
+    pub async fn run(self: Arc<Self>, context: NodeContext) {
+        let Some(plane) = context.dataplane.clone() else { return };
         loop {
-            clock::until(Some(clock::now() + EVERY)).await;
-            self.meet(&local, &plane);
+            clock::until(Some(clock::now() + POLL_INTERVAL)).await;
+            self.update_peers(&context, &plane);
             loop {
-                let taken = plane.take_mappings();
-                if taken.is_empty() {
+                let changed = plane.take_mappings();
+                if changed.is_empty() {
                     break;
                 }
                 for peer in lock(&self.peers).values() {
-                    lock(&peer.queue).push(&taken, clock::now());
-                    peer.news.notify_one();
+                    lock(&peer.queue).push(&changed, clock::now());
+                    peer.wakeup.notify_one();
                 }
             }
         }
     }
 
-    /// Begins to tell data nodes that are new, and forgets those that are gone.
-    fn meet(self: &Arc<Self>, local: &NodeContext, plane: &Arc<Dataplane>) {
-        let state = local.store.state();
+    /// Starts a sender for each new data node and drops removed nodes.
+    fn update_peers(self: &Arc<Self>, context: &NodeContext, plane: &Arc<Dataplane>) {
+        let state = context.store.state();
         let is_other = |id: NodeId| {
-            id != local.me && state.node(id).is_some_and(|node| node.role == NodeRole::Data)
+            id != context.me && state.node(id).is_some_and(|node| node.role == NodeRole::Data)
         };
         let mut peers = lock(&self.peers);
         peers.retain(|id, _| is_other(*id));
         for id in state.nodes().map(|node| node.id).filter(|id| is_other(*id)) {
             peers.entry(id).or_insert_with(|| {
                 let peer = Arc::<Peer>::default();
-                tokio::spawn(self.clone().tell(local.clone(), plane.clone(), id, peer.clone()));
+                tokio::spawn(self.clone().run_sender(
+                    context.clone(),
+                    plane.clone(),
+                    id,
+                    peer.clone(),
+                ));
                 peer
             });
         }
     }
 
-    fn is_known(&self, id: NodeId, peer: &Arc<Peer>) -> bool {
+    fn is_current(&self, id: NodeId, peer: &Arc<Peer>) -> bool {
         lock(&self.peers).get(&id).is_some_and(|known| Arc::ptr_eq(known, peer))
     }
 
-    /// Tells one other node, until it is none of the cluster any more.
-    async fn tell(
+    /// Sends mappings to one peer until it leaves the cluster.
+    async fn run_sender(
         self: Arc<Self>,
-        local: NodeContext,
+        context: NodeContext,
         plane: Arc<Dataplane>,
         to: NodeId,
         peer: Arc<Peer>,
     ) {
-        let mut knows = None;
-        while self.is_known(to, &peer) {
-            let load = lock(&peer.queue).take();
-            let part = match &load {
-                Load::Part(part) => part.as_slice(),
-                Load::Nothing | Load::Everything => &[],
+        let mut synced_incarnation = None;
+        while self.is_current(to, &peer) {
+            let pending = lock(&peer.queue).take();
+            let part = match &pending {
+                Pending::Batch(part) => part.as_slice(),
+                Pending::Nothing | Pending::FullSync => &[],
             };
-            match send(&local, to, part).await {
-                Ok(incarnation) if load == Load::Everything || knows != Some(incarnation) => {
-                    if self.copy(&local, &plane, to, &peer).await {
-                        knows = Some(incarnation);
+            match send(&context, to, part).await {
+                Ok(incarnation)
+                    if pending == Pending::FullSync || synced_incarnation != Some(incarnation) =>
+                {
+                    if self.full_sync(&context, &plane, to, &peer).await {
+                        synced_incarnation = Some(incarnation);
                     } else {
-                        lock(&peer.queue).lost();
-                        clock::until(Some(clock::now() + AGAIN)).await;
+                        lock(&peer.queue).schedule_full_sync();
+                        clock::until(Some(clock::now() + RETRY_DELAY)).await;
                     }
                 }
-                Ok(_) if load == Load::Nothing => {
-                    let _ = tokio::time::timeout(IDLE, peer.news.notified()).await;
+                Ok(_) if pending == Pending::Nothing => {
+                    let _ = tokio::time::timeout(KEEPALIVE_INTERVAL, peer.wakeup.notified()).await;
                 }
                 Ok(_) => {}
                 Err(error) => {
-                    debug!(%to, error, "mappings not told yet");
-                    lock(&peer.queue).put_back(load);
-                    clock::until(Some(clock::now() + AGAIN)).await;
+                    debug!(%to, %error, "NAT sync failed; retrying");
+                    lock(&peer.queue).requeue(pending);
+                    clock::until(Some(clock::now() + RETRY_DELAY)).await;
                 }
             }
         }
     }
 
-    /// Tells all mappings of the groups that this node serves, and between them what is new; whether all of them arrived.
-    async fn copy(
+    /// Sends all mappings of this node's active groups, interleaved with new updates. Returns whether all were
+    /// delivered.
+    async fn full_sync(
         &self,
-        local: &NodeContext,
+        context: &NodeContext,
         plane: &Arc<Dataplane>,
         to: NodeId,
         peer: &Arc<Peer>,
     ) -> bool {
-        let groups: Vec<GroupId> = local.lease.status().borrow().open.keys().copied().collect();
+        let groups: Vec<GroupId> = context.lease.status().borrow().open.keys().copied().collect();
         let mut count = 0;
         for group in groups {
             let mut at = Some(MappingsAt::default());
@@ -172,34 +182,34 @@ impl Mappings {
                         page
                     }
                     Err(error) => {
-                        warn!(%to, %group, %error, "the mappings cannot be read");
+                        warn!(%to, %group, %error, "cannot read NAT mappings");
                         return false;
                     }
                 };
                 page.retain(Mapping::lasts);
-                if !page.is_empty() && send(local, to, &page).await.is_err() {
+                if !page.is_empty() && send(context, to, &page).await.is_err() {
                     return false;
                 }
                 count += page.len();
-                let news = lock(&peer.queue).take();
-                let arrived = match &news {
-                    Load::Nothing => true,
-                    Load::Part(part) => send(local, to, part).await.is_ok(),
-                    Load::Everything => false,
+                let update = lock(&peer.queue).take();
+                let arrived = match &update {
+                    Pending::Nothing => true,
+                    Pending::Batch(part) => send(context, to, part).await.is_ok(),
+                    Pending::FullSync => false,
                 };
                 if !arrived {
                     return false;
                 }
-                clock::until(Some(clock::now() + BETWEEN)).await;
+                clock::until(Some(clock::now() + PAGE_DELAY)).await;
             }
         }
         if count > 0 {
-            info!(%to, mappings = count, "told all mappings");
+            info!(%to, mappings = count, "full NAT sync complete");
         }
         true
     }
 }
 
-async fn send(local: &NodeContext, to: NodeId, mappings: &[Mapping]) -> Result<u64, String> {
-    local.ask(to, &Request::Mappings(Told::new(mappings)), WITHIN).await
+async fn send(context: &NodeContext, to: NodeId, mappings: &[Mapping]) -> Result<u64, String> {
+    context.ask(to, &Request::Mappings(MappingBatch::new(mappings)), SEND_TIMEOUT).await
 }

@@ -1,16 +1,16 @@
-//! Keeps the kernel equal to the replicated state, on the owner and on every standby alike.
+//! Programs the replicated state into the kernel, on the active node and on every standby.
 
 mod alias_members;
 
 use crate::clock;
-use crate::eligibility::{Fault, Fitness};
+use crate::eligibility::{Eligibility, Fault};
 use crate::kernel::geoip;
-use crate::resync::Recheck;
+use crate::resync::Resync;
 use crate::settings::{RUNNING, cluster_access, running, wanted_firewall};
 use crate::subscribers::counters::last::LastCounts;
 use crate::vpn::wireguard;
 use alias_members::AliasMembers;
-use api::types::zone::local;
+use api::types::zone;
 use dataplane::{
     Counters, Dataplane, DataplaneError, Drift, GroupConfig, Ipv6Route, PoolRoute, Services,
     SessionChange, SessionEntry, Strangers,
@@ -27,36 +27,35 @@ use std::time::Duration;
 use tokio::sync::watch;
 use tracing::{Span, error, info, warn};
 
-/// Batches applied to the kernel in one go when the log runs ahead.
+/// Maximum number of change batches applied to the kernel at once.
 const BATCHES_MAX: usize = 256;
-/// Pause after the kernel refused something, before everything is compared anew.
-const RETRY_PAUSE: Duration = Duration::from_millis(500);
-/// The same while an interface is missing.
-const INTERFACE_PAUSE: Duration = Duration::from_secs(5);
-/// Pause before everything is compared anew for another reason.
-const ANEW_PAUSE: Duration = Duration::from_millis(10);
-/// Refusals in a row after which this node should own nothing: one may be a moment's shortage.
+/// Delay before a full resync after a kernel error.
+const RETRY_DELAY: Duration = Duration::from_millis(500);
+/// Delay before a full resync while an interface is missing.
+const INTERFACE_RETRY_DELAY: Duration = Duration::from_secs(5);
+/// Delay before a full resync for any other reason.
+const RESYNC_DELAY: Duration = Duration::from_millis(10);
+/// Consecutive kernel errors that make the node ineligible. A single error may be a transient shortage.
 const REFUSALS_MAX: u32 = 3;
-/// Time between two comparisons of the whole kernel state, and how many times as long as one takes: new sessions wait for it, and so does a
-/// group that this node is to take over.
+/// Minimum interval between full audits of the kernel state. The interval is also at least `AUDIT_COST_FACTOR` times an
+/// audit's duration, because new sessions and takeovers wait for the audit.
 const AUDIT_INTERVAL: Duration = Duration::from_secs(60);
-const AUDIT_RARITY: u32 = 500;
+const AUDIT_COST_FACTOR: u32 = 500;
 const AUDIT_INTERVAL_MAX: Duration = Duration::from_secs(15 * 60);
-/// How soon this is done once more after the last group was taken over: its subscribers, and those of a group that follows, go
-/// before.
-const TAKEOVER_AUDIT: Duration = Duration::from_secs(2);
-/// Octets of an Ethernet payload.
+/// Delay of the extra audit after a takeover, so that its subscribers and any further takeover are handled first.
+const TAKEOVER_AUDIT_DELAY: Duration = Duration::from_secs(2);
+/// Ethernet payload size in bytes.
 const MTU_IPOE: u16 = 1500;
 /// A quarter of an hour.
 const QUARTER_MS: u64 = 15 * 60 * 1000;
 
-/// What the programmer needs of a data plane.
+/// The data plane operations that the programmer uses; mocked in tests.
 pub trait Plane: Send + Sync + 'static {
     /// See [`Dataplane::set_groups`].
     fn set_groups(
         &self,
         groups: &[GroupConfig],
-        strangers: Strangers,
+        foreign: Strangers,
     ) -> impl Future<Output = Result<(), DataplaneError>> + Send;
     /// See [`Dataplane::apply`].
     fn apply(
@@ -71,7 +70,7 @@ pub trait Plane: Send + Sync + 'static {
     /// See [`Dataplane::set_bans`].
     ///
     /// # Errors
-    /// As there.
+    /// The kernel rejected the update.
     fn set_bans(&self, bans: &[Ban]) -> Result<Drift, DataplaneError>;
     /// See [`Dataplane::counters`].
     fn counters(&self, id: SessionId) -> Option<Counters>;
@@ -93,9 +92,9 @@ impl Plane for Dataplane {
     async fn set_groups(
         &self,
         groups: &[GroupConfig],
-        strangers: Strangers,
+        foreign: Strangers,
     ) -> Result<(), DataplaneError> {
-        Self::set_groups(self, groups, strangers).await
+        Self::set_groups(self, groups, foreign).await
     }
 
     async fn apply(&self, changes: &[SessionChange]) -> Result<(), DataplaneError> {
@@ -128,36 +127,36 @@ impl Plane for Dataplane {
     }
 }
 
-/// The operators' rules as the kernel has them.
+/// State of the installed firewall rules.
 #[derive(Default)]
-struct InForce {
-    /// When others are in force because of the time of day.
+struct InstalledFirewall {
+    /// When a schedule next changes the active rules.
     until: Option<Tick>,
-    /// Subscribers in the aliases, if there are any aliases.
+    /// Subscribers that are alias members, if any aliases exist.
     members: Option<AliasMembers>,
 }
 
-/// The groups as the kernel took them last. Taking them writes all rules anew, with counters at zero, and most changes of a pool, such as a
-/// reservation, are nothing to the kernel.
-type Taken = Option<(Vec<GroupConfig>, Strangers)>;
+/// The group configuration last installed. Reinstalling rewrites all rules and resets their counters, and most pool
+/// changes (a reservation, for example) do not affect the kernel.
+type InstalledGroups = Option<(Vec<GroupConfig>, Strangers)>;
 
-/// The programming side of a data node.
+/// The task that programs a data node's kernel.
 pub struct Programmer<P = Dataplane> {
     /// Replicated state.
     pub store: Store,
-    /// The kernel.
+    /// The data plane.
     pub dataplane: Arc<P>,
-    /// Which port serves which group, by name.
+    /// Access ports by group name.
     pub ports: BTreeMap<String, Vec<PortId>>,
-    /// Everything up to here is in the kernel.
+    /// The revision up to which the kernel is programmed.
     pub programmed: watch::Sender<Revision>,
-    /// Differences found between kernel and state since the start.
+    /// Number of differences between kernel and state found since startup.
     pub drift: watch::Sender<u64>,
-    /// Told when the kernel refuses again and again, and when it has accepted everything.
-    pub fitness: Fitness,
-    /// Comparisons that operators ask for.
-    pub recheck: Recheck,
-    /// Told what a session had carried when the kernel forgets it.
+    /// Gets a fault after repeated kernel errors, which clears after a successful resync.
+    pub eligibility: Eligibility,
+    /// Resync requests.
+    pub resync: Resync,
+    /// Receives a session's final counters before the session is removed from the kernel.
     pub last: LastCounts,
 }
 
@@ -165,68 +164,71 @@ impl<P: Plane> Programmer<P> {
     /// Runs until the store stops.
     pub async fn run(self) {
         let raft = self.store.status();
-        let (mut refusals, mut taken, mut compared) = (0, None, 0);
+        let (mut refusals, mut installed, mut last_request) = (0, None, 0);
         while raft.has_changed().is_ok() {
-            let asked = self.recheck.asked();
-            if std::mem::replace(&mut compared, asked) != asked {
-                taken = None;
+            let requested = self.resync.requested();
+            if std::mem::replace(&mut last_request, requested) != requested {
+                installed = None;
             }
-            let followed = self.follow(asked, &mut refusals, &mut taken).await;
+            let followed = self.follow(requested, &mut refusals, &mut installed).await;
             if followed.is_err() {
-                taken = None;
+                installed = None;
             }
             let pause = match followed {
-                Ok(()) => ANEW_PAUSE,
-                Err(error) if is_about_interface(&error) => {
-                    // Who watches the interfaces says so, and asks for a comparison when they are back.
+                Ok(()) => RESYNC_DELAY,
+                Err(error) if is_interface_error(&error) => {
+                    // The link monitor raises the fault, and requests a resync when the interface is back.
                     warn!(%error, "the kernel is not programmed");
-                    INTERFACE_PAUSE
+                    INTERFACE_RETRY_DELAY
                 }
                 Err(error) => {
                     refusals += 1;
-                    self.refused(&error, refusals);
-                    RETRY_PAUSE
+                    self.on_error(&error, refusals);
+                    RETRY_DELAY
                 }
             };
             tokio::select! {
                 () = clock::until(Some(clock::now() + pause)) => {}
-                () = self.recheck.asked_after(asked) => {}
+                () = self.resync.asked_after(requested) => {}
             }
         }
     }
 
-    fn refused(&self, error: &DataplaneError, refusals: u32) {
-        error!(%error, label = error.label(), refusals, "the kernel refused the replicated state; comparing anew");
-        let words = || format!("its kernel refuses the replicated state: {error}");
-        if refusals >= REFUSALS_MAX && self.fitness.set(Fault::Kernel, Some(words())) {
-            error!(event = "TANDEM-KERNEL-REFUSES", %error, label = error.label(), refusals, "the kernel refuses the replicated state; this node owns no group while it lasts");
+    fn on_error(&self, error: &DataplaneError, refusals: u32) {
+        error!(%error, label = error.label(), refusals, "the kernel rejected the replicated state; resyncing");
+        let description = || format!("its kernel refuses the replicated state: {error}");
+        if refusals >= REFUSALS_MAX && self.eligibility.set(Fault::Kernel, Some(description())) {
+            error!(event = "TANDEM-KERNEL-REFUSES", %error, label = error.label(), refusals, "the kernel keeps rejecting the replicated state; this node is ineligible until it recovers");
         }
     }
 
-    /// The kernel holds everything up to the state that was compared.
-    fn accepted(&self, refusals: &mut u32) {
+    /// Clears the error count and the fault after a successful resync.
+    fn on_success(&self, refusals: &mut u32) {
         *refusals = 0;
-        if self.fitness.set(Fault::Kernel, None) {
-            info!(event = "TANDEM-KERNEL-ACCEPTS", "the kernel holds the replicated state again");
+        if self.eligibility.set(Fault::Kernel, None) {
+            info!(
+                event = "TANDEM-KERNEL-ACCEPTS",
+                "the kernel is in sync with the replicated state again"
+            );
         }
     }
 
-    /// Compares once, then follows the change feed until something fails or the feed has a gap.
+    /// Runs a full resync, then follows the change feed until an error or a gap.
     async fn follow(
         &self,
-        asked: u64,
+        requested: u64,
         refusals: &mut u32,
-        taken: &mut Taken,
+        installed: &mut InstalledGroups,
     ) -> Result<(), DataplaneError> {
         let state = self.store.state();
         let mut firewall = self.set_firewall(&state).await?;
-        self.set_groups(&state, taken).await?;
+        self.set_groups(&state, installed).await?;
         let mut audit_by = self.audit(&state).await?;
-        self.recheck.complete(asked);
+        self.resync.complete(requested);
         self.programmed.send_replace(state.applied());
-        self.accepted(refusals);
+        self.on_success(refusals);
         let Ok(mut feed) = self.store.changes(state.applied()) else { return Ok(()) };
-        // It would keep every session as it was then.
+        // Holding the snapshot would keep old versions of all sessions in memory.
         drop(state);
         let mut audit_at = audit_by;
         loop {
@@ -236,12 +238,12 @@ impl<P: Plane> Programmer<P> {
                     firewall = self.set_firewall(&self.store.state()).await?;
                     continue;
                 }
-                () = self.recheck.wanted() => return Ok(()),
+                () = self.resync.pending() => return Ok(()),
                 () = clock::until(Some(audit_at)) => {
-                    // The feed may lag behind the state; equal revisions make the comparison exact.
+                    // The feed may lag behind the state, and an audit is exact only at equal revisions.
                     let state = self.store.state();
                     if *self.programmed.borrow() != state.applied() {
-                        // On a busy node they may never be equal; a new start compares as exactly.
+                        // On a busy node they may never be equal. Restarting with a full resync is just as exact.
                         return Ok(());
                     }
                     audit_by = self.audit(&state).await?;
@@ -250,7 +252,7 @@ impl<P: Plane> Programmer<P> {
                 }
             };
             let Ok(first) = first else {
-                warn!("the change feed was compacted; comparing the kernel with the whole state");
+                warn!("the change feed was compacted; running a full resync");
                 return Ok(());
             };
             let mut batches = vec![first];
@@ -261,77 +263,83 @@ impl<P: Plane> Programmer<P> {
                     None => break,
                 }
             }
-            // New members before their sessions: what a subscriber sends first must meet the rules that are for it. Former ones after theirs:
-            // until then the rules are for them.
+            // Add alias members before their sessions, so that the first packet already matches their rules. Remove
+            // members after their sessions, so that the rules apply until the end.
             let members = firewall.members.as_ref();
             let (mut before, mut after) = (false, false);
             for change in batches.iter().flat_map(|b| &b.changes) {
-                let is_member = members.is_some_and(|m| m.differ_by(change));
+                let is_member = members.is_some_and(|m| m.changed_by(change));
                 let is_down = matches!(change, Change::SessionDown { .. });
-                before |= is_about_firewall(change) || (is_member && !is_down);
+                before |= affects_firewall(change) || (is_member && !is_down);
                 after |= is_member && is_down;
             }
             if before {
                 firewall = self.set_firewall(&self.store.state()).await?;
             }
-            self.apply(&batches, taken).await?;
+            self.apply(&batches, installed).await?;
             if after && !before {
                 firewall = self.set_firewall(&self.store.state()).await?;
             }
             let me = self.store.status().borrow().node;
-            let is_taken =
+            let is_takeover =
                 |c: &Change| matches!(c, Change::OwnerChanged { owner, .. } if *owner == me);
-            if batches.iter().flat_map(|b| &b.changes).any(is_taken) {
-                audit_at = audit_by.min(clock::now() + TAKEOVER_AUDIT);
+            if batches.iter().flat_map(|b| &b.changes).any(is_takeover) {
+                audit_at = audit_by.min(clock::now() + TAKEOVER_AUDIT_DELAY);
             }
         }
     }
 
-    async fn set_groups(&self, state: &State, taken: &mut Taken) -> Result<(), DataplaneError> {
-        let wanted = (group_configs(state, &self.ports), strangers(state, &self.ports));
-        if taken.as_ref() != Some(&wanted) {
-            self.dataplane.set_groups(&wanted.0, wanted.1.clone()).await?;
-            *taken = Some(wanted);
+    async fn set_groups(
+        &self,
+        state: &State,
+        installed: &mut InstalledGroups,
+    ) -> Result<(), DataplaneError> {
+        let desired = (group_configs(state, &self.ports), foreign_networks(state, &self.ports));
+        if installed.as_ref() != Some(&desired) {
+            self.dataplane.set_groups(&desired.0, desired.1.clone()).await?;
+            *installed = Some(desired);
         }
         Ok(())
     }
 
-    /// Brings the operators' rules into the kernel as they are in force now, and opens the services of the node to subscribers.
-    async fn set_firewall(&self, state: &State) -> Result<InForce, DataplaneError> {
+    /// Installs the currently active firewall rules and opens the node's service ports to subscribers.
+    async fn set_firewall(&self, state: &State) -> Result<InstalledFirewall, DataplaneError> {
         let config = &running(state).config;
-        let services =
-            Services { ports: config.served_ports(), tunnels: wireguard::door(&config.vpn, state) };
+        let services = Services {
+            ports: config.served_ports(),
+            tunnels: wireguard::endpoint(&config.vpn, state),
+        };
         self.dataplane.set_services(&services).await?;
         let mut firewall = match wanted_firewall(state) {
             Ok(firewall) => firewall,
             Err(error) => {
-                error!(event = "TANDEM-FIREWALL-UNREADABLE", %error, "the firewall rules cannot be read; the kernel keeps those that it has");
-                return Ok(InForce::default());
+                error!(event = "TANDEM-FIREWALL-UNREADABLE", %error, "cannot parse the firewall rules; keeping the installed ones");
+                return Ok(InstalledFirewall::default());
             }
         };
         let members = (!firewall.sets.is_empty()).then(|| AliasMembers::of(state));
         geoip::fill(&mut firewall, config.firewall.countries_file()).await;
-        // Schedules are those of the place.
-        let (now, zone) = (self.store.now(), &config.system.timezone);
-        let here = local(zone, now);
-        self.dataplane.set_firewall(&firewall, &cluster_access(state), here).await?;
+        // Schedules use local time.
+        let (now, timezone) = (self.store.now(), &config.system.timezone);
+        let local_time = zone::local(timezone, now);
+        self.dataplane.set_firewall(&firewall, &cluster_access(state), local_time).await?;
         let schedules = firewall.rules.iter().filter_map(|rule| rule.schedule.as_ref());
-        let next = schedules.filter_map(|schedule| schedule.next_change(here)).min();
-        let wait_ms = next.map(|at| at.0.saturating_sub(here.0));
-        // Clocks are put forward and back at a full quarter of an hour.
+        let next = schedules.filter_map(|schedule| schedule.next_change(local_time)).min();
+        let wait_ms = next.map(|at| at.0.saturating_sub(local_time.0));
+        // Daylight saving changes happen on a quarter hour.
         let quarter_ms = QUARTER_MS - now.0 % QUARTER_MS;
-        let wait_ms = wait_ms.map(|ms| if zone.is_empty() { ms } else { ms.min(quarter_ms) });
+        let wait_ms = wait_ms.map(|ms| if timezone.is_empty() { ms } else { ms.min(quarter_ms) });
         let until = wait_ms.map(|ms| clock::now() + Duration::from_millis(ms));
-        Ok(InForce { until, members })
+        Ok(InstalledFirewall { until, members })
     }
 
     async fn apply(
         &self,
         batches: &[Arc<ChangeBatch>],
-        taken: &mut Taken,
+        installed: &mut InstalledGroups,
     ) -> Result<(), DataplaneError> {
         let Some(last) = batches.last() else { return Ok(()) };
-        // They end when the kernel has everything.
+        // The spans end when all batches are in the kernel.
         let _spans: Vec<Span> = batches.iter().map(|b| self.span(b)).collect();
         let mut sessions = Vec::new();
         let (mut settings, mut bans) = (false, false);
@@ -342,7 +350,7 @@ impl<P: Plane> Programmer<P> {
                 }
                 Change::SessionDown { session, .. } => {
                     let total = self.dataplane.counters(session.id).unwrap_or_default();
-                    self.last.note(session.id, total, true);
+                    self.last.record(session.id, total, true);
                     sessions.push(SessionChange::Remove(SessionEntry::from(session.as_ref())));
                 }
                 Change::GroupChanged(_) | Change::PoolChanged(_) | Change::ClusterChanged => {
@@ -358,7 +366,7 @@ impl<P: Plane> Programmer<P> {
             }
         }
         if settings {
-            self.set_groups(&self.store.state(), taken).await?;
+            self.set_groups(&self.store.state(), installed).await?;
         }
         if !sessions.is_empty() {
             self.dataplane.apply(&sessions).await?;
@@ -370,10 +378,10 @@ impl<P: Plane> Programmer<P> {
         Ok(())
     }
 
-    /// The span of what the kernel is told for a batch; none without a trace.
+    /// Returns the tracing span for programming a batch; disabled if the batch has no trace.
     fn span(&self, batch: &ChangeBatch) -> Span {
         let Some(trace) = batch.trace.as_deref() else { return Span::none() };
-        let told = |change: &Change| {
+        let affects_kernel = |change: &Change| {
             let settings = matches!(
                 change,
                 Change::GroupChanged(_)
@@ -383,18 +391,18 @@ impl<P: Plane> Programmer<P> {
             );
             settings || change.session().is_some()
         };
-        let trace = Some(trace).filter(|_| batch.changes.iter().any(told));
+        let trace = Some(trace).filter(|_| batch.changes.iter().any(affects_kernel));
         let node = self.store.status().borrow().node.0;
         span_under!(trace, "kernel.program", node, revision = batch.revision.0)
     }
 
-    /// All of them each time: which of two bans around an address counts depends on both.
+    /// Installs the full ban list, because overlapping bans affect each other.
     fn set_bans(&self, state: &State) -> Result<Drift, DataplaneError> {
         let bans: Vec<Ban> = state.bans().collect();
         self.dataplane.set_bans(&bans)
     }
 
-    /// Makes the kernel equal to `state`, and returns when that is to be done again.
+    /// Reconciles the kernel with `state`. Returns when the next audit is due.
     async fn audit(&self, state: &State) -> Result<Tick, DataplaneError> {
         let begun = clock::now();
         let ours: BTreeSet<GroupId> =
@@ -416,17 +424,18 @@ impl<P: Plane> Programmer<P> {
             self.drift.send_modify(|n| *n += total);
         }
         let now = clock::now();
-        let pause = now.since(begun) * AUDIT_RARITY;
+        let pause = now.since(begun) * AUDIT_COST_FACTOR;
         Ok(now + pause.clamp(AUDIT_INTERVAL, AUDIT_INTERVAL_MAX))
     }
 }
 
-fn is_about_interface(error: &DataplaneError) -> bool {
+fn is_interface_error(error: &DataplaneError) -> bool {
     matches!(error, DataplaneError::InterfaceMissing { .. } | DataplaneError::InterfaceAnew { .. })
 }
 
-/// Rules stand in the configuration, and members are never kept from each other.
-fn is_about_firewall(change: &Change) -> bool {
+/// Returns whether a change affects the firewall. Rules come from the configuration, and traffic between members is
+/// always allowed.
+fn affects_firewall(change: &Change) -> bool {
     match change {
         Change::DocumentPut { collection, key } => {
             *collection == Collection::Config && **key == *RUNNING
@@ -446,7 +455,7 @@ fn is_about_firewall(change: &Change) -> bool {
     }
 }
 
-/// What the kernel must know of each group that has a port on this node.
+/// Returns the data plane configuration of each group that has a port on this node.
 fn group_configs(state: &State, ports: &BTreeMap<String, Vec<PortId>>) -> Vec<GroupConfig> {
     let mut configs = Vec::new();
     for group in state.groups() {
@@ -478,8 +487,8 @@ fn group_configs(state: &State, ports: &BTreeMap<String, Vec<PortId>>) -> Vec<Gr
     configs
 }
 
-/// Where the subscribers of all other groups come from.
-fn strangers(state: &State, ports: &BTreeMap<String, Vec<PortId>>) -> Strangers {
+/// Returns the subscriber networks of groups that have no port on this node.
+fn foreign_networks(state: &State, ports: &BTreeMap<String, Vec<PortId>>) -> Strangers {
     let is_served = |id| state.group(id).is_some_and(|group| ports.contains_key(&group.name));
     let pools = || state.pools().filter(|pool| !is_served(pool.group));
     Strangers {

@@ -1,4 +1,5 @@
-//! Puts back at once what other programs take out of the kernel: `nft flush ruleset`, a network manager that removes routes which it does not know.
+//! Drift repair: restores routes, nftables rules and qdiscs that another program deleted, for example with `nft flush
+//! ruleset`.
 
 use crate::clock;
 use dataplane::{Dataplane, Taken};
@@ -8,100 +9,95 @@ use std::time::Duration;
 use tokio::sync::watch;
 use tracing::{error, warn};
 
-/// Repairs in a row after which somebody takes things away on purpose.
-const PATIENCE: u32 = 3;
-/// Without a repair for so long, the next one begins a new row.
-const PEACE: Duration = Duration::from_secs(60);
-/// Pause after the first repair that is one too many; each further one doubles it.
-const PAUSE: Duration = Duration::from_secs(1);
-const PAUSE_MAX: Duration = Duration::from_secs(30);
-/// Pause after the kernel refused something; each further refusal doubles it.
-const RETRY: Duration = Duration::from_secs(1);
+/// Number of consecutive repairs at which backoff starts.
+const REPAIRS_BEFORE_BACKOFF: u32 = 3;
+/// The backoff resets after this long without a repair.
+const BACKOFF_RESET: Duration = Duration::from_secs(60);
+/// Initial backoff; doubles with each further repair.
+const BACKOFF_MIN: Duration = Duration::from_secs(1);
+const BACKOFF_MAX: Duration = Duration::from_secs(30);
+/// Initial retry delay after a kernel error; doubles with each further error.
+const RETRY_DELAY: Duration = Duration::from_secs(1);
 
-/// Runs as long as the daemon. `drift` counts what was put back.
-pub async fn keep(plane: Arc<Dataplane>, drift: watch::Sender<u64>) {
+/// Runs for the life of the daemon. `drift` counts the restored objects.
+pub async fn run(plane: Arc<Dataplane>, drift: watch::Sender<u64>) {
     let mut monitor = match plane.monitor() {
         Ok(Some(monitor)) => monitor,
         Ok(None) => return,
         Err(error) => {
-            error!(%error, "what others take out of the kernel is put back by the regular comparison alone");
+            error!(%error, "cannot monitor kernel deletions; only the periodic audit will repair drift");
             return;
         }
     };
-    let mut quarrel = Quarrel::default();
+    let mut backoff = Backoff::default();
     loop {
-        let taken = monitor.next().await;
-        let pause = mend(&plane, &taken, &drift, &mut quarrel).await;
-        if let Some(pause) = pause {
-            clock::until(Some(clock::now() + pause)).await;
+        let deleted = monitor.next().await;
+        let delay = repair(&plane, &deleted, &drift, &mut backoff).await;
+        if let Some(delay) = delay {
+            clock::until(Some(clock::now() + delay)).await;
         }
     }
 }
 
-/// Returns how long to leave things alone then.
-async fn mend(
+/// Restores the deleted objects. Returns the backoff to apply, if any.
+async fn repair(
     plane: &Dataplane,
-    taken: &Taken,
+    deleted: &Taken,
     drift: &watch::Sender<u64>,
-    quarrel: &mut Quarrel,
+    backoff: &mut Backoff,
 ) -> Option<Duration> {
-    let mut retry = RETRY;
-    let mended = loop {
-        match plane.mend(taken).await {
-            Ok(mended) => break mended,
+    let mut retry = RETRY_DELAY;
+    let repaired = loop {
+        match plane.mend(deleted).await {
+            Ok(repaired) => break repaired,
             Err(error) => {
-                if retry == RETRY {
-                    error!(%error, label = error.label(), "what others took out of the kernel cannot be put back yet; trying again");
+                if retry == RETRY_DELAY {
+                    error!(%error, label = error.label(), "drift repair failed; retrying");
                 }
                 clock::until(Some(clock::now() + retry)).await;
-                retry = (retry * 2).min(PAUSE_MAX);
+                retry = (retry * 2).min(BACKOFF_MAX);
             }
         }
     };
     let sum = |drift: dataplane::Drift| drift.missing + drift.stale + drift.changed;
-    let total = sum(mended.total());
+    let total = sum(repaired.total());
     if total == 0 {
         return None;
     }
     drift.send_modify(|n| *n += total);
-    let (routes, rules, queues) = (sum(mended.routes), sum(mended.rules), sum(mended.queues));
-    let by = taken.by.as_deref().unwrap_or("unknown");
+    let (routes, rules, queues) = (sum(repaired.routes), sum(repaired.rules), sum(repaired.queues));
+    let by = deleted.by.as_deref().unwrap_or("unknown");
     warn!(
         event = "TANDEM-TAKEN",
-        by,
-        routes,
-        rules,
-        queues,
-        "another program took parts of the data plane out of the kernel; they are back"
+        by, routes, rules, queues, "another program deleted data plane objects; restored them"
     );
-    let pause = quarrel.note(clock::now());
-    if pause == Some(PAUSE) {
+    let delay = backoff.record(clock::now());
+    if delay == Some(BACKOFF_MIN) {
         warn!(
             event = "TANDEM-QUARREL",
-            by,
-            "another program takes parts of the data plane away again and again; they are put back less and less often"
+            by, "another program keeps deleting data plane objects; backing off"
         );
     }
-    pause
+    delay
 }
 
-/// Repairs that follow each other closely.
+/// Exponential backoff for repeated repairs.
 #[derive(Debug, Default)]
-struct Quarrel {
+struct Backoff {
     repairs: u32,
     last: Option<Tick>,
 }
 
-impl Quarrel {
-    /// Notes a repair; returns the pause that is due after it.
-    fn note(&mut self, now: Tick) -> Option<Duration> {
-        if self.last.is_some_and(|last| now.since(last) > PEACE) {
+impl Backoff {
+    /// Records a repair and returns the delay that follows it.
+    fn record(&mut self, now: Tick) -> Option<Duration> {
+        if self.last.is_some_and(|last| now.since(last) > BACKOFF_RESET) {
             self.repairs = 0;
         }
         self.last = Some(now);
         self.repairs = self.repairs.saturating_add(1);
-        let too_many = self.repairs.checked_sub(PATIENCE)?;
-        Some(PAUSE.saturating_mul(1 << too_many.min(16)).min(PAUSE_MAX))
+        let too_many = self.repairs.checked_sub(REPAIRS_BEFORE_BACKOFF)?;
+        Some(BACKOFF_MIN.saturating_mul(1 << too_many.min(16)).min(BACKOFF_MAX))
     }
 }
 
@@ -110,8 +106,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn who_takes_things_away_again_and_again_is_answered_less_often() {
-        let mut quarrel = Quarrel::default();
+    fn repeated_repairs_back_off_exponentially() {
+        let mut backoff = Backoff::default();
         let rows = [
             // at_s, pause_s
             (0, None),
@@ -126,7 +122,7 @@ mod tests {
             (172, None),
         ];
         for (at_s, pause_s) in rows {
-            let got = quarrel.note(Tick::from_ms(at_s * 1000));
+            let got = backoff.record(Tick::from_ms(at_s * 1000));
             assert_eq!(got, pause_s.map(Duration::from_secs), "at {at_s} s");
         }
     }

@@ -1,7 +1,8 @@
-//! Others on the core network who use the VRID of a group, so that part of its packets goes to them.
+//! VRID conflict detection: finds other VRRP routers on the core network that use a group's VRID and so attract part of
+//! its traffic.
 
 use crate::clock;
-use crate::peer::NodeContext;
+use crate::context::NodeContext;
 use dataplane::Adverts;
 use model::{Group, Tick};
 use std::net::Ipv4Addr;
@@ -10,80 +11,85 @@ use std::time::Duration;
 use tracing::{debug, info, warn};
 use vrrp::Overheard;
 
-/// How often those are looked for who have fallen silent, and whether the interface is still the same.
-const LOOK_EVERY: Duration = Duration::from_secs(2);
-/// Octets of the longest advert: 255 addresses.
-const FRAME_OCTETS_MAX: usize = 2048;
+/// How often silent routers are expired and the interface is rechecked.
+const POLL_INTERVAL: Duration = Duration::from_secs(2);
+/// Buffer size for the longest advertisement (255 addresses).
+const FRAME_BYTES_MAX: usize = 2048;
 
-/// Who is there now.
+/// The currently conflicting routers.
 #[derive(Clone, Debug, Default)]
-pub struct Strangers(Arc<Mutex<vrrp::Strangers>>);
+pub struct VridConflicts(Arc<Mutex<vrrp::Strangers>>);
 
-impl Strangers {
-    fn there(&self) -> MutexGuard<'_, vrrp::Strangers> {
+impl VridConflicts {
+    fn lock(&self) -> MutexGuard<'_, vrrp::Strangers> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// The addresses of those who use the VRID of a group.
+    /// Returns the addresses of the routers that use the VRID of `group`.
     #[must_use]
     pub fn of(&self, group: &Group) -> Vec<Ipv4Addr> {
-        self.there().with(group.vrid).collect()
+        self.lock().with(group.vrid).collect()
     }
 
-    fn hear(&self, local: &NodeContext, octets: &[u8], now: Tick) {
-        let Some(heard) = Overheard::parse(octets) else { return };
-        let state = local.store.state();
+    fn on_advert(&self, context: &NodeContext, frame: &[u8], now: Tick) {
+        let Some(advert) = Overheard::parse(frame) else { return };
+        let state = context.store.state();
         let mut groups = state.groups();
-        // The owner of a group speaks with the address that moves with it.
-        let of_ours = |g: &&Group| g.vrid == heard.vrid && g.core_address != heard.address;
-        let Some(group) = groups.find(of_ours) else { return };
-        if self.there().hear(&heard, now) {
+        // The group's own advertisements come from its virtual address.
+        let is_conflict = |g: &&Group| g.vrid == advert.vrid && g.core_address != advert.address;
+        let Some(group) = groups.find(is_conflict) else { return };
+        if self.lock().hear(&advert, now) {
             warn!(
                 event = "TANDEM-VRID-TAKEN",
                 group = group.name,
-                vrid = heard.vrid,
-                address = %heard.address,
-                mac = %heard.mac,
-                "another VRRP router on the core network has the VRID of this group: packets to subscribers get lost. Give it another one"
+                vrid = advert.vrid,
+                address = %advert.address,
+                mac = %advert.mac,
+                "another VRRP router on the core network uses this group's VRID, so packets to subscribers are lost; change one of the VRIDs"
             );
         }
     }
 
-    fn forget_silent(&self, now: Tick) {
-        for (vrid, address) in self.there().take_silent(now) {
-            info!(event = "TANDEM-VRID-FREE", vrid, %address, "the other VRRP router is silent");
+    fn expire(&self, now: Tick) {
+        for (vrid, address) in self.lock().take_silent(now) {
+            info!(event = "TANDEM-VRID-FREE", vrid, %address, "the conflicting VRRP router has stopped advertising");
         }
     }
 }
 
 /// Listens on the core port as long as the node runs.
-pub async fn watch(local: NodeContext, strangers: Strangers) {
-    let core = local.config.dataplane.as_ref().and_then(|cfg| cfg.core.clone());
-    let Some(core) = core.filter(|_| local.has_kernel()) else { return };
-    let mut octets = vec![0; FRAME_OCTETS_MAX];
+pub async fn watch(context: NodeContext, conflicts: VridConflicts) {
+    let core = context.config.dataplane.as_ref().and_then(|cfg| cfg.core.clone());
+    let Some(core) = core.filter(|_| context.has_kernel()) else { return };
+    let mut frame = vec![0; FRAME_BYTES_MAX];
     loop {
         match Adverts::open(&core) {
             Ok(adverts) => {
                 while adverts.is_there() {
-                    listen(&adverts, &local, &strangers, &mut octets).await;
-                    strangers.forget_silent(clock::now());
+                    listen(&adverts, &context, &conflicts, &mut frame).await;
+                    conflicts.expire(clock::now());
                 }
             }
-            Err(error) => debug!(%error, core, "nobody listens for VRRP on the core port"),
+            Err(error) => debug!(%error, core, "cannot listen for VRRP on the core port"),
         }
-        strangers.forget_silent(clock::now());
-        clock::until(Some(clock::now() + LOOK_EVERY)).await;
+        conflicts.expire(clock::now());
+        clock::until(Some(clock::now() + POLL_INTERVAL)).await;
     }
 }
 
-/// Hears adverts for a while.
-async fn listen(adverts: &Adverts, local: &NodeContext, strangers: &Strangers, octets: &mut [u8]) {
-    let until = clock::now() + LOOK_EVERY;
+/// Receives advertisements for one poll interval.
+async fn listen(
+    adverts: &Adverts,
+    context: &NodeContext,
+    conflicts: &VridConflicts,
+    frame: &mut [u8],
+) {
+    let until = clock::now() + POLL_INTERVAL;
     loop {
         tokio::select! {
             () = clock::until(Some(until)) => return,
-            received = adverts.recv(octets) => match received {
-                Ok(received) => strangers.hear(local, &octets[..received.len], clock::now()),
+            received = adverts.recv(frame) => match received {
+                Ok(received) => conflicts.on_advert(context, &frame[..received.len], clock::now()),
                 Err(error) => {
                     debug!(%error, "an advert could not be read");
                     return clock::until(Some(until)).await;

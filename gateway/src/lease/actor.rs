@@ -1,3 +1,5 @@
+//! The lease thread: drives the `quorum_lease` state machines and moves the kernel's fence.
+
 use super::fence_gaps::FenceGaps;
 use super::net::{Peers, Transport};
 use crate::clock;
@@ -16,17 +18,17 @@ use tokio::sync::{mpsc, oneshot, watch};
 use tokio::task::{AbortHandle, JoinSet};
 use tracing::{debug, info, warn};
 
-/// What the lease thread is started with.
+/// Settings of the lease thread.
 pub struct Settings {
     /// This node.
     pub me: NodeId,
-    /// Lease times, equal on all nodes.
+    /// Lease timing, the same on all nodes.
     pub timing: Timing,
-    /// Where datagrams arrive.
+    /// Listen address for lease datagrams.
     pub listen: SocketAddr,
     /// Certificates.
     pub identity: Identity,
-    /// Moves the kernel's fence: called for each quorum of acknowledgements; `Tick::ZERO` shuts it.
+    /// Sets the kernel's fence deadline. Called for each quorum of acknowledgements; `Tick::ZERO` closes the fence.
     pub fence: Arc<dyn Fn(GroupId, Tick) + Send + Sync>,
     /// Index of the newest membership appended to the log, set before the append is acknowledged.
     pub logged_membership: Arc<AtomicU64>,
@@ -42,34 +44,34 @@ enum Command {
     Ping { done: oneshot::Sender<()> },
 }
 
-/// What others may see of the lease; changes only when something changed, not with each renewal.
+/// Published lease state. Changes on transitions only, not on every renewal.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct LeaseStatus {
-    /// Promises of this node's own voter that are running: group to holder and epoch.
+    /// Unexpired promises of this node's voter: holder and epoch by group.
     pub promises: BTreeMap<GroupId, (NodeId, Epoch)>,
     /// Groups whose fence is open on this node.
     pub open: BTreeMap<GroupId, Epoch>,
     /// The highest epoch that this node's voter has seen of each group.
     pub seen: BTreeMap<GroupId, Epoch>,
-    /// The newest epoch of each group whose owner has let go of it, as this node's voter has heard.
+    /// The newest epoch of each group that this node's voter saw released.
     pub released: BTreeMap<GroupId, Epoch>,
-    /// For how long nobody served the groups that this node has taken, with the epochs at which it did.
+    /// Outage duration and new epoch of each group that this node took over.
     pub gaps: BTreeMap<GroupId, (Epoch, FenceGap)>,
-    /// The voter started so recently that it answers nothing yet.
+    /// The voter has just started and does not respond yet.
     pub quarantined: bool,
-    /// The members are known for long enough that a fence may open.
+    /// The membership has been known for long enough that a fence may open.
     pub settled: bool,
 }
 
 impl LeaseStatus {
-    /// Whether this node's voter has promised a group to its owner of this epoch or a later one.
+    /// Returns whether this node's voter holds a promise for `group` at `epoch` or later.
     #[must_use]
     pub fn has_promised(&self, group: GroupId, epoch: Epoch) -> bool {
         self.promises.get(&group).is_some_and(|(_, promised)| *promised >= epoch)
     }
 }
 
-/// Talks to the lease thread; cheap to clone, never blocks.
+/// Handle to the lease thread. Cheap to clone and never blocks.
 #[derive(Clone)]
 pub struct Handle {
     commands: mpsc::UnboundedSender<Command>,
@@ -78,23 +80,22 @@ pub struct Handle {
 }
 
 impl Handle {
-    /// Runs `task` on the thread of the lease, as long as the runtime of the caller exists. For what subscribers wait
-    /// for during a takeover and takes no time by itself: elsewhere it would queue behind work that grows with the
-    /// number of sessions.
-    pub fn run_beside(&self, task: impl Future<Output = ()> + Send + 'static) -> AbortHandle {
-        let mut beside = JoinSet::new();
-        beside.spawn_on(supervisor::vital(task), &self.runtime);
-        // Dropped, the set ends the task, which may hold the last handle of this very thread.
-        tokio::spawn(async move { beside.join_next().await }).abort_handle()
+    /// Spawns `task` on the lease thread, for as long as the caller's runtime exists. Use it for short,
+    /// failover-critical work that must not queue behind per-session work.
+    pub fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) -> AbortHandle {
+        let mut tasks = JoinSet::new();
+        tasks.spawn_on(supervisor::vital(task), &self.runtime);
+        // Dropping the set aborts the task, which may hold the last handle to this thread.
+        tokio::spawn(async move { tasks.join_next().await }).abort_handle()
     }
 
-    /// The current status and its changes.
+    /// Subscribes to the lease status.
     #[must_use]
     pub fn status(&self) -> watch::Receiver<LeaseStatus> {
         self.status.clone()
     }
 
-    /// Sets whom to talk to.
+    /// Sets the peers and their addresses.
     pub fn set_peers(&self, peers: Peers) {
         self.send(Command::Peers(peers));
     }
@@ -109,40 +110,40 @@ impl Handle {
         self.send(Command::Groups(groups));
     }
 
-    /// Starts to renew: this node has applied the entry that makes it the owner.
+    /// Starts renewing. Call after applying the entry that makes this node the owner.
     pub fn acquire(&self, group: GroupId, epoch: Epoch) {
         self.send(Command::Acquire { group, epoch });
     }
 
-    /// Shuts the fence and gives the promise back to the voters.
+    /// Closes the fence and releases the voters' promises.
     pub fn release(&self, group: GroupId) {
         self.send(Command::Release { group });
     }
 
-    /// The same as soon as the next owner asks for the group, or when it has not done so in time. Until then this node's kernel forwards.
+    /// Releases the group when the next owner requests it, or after `within`. This node keeps forwarding until then.
     pub async fn hand_over(&self, group: GroupId, within: Duration) {
         let mut status = self.status();
-        // The thread hears the next owner, and releases by itself.
+        // The lease thread releases the group itself when it sees the next owner's renewal.
         let _ =
             tokio::time::timeout(within, status.wait_for(|s| !s.open.contains_key(&group))).await;
         self.release(group);
     }
 
-    /// Seals `epoch` at a quorum and waits for the longest promise left.
+    /// Seals `epoch` at a quorum and waits for the longest outstanding promise to expire.
     ///
     /// # Errors
-    /// The higher epoch that a voter has seen, or `epoch` itself when the thread is gone.
+    /// The higher epoch that a voter has seen, or `epoch` itself if the thread has exited.
     pub async fn seal(&self, group: GroupId, epoch: Epoch) -> Result<(), Epoch> {
         let (done, sealed) = oneshot::channel();
         self.send(Command::Seal { group, epoch, done });
         sealed.await.unwrap_or(Err(epoch))
     }
 
-    /// Returns once the thread has come round; never when it hangs or is gone.
+    /// Returns once the thread responds. Never returns if it hangs or has exited.
     pub async fn ping(&self) {
-        let (done, came_round) = oneshot::channel();
+        let (done, pong) = oneshot::channel();
         self.send(Command::Ping { done });
-        if came_round.await.is_err() {
+        if pong.await.is_err() {
             std::future::pending::<()>().await;
         }
     }
@@ -157,13 +158,13 @@ impl Handle {
 /// Starts the lease thread with its own single-threaded runtime.
 ///
 /// # Errors
-/// When the socket cannot be bound or the thread cannot start.
+/// The socket cannot be bound or the thread cannot start.
 pub fn spawn(settings: Settings) -> std::io::Result<Handle> {
     let (commands, inbox) = mpsc::unbounded_channel();
     let (publish, status) =
         watch::channel(LeaseStatus { quarantined: true, ..LeaseStatus::default() });
     let runtime = runtime::Builder::new_current_thread().enable_all().build()?;
-    let beside = runtime.handle().clone();
+    let handle = runtime.handle().clone();
     let (ready, bound) = std::sync::mpsc::channel();
     std::thread::Builder::new().name("lease".into()).spawn(move || {
         dataplane::raise_thread_priority();
@@ -182,7 +183,7 @@ pub fn spawn(settings: Settings) -> std::io::Result<Handle> {
     bound
         .recv()
         .unwrap_or_else(|_| Err(std::io::Error::other("the lease thread died at start")))?;
-    Ok(Handle { commands, status, runtime: beside })
+    Ok(Handle { commands, status, runtime: handle })
 }
 
 struct Seal {
@@ -210,13 +211,13 @@ struct Actor {
 
 impl Actor {
     fn new(settings: &Settings, transport: Transport, publish: watch::Sender<LeaseStatus>) -> Self {
-        let nobody = Membership::default();
+        let empty = Membership::default();
         Self {
             me: settings.me,
             timing: settings.timing,
             voter: Voter::new(clock::now(), settings.timing),
-            holder: Holder::new(settings.me, settings.timing, nobody.clone()),
-            membership: nobody,
+            holder: Holder::new(settings.me, settings.timing, empty.clone()),
+            membership: empty,
             logged_membership: settings.logged_membership.clone(),
             newest_index: 0,
             seals: BTreeMap::new(),
@@ -236,7 +237,7 @@ impl Actor {
             tokio::select! {
                 biased;
                 datagram = self.transport.recv() => match datagram {
-                    Some((from, octets)) => self.on_datagram(from, &octets),
+                    Some((from, bytes)) => self.on_datagram(from, &bytes),
                     None => return,
                 },
                 command = inbox.recv() => match command {
@@ -260,12 +261,12 @@ impl Actor {
                 self.membership = committed;
             }
             Command::Groups(groups) => {
-                self.gaps.keep(&groups);
+                self.gaps.retain(&groups);
                 self.groups = groups;
             }
             Command::Acquire { group, epoch } => {
                 if !self.holder.acquire(group, epoch, now) {
-                    debug!(%group, %epoch, "this epoch was given up before");
+                    debug!(%group, %epoch, "this epoch was already released");
                 }
             }
             Command::Release { group } => self.release(group, now),
@@ -281,13 +282,13 @@ impl Actor {
                 );
                 self.seals.insert(group, Seal { sealer, done });
             }
-            // Who asked may have given up.
+            // The caller may have stopped waiting.
             Command::Ping { done } => drop(done.send(())),
         }
     }
 
-    fn on_datagram(&mut self, from: NodeId, octets: &[u8]) {
-        match Message::decode(octets) {
+    fn on_datagram(&mut self, from: NodeId, bytes: &[u8]) {
+        match Message::decode(bytes) {
             Ok(message) => self.on_message(from, &message),
             Err(error) => warn!(%from, label = error.label(), %error, "lease datagram refused"),
         }
@@ -339,21 +340,21 @@ impl Actor {
             }
             Event::Lost { group, reason } => {
                 info!(%group, ?reason, "quorum lease lost");
-                // The log may tell later who owns it now, and that one need not wait for the promises to run out.
+                // Release now, so that the next owner need not wait for the promises to expire.
                 self.release(group, clock::now());
             }
         }
     }
 
-    /// Shuts the fence first.
+    /// Closes the fence, then releases the promises.
     fn release(&mut self, group: GroupId, now: Tick) {
-        self.shut(group);
+        self.close_fence(group);
         if let Some(release) = self.holder.release(group, now) {
             self.broadcast(&release);
         }
     }
 
-    /// Sends what is due and ends what is over.
+    /// Sends due messages and handles expired seals and fences.
     fn on_time(&mut self) {
         let now = clock::now();
         for message in self.holder.step(now) {
@@ -369,14 +370,14 @@ impl Actor {
         self.finish_seals(now);
         self.open.retain(|group, (epoch, until)| {
             if *until <= now {
-                info!(%group, %epoch, "fence fell: no quorum acknowledged a renewal in time");
+                info!(%group, %epoch, "fence closed: no quorum acknowledged a renewal in time");
             }
             *until > now
         });
     }
 
     fn finish_seals(&mut self, now: Tick) {
-        let over: Vec<(GroupId, Result<(), Epoch>)> = self
+        let finished: Vec<(GroupId, Result<(), Epoch>)> = self
             .seals
             .iter()
             .filter_map(|(group, seal)| match seal.sealer.state(now) {
@@ -387,16 +388,16 @@ impl Actor {
                 SealState::Superseded { seen } => Some((*group, Err(seen))),
             })
             .collect();
-        for (group, result) in over {
+        for (group, result) in finished {
             if let Some(seal) = self.seals.remove(&group)
                 && seal.done.send(result).is_err()
             {
-                debug!(%group, "the seal was given up");
+                debug!(%group, "the seal was abandoned");
             }
         }
     }
 
-    fn shut(&mut self, group: GroupId) {
+    fn close_fence(&mut self, group: GroupId) {
         (self.fence)(group, Tick::ZERO);
         self.open.remove(&group);
     }
@@ -416,7 +417,7 @@ impl Actor {
         }
     }
 
-    /// Promises of this node's voter that are running.
+    /// Returns the unexpired promises of this node's voter.
     fn promises(&self, now: Tick) -> impl Iterator<Item = (GroupId, Promise)> + '_ {
         let live = move |g: &GroupId| self.voter.promise(*g).filter(|p| now < p.expires_at);
         self.groups.iter().filter_map(move |g| live(g).map(|p| (*g, p)))
@@ -440,7 +441,7 @@ impl Actor {
             open: self.open.iter().map(|(g, (e, _))| (*g, *e)).collect(),
             seen: self.groups.iter().map(|g| (*g, self.voter.highest_epoch(*g))).collect(),
             released: self.gaps.released.clone(),
-            gaps: self.gaps.known.clone(),
+            gaps: self.gaps.measured.clone(),
             quarantined: self.voter.quarantined_until() > now,
             settled: self.holder.settled_at().is_some_and(|at| at <= now),
         };

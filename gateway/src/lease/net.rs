@@ -1,8 +1,7 @@
-//! Renewals as QUIC datagrams under the node certificates.
+//! Quorum lease transport: QUIC datagrams, authenticated with the node certificates.
 //!
-//! Datagrams, since one lost TCP segment costs a retransmission longer than a lease. Each node dials
-//! each other one; a message leaves on the connection that was heard from last, so the death of one
-//! direction's connection never delays an answer.
+//! TCP is unsuitable because one retransmission takes longer than a lease. Every node connects to every other, and
+//! sends on the connection that last received, so one dead connection of a pair never delays a response.
 
 use crate::clock;
 use crate::supervisor;
@@ -18,23 +17,23 @@ use std::time::{Duration, Instant};
 use tokio::sync::mpsc;
 use tracing::{debug, info, warn};
 
-/// Datagrams waiting for the actor; a flood beyond it is dropped, as on a full socket.
+/// Capacity of the actor's inbox. Excess datagrams are dropped, as on a full socket.
 const INBOX_MAX: usize = 1024;
-/// A connection silent for this long is dialled anew.
-const IDLE: Duration = Duration::from_millis(1500);
-/// How long one dial may take, and the pause before the next.
-const DIAL_TIMEOUT: Duration = Duration::from_millis(400);
-const DIAL_PAUSE: Duration = Duration::from_millis(50);
+/// A connection that is idle for this long is reopened.
+const IDLE_TIMEOUT: Duration = Duration::from_millis(1500);
+/// Timeout of a connection attempt.
+const CONNECT_TIMEOUT: Duration = Duration::from_millis(400);
+const RECONNECT_DELAY: Duration = Duration::from_millis(50);
 
-/// Who is to be dialled: id and lease address of every other voter.
+/// The ID and lease address of every other voter.
 pub type Peers = BTreeMap<NodeId, SocketAddr>;
 
-/// The node's end of all lease connections.
+/// This node's endpoint and its lease connections.
 pub(super) struct Transport {
     endpoint: quinn::Endpoint,
     links: Arc<Links>,
     inbox: mpsc::Receiver<(NodeId, Bytes)>,
-    dialers: BTreeMap<NodeId, (SocketAddr, tokio::task::JoinHandle<()>)>,
+    connectors: BTreeMap<NodeId, (SocketAddr, tokio::task::JoinHandle<()>)>,
     me: NodeId,
 }
 
@@ -67,13 +66,13 @@ impl Transport {
             latest: Mutex::new(BTreeMap::new()),
             inbox: tx,
         });
-        supervisor::keep(accept(endpoint.clone(), links.clone()));
-        Ok(Self { endpoint, links, inbox, dialers: BTreeMap::new(), me: identity.node })
+        supervisor::spawn_vital(accept(endpoint.clone(), links.clone()));
+        Ok(Self { endpoint, links, inbox, connectors: BTreeMap::new(), me: identity.node })
     }
 
-    /// Dials those that are new, forgets those that left.
+    /// Connects to new peers and drops removed ones.
     pub(super) fn set_peers(&mut self, peers: &Peers) {
-        self.dialers.retain(|id, (addr, task)| {
+        self.connectors.retain(|id, (addr, task)| {
             let keep = peers.get(id) == Some(addr);
             if !keep {
                 task.abort();
@@ -81,14 +80,15 @@ impl Transport {
             keep
         });
         for (&id, &addr) in peers.iter().filter(|(id, _)| **id != self.me) {
-            if !self.dialers.contains_key(&id) {
-                let task = tokio::spawn(dial(self.endpoint.clone(), id, addr, self.links.clone()));
-                self.dialers.insert(id, (addr, task));
+            if !self.connectors.contains_key(&id) {
+                let task =
+                    tokio::spawn(connect_loop(self.endpoint.clone(), id, addr, self.links.clone()));
+                self.connectors.insert(id, (addr, task));
             }
         }
     }
 
-    /// Sends if a connection is up; a lost datagram is no error here.
+    /// Sends a datagram if a connection is up. Loss is not an error.
     pub(super) fn send(&self, to: NodeId, message: Vec<u8>) {
         let link = self.links.latest().get(&to).cloned();
         if let Some(link) = link
@@ -128,7 +128,7 @@ impl Links {
         }
     }
 
-    /// The peer's id from its certificate, `None` when it belongs to another cluster.
+    /// Returns the node ID in the peer's certificate, or `None` if it belongs to another cluster.
     fn peer_of(&self, link: &quinn::Connection) -> Option<NodeId> {
         let certs = link
             .peer_identity()?
@@ -147,14 +147,19 @@ async fn accept(endpoint: quinn::Endpoint, links: Arc<Links>) {
             match links.peer_of(&link) {
                 Some(peer) => links.serve(peer, &link).await,
                 None => {
-                    warn!(from = %link.remote_address(), "lease connection from no member of this cluster")
+                    warn!(from = %link.remote_address(), "lease connection from a node outside this cluster")
                 }
             }
         });
     }
 }
 
-async fn dial(endpoint: quinn::Endpoint, peer: NodeId, addr: SocketAddr, links: Arc<Links>) {
+async fn connect_loop(
+    endpoint: quinn::Endpoint,
+    peer: NodeId,
+    addr: SocketAddr,
+    links: Arc<Links>,
+) {
     let name = raft_store::node_name(&links.cluster, peer);
     loop {
         let attempt = async {
@@ -163,49 +168,49 @@ async fn dial(endpoint: quinn::Endpoint, peer: NodeId, addr: SocketAddr, links: 
                 Err(e) => Err(e.to_string()),
             }
         };
-        match tokio::time::timeout(DIAL_TIMEOUT, attempt).await {
+        match tokio::time::timeout(CONNECT_TIMEOUT, attempt).await {
             Ok(Ok(link)) if links.peer_of(&link) == Some(peer) => {
                 info!(%peer, %addr, "lease connection up");
                 links.serve(peer, &link).await;
                 info!(%peer, %addr, "lease connection down");
             }
             Ok(Ok(_)) => warn!(%peer, %addr, "another node answers at the peer's lease address"),
-            Ok(Err(error)) => debug!(%peer, %addr, error, "lease dial failed"),
-            Err(_) => debug!(%peer, %addr, "lease dial timed out"),
+            Ok(Err(error)) => debug!(%peer, %addr, error, "lease connection failed"),
+            Err(_) => debug!(%peer, %addr, "lease connection timed out"),
         }
-        clock::until(Some(clock::now() + DIAL_PAUSE)).await;
+        clock::until(Some(clock::now() + RECONNECT_DELAY)).await;
     }
 }
 
 fn transport_config() -> Arc<quinn::TransportConfig> {
     let mut t = quinn::TransportConfig::default();
-    t.max_idle_timeout(Some(IDLE.try_into().expect("1.5 s fits a QUIC varint")))
+    t.max_idle_timeout(Some(IDLE_TIMEOUT.try_into().expect("1.5 s fits a QUIC varint")))
         .keep_alive_interval(Some(Duration::from_millis(300)))
         .initial_rtt(Duration::from_millis(20))
         .datagram_receive_buffer_size(Some(256 * 1024))
         .datagram_send_buffer_size(64 * 1024)
         .max_concurrent_bidi_streams(0u8.into())
         .max_concurrent_uni_streams(0u8.into())
-        .congestion_controller_factory(Arc::new(NoWindow));
+        .congestion_controller_factory(Arc::new(NoCongestionControl));
     Arc::new(t)
 }
 
-/// Lets every datagram out at once.
+/// Disables congestion control.
 ///
-/// A renewal is a hundred octets each 25 ms, and useless when it waits: after an outage a real
-/// controller would hold renewals back until the lost ones are declared lost.
-struct NoWindow;
+/// A renewal is about 100 bytes every 25 ms and is useless if delayed. After an outage, a real controller would hold
+/// renewals back until the earlier ones are declared lost.
+struct NoCongestionControl;
 
-impl ControllerFactory for NoWindow {
+impl ControllerFactory for NoCongestionControl {
     fn build(self: Arc<Self>, _now: Instant, _mtu: u16) -> Box<dyn Controller> {
-        Box::new(OpenWindow)
+        Box::new(UnlimitedWindow)
     }
 }
 
 #[derive(Clone, Debug)]
-struct OpenWindow;
+struct UnlimitedWindow;
 
-impl Controller for OpenWindow {
+impl Controller for UnlimitedWindow {
     fn on_congestion_event(
         &mut self,
         _now: Instant,

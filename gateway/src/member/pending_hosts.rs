@@ -1,41 +1,43 @@
-//! Who waits to be let in, from whichever node has heard it.
+//! Lists the hosts awaiting admission, querying the group's active node if needed.
 
 use super::Member;
 use crate::clock;
 use crate::peer::Request;
-use crate::peer::waiting::Waiting;
+use crate::peer::pending_hosts::PendingHost;
 use model::GroupId;
 use std::time::Duration;
 
-/// How long the owner may take to tell its list.
-const ASK_TIMEOUT: Duration = Duration::from_millis(500);
+/// Timeout for the active node's response.
+const REQUEST_TIMEOUT: Duration = Duration::from_millis(500);
 
 impl Member {
-    /// The sources that wait in a group, as its owner hears them.
+    /// Returns a group's pending hosts, as seen by its active node.
     ///
     /// # Errors
-    /// Why the owner could not be asked; nobody owns the group, for one.
-    pub async fn waiting(&self, group: GroupId) -> Result<Vec<Waiting>, String> {
-        let state = self.local.store.state();
+    /// The group has no active node, or that node did not respond.
+    pub async fn pending_hosts(&self, group: GroupId) -> Result<Vec<PendingHost>, String> {
+        let state = self.context.store.state();
         let owner = state.group(group).and_then(|g| g.owner);
         match owner {
-            None => Err(format!("nobody owns group {group}")),
-            Some(owner) if owner == self.local.me => self.waiting_here(group),
-            Some(owner) => self.local.ask(owner, &Request::Waiting { group }, ASK_TIMEOUT).await,
+            None => Err(format!("group {group} has no active node")),
+            Some(owner) if owner == self.context.me => self.local_pending_hosts(group),
+            Some(owner) => {
+                self.context.ask(owner, &Request::Waiting { group }, REQUEST_TIMEOUT).await
+            }
         }
     }
 
-    /// This node's own list; only the owner has one.
+    /// Returns this node's own list of pending hosts. Only the active node has one.
     ///
     /// # Errors
-    /// When the fence is shut here, so that nothing is heard.
-    pub fn waiting_here(&self, group: GroupId) -> Result<Vec<Waiting>, String> {
-        if !self.local.lease.status().borrow().open.contains_key(&group) {
+    /// The group's fence is closed on this node.
+    pub fn local_pending_hosts(&self, group: GroupId) -> Result<Vec<PendingHost>, String> {
+        if !self.context.lease.status().borrow().open.contains_key(&group) {
             return Err(format!("this node does not serve group {group} now"));
         }
-        // A former owner may have told of one that was let in just then.
-        let state = self.local.store.state();
-        let mut all = self.waiting.list(group, clock::now());
+        // A previous owner may have reported a host that has been admitted since.
+        let state = self.context.store.state();
+        let mut all = self.pending_hosts.list(group, clock::now());
         all.retain(|source| state.session_by_address(source.address).is_none());
         Ok(all)
     }

@@ -1,20 +1,20 @@
-//! What nodes tell each other of packet counters.
+//! Peer messages that replicate session counters.
 
 use dataplane::Counters;
 use model::{Epoch, GroupId, Revision, SessionId};
 use serde::{Deserialize, Serialize};
 
-/// Records of one frame: some 50 octets each in JSON.
+/// Maximum records per frame, each about 50 bytes of JSON.
 pub const RECORDS_MAX: usize = 1000;
 
-/// What one session has carried since it began: session id, octets up, packets up, octets down, packets down,
-/// dropped up, dropped down. An array, since frames hold a thousand of them.
+/// A session's totals: session ID, bytes up, packets up, bytes down, packets down, dropped up, dropped down. An array
+/// keeps frames of a thousand records small.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct Record([u64; 7]);
 
 impl Record {
-    /// The record of a session.
+    /// Creates the record of a session.
     #[must_use]
     pub fn new(id: SessionId, total: Counters) -> Self {
         let Counters { bytes_up, packets_up, bytes_down, packets_down, dropped_up, dropped_down } =
@@ -22,7 +22,7 @@ impl Record {
         Self([id.0, bytes_up, packets_up, bytes_down, packets_down, dropped_up, dropped_down])
     }
 
-    /// The session and its counters.
+    /// Returns the session and its counters.
     #[must_use]
     pub fn read(self) -> (SessionId, Counters) {
         let [id, bytes_up, packets_up, bytes_down, packets_down, dropped_up, dropped_down] = self.0;
@@ -32,43 +32,44 @@ impl Record {
     }
 }
 
-/// Counters of sessions of one group, from the node that owns it or did so until now.
+/// Session counters of one group, sent by its current or outgoing owner.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Frame {
     /// The group.
     pub group: GroupId,
-    /// The ownership during which they were counted.
+    /// The epoch in which they were counted.
     pub epoch: Epoch,
-    /// Whoever has not followed the log up to here does not know the ownership or all of these sessions yet.
-    /// Always the revision of a change, which every node comes by.
+    /// The revision that a receiver must have applied to know this epoch and all these sessions. Always the revision of
+    /// a change, which every node reaches.
     pub revision: Revision,
-    /// The sender has shut its fence: these are the last counts of its ownership.
+    /// The sender has closed its fence, and these are the final counters of its epoch.
     pub last: bool,
     /// At most [`RECORDS_MAX`].
     pub records: Vec<Record>,
 }
 
-/// Answer to a [`Frame`].
+/// Response to a [`Frame`].
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "outcome", rename_all = "snake_case")]
 pub enum Ack {
-    /// This node knows at least these counts now.
+    /// The receiver has stored at least these counters.
     Kept {
-        /// Another number after each start of the process, which forgets what it was told.
+        /// Changes when the receiver restarts and loses its stored counters.
         incarnation: u64,
-        /// What this node knew of these sessions when the sender became the owner, where that may be news.
+        /// The receiver's counters for these sessions at the start of the sender's epoch, where the sender may lack
+        /// them.
         before: Vec<Record>,
-        /// What it knows above the sender's counts, when it cannot tell from when that is: it may include what the
-        /// sender has told a former process of this node.
+        /// The receiver's counters that exceed the sender's and whose epoch is unknown. They may include what the
+        /// sender sent to an earlier process of the receiver.
         above: Vec<Record>,
     },
     /// The group has another owner.
     Stale {
-        /// Its epoch.
+        /// The current epoch.
         epoch: Epoch,
     },
 }
 
-/// An LCP echo of a session, and after how many milliseconds it was answered, if at all.
+/// An LCP echo of a session, with its round-trip time in ms if it was answered.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Echo(pub SessionId, pub Option<u32>);

@@ -1,31 +1,31 @@
-//! What nodes tell each other of the sources that wait to be let in.
+//! Peer messages about hosts awaiting admission.
 
 use model::{Attachment, Epoch, GroupId, UnixMs};
 use serde::{Deserialize, Serialize};
 use std::net::Ipv4Addr;
 
-/// A source that waits.
+/// An unknown host awaiting admission.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Waiting {
+pub struct PendingHost {
     /// Its address.
     pub address: Ipv4Addr,
-    /// Where it was heard last.
+    /// Where it was last seen.
     pub attachment: Attachment,
-    /// When it was heard first.
+    /// When it was first seen.
     pub first_seen: UnixMs,
-    /// When it was heard last.
+    /// When it was last seen.
     pub last_seen: UnixMs,
 }
 
-/// The whole list of a group, from the node that owns it or did so until now.
+/// A group's full list of pending hosts, sent by its current or outgoing owner.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Told {
+pub struct PendingHostsReport {
     /// The group.
     pub group: GroupId,
-    /// The ownership during which they were heard.
+    /// The epoch in which they were seen.
     pub epoch: Epoch,
-    /// Now, by the clock that the times of the sources are of.
+    /// The sender's current time, on the same clock as the hosts' timestamps.
     pub now: UnixMs,
-    /// All of them.
-    pub sources: Vec<Waiting>,
+    /// The pending hosts.
+    pub sources: Vec<PendingHost>,
 }

@@ -1,10 +1,10 @@
-//! Keeps interfaces and static routes of the configuration in this node's kernel.
+//! Reconciles this node's interfaces and static routes with the configuration.
 
 mod guard;
 mod other_members;
 
 pub use guard::{Refusal, refusals};
-pub use other_members::{OtherMember, diverts, others_with_routes, spare};
+pub use other_members::{OtherMember, diverts, others_with_routes, remove_diverting_addresses};
 
 use crate::clock;
 use crate::config::Config;
@@ -18,18 +18,18 @@ use std::sync::Arc;
 use std::time::Duration;
 use tracing::{error, info, warn};
 
-/// How often the kernel is looked at: it drops routes when their interface goes down.
-const LOOK: Duration = Duration::from_secs(5);
-/// How soon after others have taken something away: they may go on.
-const AFTER: Duration = Duration::from_millis(300);
+/// How often the kernel is reconciled. It drops routes when their interface goes down.
+const RECONCILE_INTERVAL: Duration = Duration::from_secs(5);
+/// Delay after a kernel event, since more may follow.
+const SETTLE_DELAY: Duration = Duration::from_millis(300);
 
-/// Runs until the store stops. What cannot be put in is said once and tried again; it keeps nobody from
-/// being served.
-pub async fn keep(store: Store, own: Arc<Config>) {
-    let mut keeper = match Keeper::open(own) {
-        Ok(keeper) => keeper,
+/// Runs until the store stops. A setting that cannot be applied is logged once and retried; it does not make the node
+/// ineligible.
+pub async fn run(store: Store, node_config: Arc<Config>) {
+    let mut reconciler = match Reconciler::open(node_config) {
+        Ok(reconciler) => reconciler,
         Err(error) => {
-            error!(event = "TANDEM-ROUTES-FAILED", %error, "interfaces and static routes are not kept on this node");
+            error!(event = "TANDEM-ROUTES-FAILED", %error, "cannot manage interfaces and static routes on this node");
             return;
         }
     };
@@ -38,38 +38,38 @@ pub async fn keep(store: Store, own: Arc<Config>) {
     loop {
         let state = store.state();
         let config = settings(&state);
-        // Routes lead through interfaces.
-        if let Err(error) = keeper.set_interfaces(&config, &state).await {
-            error!(event = "TANDEM-INTERFACES-FAILED", %error, "interfaces cannot be compared");
+        // Interfaces first, because routes depend on them.
+        if let Err(error) = reconciler.set_interfaces(&config, &state).await {
+            error!(event = "TANDEM-INTERFACES-FAILED", %error, "cannot reconcile interfaces");
         }
-        if let Err(error) = keeper.set_routes(&config, &state).await {
-            error!(event = "TANDEM-ROUTES-FAILED", %error, "static routes cannot be compared");
+        if let Err(error) = reconciler.set_routes(&config, &state).await {
+            error!(event = "TANDEM-ROUTES-FAILED", %error, "cannot reconcile static routes");
         }
-        let taken = async {
+        let kernel_event = async {
             tokio::select! {
-                () = taken(&mut monitor) => {}
-                () = changed(&mut links) => {}
+                () = next_deletion(&mut monitor) => {}
+                () = link_changed(&mut links) => {}
             }
-            clock::until(Some(clock::now() + AFTER)).await;
+            clock::until(Some(clock::now() + SETTLE_DELAY)).await;
         };
         tokio::select! {
             committed = replaced(&store, version(&state)) => if committed.is_err() { return },
-            () = taken => {}
-            () = clock::until(Some(clock::now() + LOOK)) => {}
+            () = kernel_event => {}
+            () = clock::until(Some(clock::now() + RECONCILE_INTERVAL)) => {}
         }
     }
 }
 
-/// Waits until another program has taken routes, rules or addresses away, whosever they were.
-pub(crate) async fn taken(monitor: &mut Option<Monitor>) {
+/// Waits until another program deletes any route, policy rule or address.
+pub(crate) async fn next_deletion(monitor: &mut Option<Monitor>) {
     match monitor {
         Some(monitor) => drop(monitor.next().await),
         None => std::future::pending().await,
     }
 }
 
-/// Waits until an interface has changed: what the configuration says of one that is made anew went with the former.
-async fn changed(links: &mut Option<LinkEvents>) {
+/// Waits for a link event. A recreated interface has lost its settings.
+async fn link_changed(links: &mut Option<LinkEvents>) {
     let is_open = match links {
         Some(links) => links.next().await,
         None => std::future::pending().await,
@@ -79,30 +79,30 @@ async fn changed(links: &mut Option<LinkEvents>) {
     }
 }
 
-/// Why this machine can have no default route of the configuration: its own tools have set one.
+/// Returns an error message if the host has its own default route, which conflicts with a configured one.
 pub async fn other_default_route() -> Option<String> {
-    // What cannot be read is in nobody's way.
-    let there = host::default_route().await.ok()??;
-    let through: Vec<_> = [there.gateway, there.interface].into_iter().flatten().collect();
+    // Treat a failed lookup as no conflict.
+    let existing = host::default_route().await.ok()??;
+    let via: Vec<_> = [existing.gateway, existing.interface].into_iter().flatten().collect();
     Some(format!(
-        "the machine has a default route already, through {}: take that one out first, where it was set",
-        through.join(" on ")
+        "the machine already has a default route via {}; remove it from the host's network configuration first",
+        via.join(" on ")
     ))
 }
 
-/// The kernel's side, and what was refused at the last look.
-struct Keeper {
-    own: Arc<Config>,
+/// Netlink handles, and the errors of the last reconciliation.
+struct Reconciler {
+    node_config: Arc<Config>,
     interfaces: Interfaces,
     routes: StaticRoutes,
     refused_settings: BTreeSet<(String, String)>,
     refused_routes: BTreeMap<StaticRoute, String>,
 }
 
-impl Keeper {
-    fn open(own: Arc<Config>) -> Result<Self, DataplaneError> {
+impl Reconciler {
+    fn open(node_config: Arc<Config>) -> Result<Self, DataplaneError> {
         Ok(Self {
-            own,
+            node_config,
             interfaces: Interfaces::open()?,
             routes: StaticRoutes::open()?,
             refused_settings: BTreeSet::new(),
@@ -115,19 +115,19 @@ impl Keeper {
         config: &Configuration,
         state: &State,
     ) -> Result<(), DataplaneError> {
-        let mut wanted = config.links_of(&self.own.name);
+        let mut desired = config.links_of(&self.node_config.name);
         let links = self.interfaces.there().await?;
-        let members = other_members::others(state, &self.own.name, &links);
-        let mut kept = spare(&mut wanted, &links, &members);
-        kept.extend(guard::guard(&mut wanted, &links, &self.own));
-        let done = self.interfaces.set(&wanted).await?;
-        tell_drift(done.drift, "interfaces");
-        let mut refused = done.refused;
-        refused.extend(kept.into_iter().map(|refusal| (refusal.interface, refusal.why)));
+        let members = other_members::others(state, &self.node_config.name, &links);
+        let mut protected = remove_diverting_addresses(&mut desired, &links, &members);
+        protected.extend(guard::guard(&mut desired, &links, &self.node_config));
+        let result = self.interfaces.set(&desired).await?;
+        log_drift(result.drift, "interfaces");
+        let mut refused = result.refused;
+        refused.extend(protected.into_iter().map(|refusal| (refusal.interface, refusal.why)));
         for (interface, why) in refused.difference(&self.refused_settings) {
             warn!(
                 event = "TANDEM-INTERFACE-REFUSED",
-                interface, why, "a setting of an interface is not in force; trying again"
+                interface, why, "cannot apply an interface setting; retrying"
             );
         }
         self.refused_settings = refused;
@@ -139,29 +139,29 @@ impl Keeper {
         config: &Configuration,
         state: &State,
     ) -> Result<(), DataplaneError> {
-        let mut wanted = BTreeSet::new();
-        if self.own.role == NodeRole::Data {
-            wanted.extend(config.static_routes());
+        let mut desired = BTreeSet::new();
+        if self.node_config.role == NodeRole::Data {
+            desired.extend(config.static_routes());
         }
         let links = self.interfaces.there().await?;
-        let members = other_members::others(state, &self.own.name, &links);
+        let members = other_members::others(state, &self.node_config.name, &links);
         let mut refused = BTreeMap::new();
-        wanted.retain(|route| {
+        desired.retain(|route| {
             let why = diverts(route, &members);
             let is_fine = why.is_none();
             refused.extend(why.map(|why| (route.clone(), why)));
             is_fine
         });
-        if let Some(route) = config.default_route_of(&self.own.name) {
-            if let Some(why) = self.in_the_way_of(&route).await? {
+        if let Some(route) = config.default_route_of(&self.node_config.name) {
+            if let Some(why) = self.default_route_conflict(&route).await? {
                 refused.insert(route, why);
             } else {
-                wanted.insert(route);
+                desired.insert(route);
             }
         }
-        let done = self.routes.set(&wanted).await?;
-        tell_drift(done.drift, "static routes");
-        refused.extend(done.refused);
+        let result = self.routes.set(&desired).await?;
+        log_drift(result.drift, "static routes");
+        refused.extend(result.refused);
         for (route, why) in &refused {
             if self.refused_routes.get(route) != Some(why) {
                 warn!(
@@ -172,7 +172,7 @@ impl Keeper {
                     interface = route.interface,
                     table = route.table,
                     why,
-                    "a static route is not in force; trying again"
+                    "cannot install a static route; retrying"
                 );
             }
         }
@@ -180,17 +180,21 @@ impl Keeper {
         Ok(())
     }
 
-    /// Why the default route of this node cannot go in. One that is there stays, whatever the machine's tools set later.
-    async fn in_the_way_of(&self, route: &StaticRoute) -> Result<Option<String>, DataplaneError> {
-        let place = |route: &StaticRoute| (route.destination, route.metric, route.table);
-        let there = self.routes.there().await?;
-        let is_there = there.iter().any(|other| place(other) == place(route));
-        Ok(if is_there { None } else { other_default_route().await })
+    /// Returns why this node's default route cannot be installed. An installed one is kept even if the host adds its
+    /// own later.
+    async fn default_route_conflict(
+        &self,
+        route: &StaticRoute,
+    ) -> Result<Option<String>, DataplaneError> {
+        let key = |route: &StaticRoute| (route.destination, route.metric, route.table);
+        let installed = self.routes.there().await?;
+        let is_installed = installed.iter().any(|other| key(other) == key(route));
+        Ok(if is_installed { None } else { other_default_route().await })
     }
 }
 
-/// Says what changed since the last look.
-fn tell_drift(drift: Drift, what: &str) {
+/// Logs what a reconciliation changed.
+fn log_drift(drift: Drift, what: &str) {
     if !drift.is_none() {
         let Drift { missing, stale, changed } = drift;
         info!(added = missing, removed = stale, changed, "{what} changed in the kernel");

@@ -1,31 +1,31 @@
-//! How long a companion is left alone that has died.
+//! Exponential restart backoff for managed services.
 
 use model::Tick;
 use std::time::Duration;
 
-/// The pause after the first death; each further one doubles it.
-const FIRST: Duration = Duration::from_secs(1);
-const LONGEST: Duration = Duration::from_secs(60);
-/// Whoever has lived for so long begins anew.
-const PEACE: Duration = Duration::from_secs(120);
+/// Delay after the first failure; doubles with each further one.
+const BACKOFF_MIN: Duration = Duration::from_secs(1);
+const BACKOFF_MAX: Duration = Duration::from_secs(60);
+/// The backoff resets after this long without a failure.
+const BACKOFF_RESET: Duration = Duration::from_secs(120);
 
-/// Deaths that follow each other closely.
+/// Counts consecutive failures.
 #[derive(Debug, Default)]
-pub(super) struct Pauses {
-    deaths: u32,
+pub(super) struct Backoff {
+    failures: u32,
     last: Option<Tick>,
 }
 
-impl Pauses {
-    /// Notes a death, or a start that failed; returns how long to wait before the next start.
-    pub(super) fn note(&mut self, now: Tick) -> Duration {
-        if self.last.is_some_and(|last| now.since(last) > PEACE) {
-            self.deaths = 0;
+impl Backoff {
+    /// Records an exit or a failed start. Returns the delay before the next start.
+    pub(super) fn record(&mut self, now: Tick) -> Duration {
+        if self.last.is_some_and(|last| now.since(last) > BACKOFF_RESET) {
+            self.failures = 0;
         }
         self.last = Some(now);
-        let pause = FIRST.saturating_mul(1 << self.deaths.min(16)).min(LONGEST);
-        self.deaths = self.deaths.saturating_add(1);
-        pause
+        let delay = BACKOFF_MIN.saturating_mul(1 << self.failures.min(16)).min(BACKOFF_MAX);
+        self.failures = self.failures.saturating_add(1);
+        delay
     }
 }
 
@@ -34,8 +34,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn who_dies_again_and_again_waits_longer_and_longer() {
-        let mut pauses = Pauses::default();
+    fn repeated_failures_back_off_exponentially() {
+        let mut backoff = Backoff::default();
         let rows = [
             // at_s, pause_s
             (0, 1),
@@ -50,8 +50,8 @@ mod tests {
             (364, 1),
         ];
         for (at_s, pause_s) in rows {
-            let pause = pauses.note(Tick::from_ms(at_s * 1000));
-            assert_eq!(pause, Duration::from_secs(pause_s), "at {at_s} s");
+            let delay = backoff.record(Tick::from_ms(at_s * 1000));
+            assert_eq!(delay, Duration::from_secs(pause_s), "at {at_s} s");
         }
     }
 }

@@ -1,4 +1,4 @@
-//! Block lists: as others write them, as the cluster keeps them, and as unbound reads them.
+//! DNS blocklists: parses the common list formats and generates Unbound's local zones.
 
 use api::types::config::{
     BlockAction, BlocklistConfig, BlocklistFormat, DnsConfig, DnsHostConfig, is_domain,
@@ -7,8 +7,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
 use std::sync::Arc;
 
-/// Names that every list of hosts has for the machine itself.
-const LOCAL: [&str; 6] = [
+/// Local names found in every hosts file, which must not be blocked.
+const LOCAL_NAMES: [&str; 6] = [
     "localhost",
     "localhost.localdomain",
     "local",
@@ -17,27 +17,27 @@ const LOCAL: [&str; 6] = [
     "ip6-loopback",
 ];
 
-/// The document that holds the names of a list, one on each line.
+/// Returns the key of the document that stores a list's names, one per line.
 #[must_use]
 pub fn names_key(id: &str) -> String {
     format!("blocklist/{id}")
 }
 
-/// The names that a list blocks, in their order, in lower case and each once.
+/// Parses a blocklist into sorted, lower-case, unique names.
 #[must_use]
 pub fn names_of(text: &str, format: BlocklistFormat) -> BTreeSet<String> {
     let mut names = BTreeSet::new();
     for line in text.lines() {
         let line = line.trim();
         let found: Vec<&str> = match format {
-            BlocklistFormat::Hosts => plain(line).split_whitespace().skip(1).collect(),
-            BlocklistFormat::Domains => plain(line).split_whitespace().take(1).collect(),
+            BlocklistFormat::Hosts => strip_comment(line).split_whitespace().skip(1).collect(),
+            BlocklistFormat::Domains => strip_comment(line).split_whitespace().take(1).collect(),
             BlocklistFormat::Adblock => adblock(line).into_iter().collect(),
             BlocklistFormat::Rpz => rpz(line).into_iter().collect(),
         };
         for name in found {
-            let name = written(name.trim_start_matches("*."));
-            if name.contains('.') && !LOCAL.contains(&&*name) && is_domain(&name) {
+            let name = normalize(name.trim_start_matches("*."));
+            if name.contains('.') && !LOCAL_NAMES.contains(&&*name) && is_domain(&name) {
                 names.insert(name);
             }
         }
@@ -45,17 +45,17 @@ pub fn names_of(text: &str, format: BlocklistFormat) -> BTreeSet<String> {
     names
 }
 
-/// A line without its comment.
-fn plain(line: &str) -> &str {
+/// Strips a line's comment.
+fn strip_comment(line: &str) -> &str {
     line.split('#').next().unwrap_or_default()
 }
 
-/// `||name^`, and nothing that depends on the page.
+/// Parses `||name^`. Ignores rules with page-dependent options.
 fn adblock(line: &str) -> Option<&str> {
     line.strip_prefix("||")?.strip_suffix('^')
 }
 
-/// A record that answers with another name than its own, RPZ's way to block. What lets pass is left out.
+/// Parses an RPZ CNAME record that blocks. Ignores passthru records.
 fn rpz(line: &str) -> Option<&str> {
     let mut words = line.split(';').next()?.split_whitespace();
     let name = words.next()?;
@@ -65,36 +65,36 @@ fn rpz(line: &str) -> Option<&str> {
     rest.get(at + 1).filter(|word| is_block(word)).map(|_| name)
 }
 
-/// A name as lists have it.
-fn written(name: &str) -> String {
+/// Normalises a name: lower case, without the trailing dot.
+fn normalize(name: &str) -> String {
     name.trim_end_matches('.').to_ascii_lowercase()
 }
 
-/// What is to be blocked, as a part of unbound's file: one zone for each name, which holds all below it.
+/// Generates the blocking part of Unbound's configuration: one local zone per name, covering its subdomains.
 pub(super) fn zones(dns: &DnsConfig, lists: &BTreeMap<String, Arc<[u8]>>) -> String {
     let mut all: BTreeMap<&str, (BlockAction, Option<&str>)> = BTreeMap::new();
     if !dns.blocklists_enabled {
         return String::new();
     }
-    let own: Vec<String> = dns.customblocks.keys().map(|name| written(name)).collect();
-    all.extend(own.iter().map(|name| (name.as_str(), (BlockAction::Nxdomain, None))));
+    let custom: Vec<String> = dns.customblocks.keys().map(|name| normalize(name)).collect();
+    all.extend(custom.iter().map(|name| (name.as_str(), (BlockAction::Nxdomain, None))));
     for (id, list) in dns.blocklists.iter().filter(|(_, list)| list.enabled) {
         let names = lists.get(id).and_then(|names| std::str::from_utf8(names).ok());
         for name in names.into_iter().flat_map(str::lines) {
             all.entry(name).or_insert((list.action, list.redirect_ip.as_deref()));
         }
     }
-    // Names of our own have zones of their own.
+    // Locally defined names have their own zones.
     let hosts = dns.hosts.values().filter(|host| host.enabled).map(DnsHostConfig::full_name);
     let domains = dns.domains.values().filter(|domain| domain.enabled);
     let domains = domains.map(|domain| domain.domain.clone());
-    let ours: BTreeSet<String> = hosts.chain(domains).map(|name| written(&name)).collect();
-    all.retain(|name, _| !ours.contains(*name));
+    let defined: BTreeSet<String> = hosts.chain(domains).map(|name| normalize(&name)).collect();
+    all.retain(|name, _| !defined.contains(*name));
     let mut text = String::new();
-    let allowed = dns.whitelist.keys().map(|name| written(name));
-    for name in allowed.filter(|name| !ours.contains(name)) {
+    let allowed = dns.whitelist.keys().map(|name| normalize(name));
+    for name in allowed.filter(|name| !defined.contains(name)) {
         all.remove(name.as_str());
-        // It may lie below one that is blocked.
+        // It may be a subdomain of a blocked name.
         let _ = writeln!(text, "local-zone: \"{name}.\" always_transparent");
     }
     for (name, (action, address)) in all {
@@ -113,7 +113,7 @@ pub(super) fn zones(dns: &DnsConfig, lists: &BTreeMap<String, Arc<[u8]>>) -> Str
     text
 }
 
-/// Whether a list is used, and so has to be looked for.
+/// Returns whether a list is in use and must be downloaded.
 #[must_use]
 pub fn is_used(dns: &DnsConfig, list: &BlocklistConfig) -> bool {
     dns.enabled && dns.blocklists_enabled && list.enabled
@@ -126,7 +126,7 @@ mod tests {
     use serde_json::json;
 
     #[test]
-    fn every_way_to_write_a_list_gives_its_names_and_nothing_else() {
+    fn each_format_yields_only_blocked_names() {
         let hosts = "# ads\n127.0.0.1 localhost\n0.0.0.0 Ads.example www.ads.example # x\n::1 ip6-localhost\n";
         let domains = "ads.example.\n*.track.example\n\nbad name here\nx\"y.example\n";
         let adblock =
@@ -145,7 +145,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_allowed_is_not_blocked_and_the_first_to_name_something_decides() {
+    fn allowlist_wins_and_first_list_sets_the_action() {
         let list = |action: &str| json!({ "name": "x", "url": "http://x", "action": action, "redirect_ip": "192.0.2.80" });
         let config = Configuration::check(&json!({ "dns": {
             "blocklists": { "a": list("nxdomain"), "b": list("redirect"), "c": list("drop") },

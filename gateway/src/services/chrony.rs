@@ -1,6 +1,6 @@
-//! chrony: the time, for the nodes and for whoever asks them.
+//! chrony: NTP client for the nodes and NTP server for subscribers.
 
-use super::daemon::{Daemon, Places, Plan, Reads};
+use super::daemon::{ConfigSource, Daemon, Dirs, Plan};
 use super::site::Site;
 use api::types::Configuration;
 use api::types::config::{TimeConfig, TimeSourceConfig, network};
@@ -8,18 +8,18 @@ use dataplane::Tool;
 use std::collections::{BTreeMap, BTreeSet};
 
 const MAIN: &str = "chrony.conf";
-/// Octets for what chronyd remembers of clients, to hold each to its rate: some 100,000 of them.
-const CLIENTS_OCTETS: u32 = 16 << 20;
-/// Measurements after a start that may set the clock.
-const FIRST: u32 = 3;
-/// Measurements that are not believed before chronyd gives up, to be started anew.
-const DOUBTED: u32 = 2;
-/// What asks a running chronyd, on the loopback interface: its socket is for its own user.
-const ASK: Tool = Tool { program: "chronyc", package: "chrony" };
-/// The reference of a chronyd that goes by the machine's own clock, in hexadecimal.
-const OWN_CLOCK: &str = "7F7F0101";
+/// Memory for chronyd's per-client rate limiting, enough for about 100,000 clients.
+const CLIENT_LOG_BYTES: u32 = 16 << 20;
+/// Number of updates after startup that may step the clock.
+const INITIAL_UPDATES: u32 = 3;
+/// Number of oversized corrections that chronyd ignores before it exits and is restarted.
+const IGNORED_CORRECTIONS: u32 = 2;
+/// Queries chronyd over loopback, because only its own user can access its Unix socket.
+const CHRONYC: Tool = Tool { program: "chronyc", package: "chrony" };
+/// Reference ID (hexadecimal) of a chronyd that uses the local clock.
+const LOCAL_REFERENCE_ID: &str = "7F7F0101";
 
-/// The time service.
+/// The NTP daemon.
 pub static TIME: Daemon = Daemon {
     name: "time",
     section: "time",
@@ -30,29 +30,29 @@ pub static TIME: Daemon = Daemon {
     other_unit: "chrony.service",
     user: "tandem-time",
     main_file: MAIN,
-    reads: Reads::Argument,
-    // In the foreground, with what it knew of its sources, as that user from the start or later.
+    config_source: ConfigSource::Argument,
+    // Run in the foreground, reload the source history, and allow a start as root or as the service user.
     arguments: &["-d", "-r", "-U", "-u", "tandem-time", "-f"],
     reload: None,
     plan,
 };
 
-fn plan(config: &Configuration, site: &Site, places: &Places) -> Option<Plan> {
+fn plan(config: &Configuration, site: &Site, dirs: &Dirs) -> Option<Plan> {
     let time = Some(&config.time).filter(|time| time.enabled)?;
-    let text = text(time, site, places);
-    // There is no line for it in the file.
+    let text = text(time, site, dirs);
+    // This option has no equivalent in the file.
     let options = if time.clock_discipline { vec![] } else { vec!["-x".to_owned()] };
     Some(Plan {
         files: BTreeMap::from([(MAIN, text.clone())]),
         options,
-        judged: text,
-        firm: String::new(),
+        checked: text,
+        restart_settings: String::new(),
     })
 }
 
-/// The file. See chrony.conf(5).
-fn text(time: &TimeConfig, site: &Site, places: &Places) -> String {
-    let state = places.state.display();
+/// Generates chrony.conf(5).
+fn text(time: &TimeConfig, site: &Site, dirs: &Dirs) -> String {
+    let state = dirs.state.display();
     let mut lines = vec![
         "# Written by bngd from the section `time` of the configuration.".to_owned(),
         format!("driftfile {state}/drift"),
@@ -63,10 +63,10 @@ fn text(time: &TimeConfig, site: &Site, places: &Places) -> String {
     ];
     lines.extend(time.asked().map(server));
     if time.clock_discipline {
-        lines.push(format!("makestep {} {FIRST}", seconds(time.clock_step_threshold_ms)));
+        lines.push(format!("makestep {} {INITIAL_UPDATES}", seconds(time.clock_step_threshold_ms)));
         let panic = seconds(time.clock_panic_threshold_ms);
-        lines.push(format!("maxchange {panic} {FIRST} {DOUBTED}"));
-        // The kernel says that its clock is synchronised only with this.
+        lines.push(format!("maxchange {panic} {INITIAL_UPDATES} {IGNORED_CORRECTIONS}"));
+        // Without this, the kernel never reports its clock as synchronised.
         lines.push("rtcsync".to_owned());
     }
     if time.local_stratum > 0 {
@@ -74,7 +74,7 @@ fn text(time: &TimeConfig, site: &Site, places: &Places) -> String {
     }
     if time.ntp_enabled {
         lines.extend(rate(time));
-        lines.push(format!("clientloglimit {CLIENTS_OCTETS}"));
+        lines.push(format!("clientloglimit {CLIENT_LOG_BYTES}"));
         let others = time.allowed.iter().filter_map(|text| network(text));
         let members = site.members.iter().map(|address| (*address).into());
         let all: BTreeSet<_> =
@@ -96,65 +96,65 @@ fn seconds(ms: u32) -> String {
     format!("{}.{:03}", ms / 1000, ms % 1000)
 }
 
-/// The limit for each client: chrony counts the time between two answers in powers of 2.
+/// Returns the per-client rate limit. chrony expresses the interval between responses as a power of 2.
 fn rate(time: &TimeConfig) -> Option<String> {
     let power = time.ntp_rate_limit.checked_ilog2()?;
     Some(format!("ratelimit interval -{power} burst {}", time.ntp_rate_burst))
 }
 
-/// What a running chronyd knows of the time.
+/// The synchronisation state of chronyd (`chronyc tracking`).
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Tracking {
-    /// The source that it goes by; none while it goes by the machine's own clock.
+    /// The selected source; `None` while it uses the local clock.
     pub reference: Option<String>,
-    /// How many steps away it is from a reference clock; `None` while it does not know the time.
+    /// The stratum; `None` while unsynchronised.
     pub stratum: Option<u8>,
-    /// By how many seconds the machine's clock is ahead.
+    /// Offset of the system clock in seconds; positive if it is ahead.
     pub ahead_s: f64,
 }
 
-/// What it makes of one of its sources.
+/// The state of one NTP source (`chronyc sources`).
 #[derive(Clone, Debug, PartialEq)]
-pub struct Heard {
-    /// The name or address, as the file has it.
+pub struct NtpSource {
+    /// The configured name or address.
     pub address: String,
     /// `selected`, `combined`, `spare`, `wrong`, `unstable` or `silent`.
     pub state: &'static str,
-    /// Its stratum; 0 before its first answer.
+    /// Its stratum; 0 before its first response.
     pub stratum: u8,
-    /// By how many seconds the machine's clock was ahead of it.
+    /// Offset of the system clock from this source in seconds; positive if it is ahead.
     pub ahead_s: f64,
 }
 
-/// Asks the chronyd of this node; `None` when none answers.
+/// Queries this node's chronyd. Returns `None` if it does not respond.
 pub async fn tracking() -> Option<Tracking> {
-    read_tracking(&ask("tracking").await?)
+    parse_tracking(&chronyc("tracking").await?)
 }
 
-/// The sources of the chronyd of this node; none when it does not answer.
-pub async fn sources() -> Vec<Heard> {
-    let said = ask("sources").await.unwrap_or_default();
-    said.lines().filter_map(read_source).collect()
+/// Returns the sources of this node's chronyd; empty if it does not respond.
+pub async fn sources() -> Vec<NtpSource> {
+    let output = chronyc("sources").await.unwrap_or_default();
+    output.lines().filter_map(parse_source).collect()
 }
 
-/// The answer as comma-separated values, with names as the file has them.
-async fn ask(command: &str) -> Option<String> {
-    ASK.run(&["-h", "127.0.0.1", "-c", "-N", command], "").await.ok()
+/// Runs a chronyc command with CSV output and source names as configured.
+async fn chronyc(command: &str) -> Option<String> {
+    CHRONYC.run(&["-h", "127.0.0.1", "-c", "-N", command], "").await.ok()
 }
 
-fn read_tracking(line: &str) -> Option<Tracking> {
+fn parse_tracking(line: &str) -> Option<Tracking> {
     let fields: Vec<&str> = line.trim().split(',').collect();
     let [id, name, stratum, _, slow_s, ..] = fields.as_slice() else { return None };
-    let knows = fields.last().is_some_and(|leap| *leap != "Not synchronised");
-    let name = (knows && *id != OWN_CLOCK).then(|| (*name).to_owned());
+    let is_synchronised = fields.last().is_some_and(|leap| *leap != "Not synchronised");
+    let name = (is_synchronised && *id != LOCAL_REFERENCE_ID).then(|| (*name).to_owned());
     Some(Tracking {
         reference: name,
-        stratum: stratum.parse().ok().filter(|_| knows),
+        stratum: stratum.parse().ok().filter(|_| is_synchronised),
         ahead_s: -slow_s.parse::<f64>().ok()?,
     })
 }
 
-fn read_source(line: &str) -> Option<Heard> {
+fn parse_source(line: &str) -> Option<NtpSource> {
     let fields: Vec<&str> = line.trim().split(',').collect();
     let [_, state, address, stratum, _, _, _, ahead_s, ..] = fields.as_slice() else {
         return None;
@@ -168,7 +168,7 @@ fn read_source(line: &str) -> Option<Heard> {
         _ => "silent",
     };
     let (stratum, ahead_s) = (stratum.parse().ok()?, ahead_s.parse().ok()?);
-    Some(Heard { address: (*address).to_owned(), state, stratum, ahead_s })
+    Some(NtpSource { address: (*address).to_owned(), state, stratum, ahead_s })
 }
 
 #[cfg(test)]
@@ -188,12 +188,12 @@ mod tests {
 
     fn planned(time: &Value) -> Option<Plan> {
         let config = Configuration::check(&json!({ "time": time })).unwrap();
-        let places = Places { files: "/run/tandem/time".into(), state: "/var/lib/t".into() };
-        plan(&config, &site(), &places)
+        let dirs = Dirs { files: "/run/tandem/time".into(), state: "/var/lib/t".into() };
+        plan(&config, &site(), &dirs)
     }
 
     #[test]
-    fn the_file_has_what_the_configuration_says() {
+    fn generated_file_matches_the_configuration() {
         let plan = planned(&json!({
             "enabled": true,
             "sources": {
@@ -225,11 +225,11 @@ allow 2001:db8::/40
 ";
         let plan = plan.unwrap();
         assert_eq!(plan.files, BTreeMap::from([(MAIN, want.to_owned())]));
-        assert_eq!((plan.options.len(), plan.judged.as_str()), (0, want));
+        assert_eq!((plan.options.len(), plan.checked.as_str()), (0, want));
     }
 
     #[test]
-    fn a_clock_that_others_keep_is_left_alone_and_who_serves_nobody_has_no_port() {
+    fn clock_discipline_server_and_rate_limit_can_be_disabled() {
         assert_eq!(planned(&json!({ "local_stratum": 10 })), None);
         let plan = planned(&json!({
             "enabled": true, "local_stratum": 10, "clock_discipline": false, "ntp_enabled": false
@@ -241,33 +241,33 @@ allow 2001:db8::/40
         let unlimited = planned(&json!({
             "enabled": true, "local_stratum": 10, "ntp_rate_limit": 0
         }));
-        assert!(!unlimited.unwrap().judged.contains("ratelimit"));
+        assert!(!unlimited.unwrap().checked.contains("ratelimit"));
     }
 
     #[test]
-    fn what_chronyd_answers_is_read() {
+    fn chronyc_output_is_parsed() {
         let line = "7F000001,ntp.example.net,11,1798144072.8,-0.000000697,0.1,0.2,-1.6,0.03,3.5,0.1,0.2,1.0,Normal\n";
         let want = Tracking {
             reference: Some("ntp.example.net".to_owned()),
             stratum: Some(11),
             ahead_s: 0.000_000_697,
         };
-        assert_eq!(read_tracking(line), Some(want));
+        assert_eq!(parse_tracking(line), Some(want));
         let own = "7F7F0101,,10,1798144006.1,0.0,0.0,0.0,0.0,0.0,0.0,0.0,0.0,0.0,Normal";
-        let own = read_tracking(own).unwrap();
+        let own = parse_tracking(own).unwrap();
         assert_eq!((own.reference, own.stratum), (None, Some(10)));
         let none = "00000000,,0,0.0,0.0,0.0,0.0,0.0,0.0,0.0,1.0,1.0,0.0,Not synchronised";
-        assert_eq!(read_tracking(none).unwrap().stratum, None);
-        assert_eq!(read_tracking("506 Cannot talk to daemon"), None);
+        assert_eq!(parse_tracking(none).unwrap().stratum, None);
+        assert_eq!(parse_tracking("506 Cannot talk to daemon"), None);
 
-        let heard = read_source("^,*,localhost,10,0,377,1,0.000000050,0.000000028,0.000003830");
-        let heard = heard.unwrap();
+        let source = parse_source("^,*,localhost,10,0,377,1,0.000000050,0.000000028,0.000003830");
+        let source = source.unwrap();
         assert_eq!(
-            (heard.address.as_str(), heard.state, heard.stratum),
+            (source.address.as_str(), source.state, source.stratum),
             ("localhost", "selected", 10)
         );
-        let silent = read_source("^,?,192.0.2.77,0,6,0,4294967295,0.000000000,0.000000000,0.0");
+        let silent = parse_source("^,?,192.0.2.77,0,6,0,4294967295,0.000000000,0.000000000,0.0");
         assert_eq!(silent.unwrap().state, "silent");
-        assert_eq!(read_source(""), None);
+        assert_eq!(parse_source(""), None);
     }
 }

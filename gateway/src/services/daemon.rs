@@ -1,4 +1,4 @@
-//! What a companion is, and what it runs with.
+//! Describes a managed daemon: its program, paths and generated settings.
 
 use super::site::Site;
 use api::ApiError;
@@ -7,170 +7,172 @@ use dataplane::Tool;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
-/// Where the files of companions are. The unit of `bngd` makes it, and names it in the environment.
-const FOLDER: &str = "/run/tandem";
-const FOLDER_GIVEN: &str = "RUNTIME_DIRECTORY";
-/// Where Debian puts daemons.
-const PROGRAMS: &str = "/usr/sbin";
+/// Directory for the generated files. The `bngd` unit creates it and exports its path in the environment.
+const RUNTIME_DIR: &str = "/run/tandem";
+const RUNTIME_DIR_VAR: &str = "RUNTIME_DIRECTORY";
+/// Debian's directory for daemons.
+const SBIN_DIR: &str = "/usr/sbin";
 
-/// A daemon of others that runs beside ours.
+/// A third-party daemon that `bngd` manages.
 #[derive(Debug)]
 pub struct Daemon {
-    /// What the API calls it.
+    /// Its name in the API.
     pub name: &'static str,
-    /// Its section of the configuration, which has `enabled`.
+    /// Its configuration section, which contains `enabled`.
     pub section: &'static str,
     /// Its program.
     pub tool: Tool,
-    /// The argument for which it prints its version; without one, its package is asked.
+    /// The argument that prints its version. If `None`, the package version is used.
     pub(super) version: Option<&'static str>,
-    /// The program that judges its main file, and how it is asked to read that from its standard input.
+    /// The program that validates its main file, with the arguments to read that from standard input.
     pub(super) checker: Option<(Tool, &'static [&'static str])>,
-    /// Its unit in our package.
+    /// Its systemd unit in Tandem's package.
     pub(super) unit: &'static str,
-    /// The unit in its own package, which has the same ports.
+    /// The unit in its own package, which would bind the same ports.
     pub(super) other_unit: &'static str,
-    /// The user that it turns into.
+    /// The user that it drops privileges to.
     pub(super) user: &'static str,
-    /// Its main file.
+    /// Name of its main configuration file.
     pub(super) main_file: &'static str,
-    /// How it learns of that file.
-    pub(super) reads: Reads,
-    /// Its first arguments.
+    /// How it gets that file.
+    pub(super) config_source: ConfigSource,
+    /// Its fixed leading arguments.
     pub(super) arguments: &'static [&'static str],
-    /// The program that lets a running one take its files over, with its arguments; `None` for one that has to start anew.
+    /// The program and arguments that reload its files. `None` if it needs a restart.
     pub(super) reload: Option<(Tool, Arguments)>,
-    /// What it is to run with, by no other sections than those of companions; `None` when it is off.
-    pub(super) plan: fn(&Configuration, &Site, &Places) -> Option<Plan>,
+    /// Generates its settings, or `None` if it is disabled. May read only the sections that `has_same_settings`
+    /// compares.
+    pub(super) plan: fn(&Configuration, &Site, &Dirs) -> Option<Plan>,
 }
 
-type Arguments = fn(&Places) -> Vec<String>;
+type Arguments = fn(&Dirs) -> Vec<String>;
 
-/// How a daemon learns of its main file.
+/// How a daemon gets its main configuration file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Reads {
-    /// Its path follows the first arguments.
+pub(super) enum ConfigSource {
+    /// The path follows the fixed arguments.
     Argument,
-    /// Its path is in this variable of the environment.
+    /// The path is in this environment variable.
     Variable(&'static str),
-    /// It starts empty, and is told as at a reload. So the file may have secrets: no other user reads it.
-    Nothing,
+    /// It starts unconfigured and gets the file through a reload. The file may contain secrets, so only its owner can
+    /// read it.
+    Reload,
 }
 
 impl Daemon {
-    /// Whether its package is installed.
+    /// Returns whether its package is installed.
     #[must_use]
     pub fn is_installed(&self) -> bool {
         self.path().exists()
     }
 
-    /// Whether a configuration wants it to run.
+    /// Returns whether `config` enables it.
     #[must_use]
     pub fn is_enabled(&self, config: &Configuration) -> bool {
-        (self.plan)(config, &Site::default(), &Places::of(self, "")).is_some()
+        (self.plan)(config, &Site::default(), &Dirs::of(self, "")).is_some()
     }
 
-    /// The name of its program.
+    /// Returns its program's file name.
     #[must_use]
     pub fn program(&self) -> &'static str {
         self.tool.program.rsplit('/').next().unwrap_or_default()
     }
 
     pub(super) fn path(&self) -> PathBuf {
-        Path::new(PROGRAMS).join(self.tool.program)
+        Path::new(SBIN_DIR).join(self.tool.program)
     }
 
-    /// What to do where it is missing.
+    /// Returns the message for a missing package.
     pub(super) fn missing(&self) -> String {
         let (program, package) = (self.program(), self.tool.package);
         format!("{program} is not installed: install the Debian package {package}")
     }
 
-    /// The refusal of what needs it where it is missing.
+    /// Returns the API error for a missing package.
     #[must_use]
     pub fn not_installed(&self) -> ApiError {
         let (program, package) = (self.program(), self.tool.package);
         ApiError::NotInstalled { program: program.to_owned(), package: package.to_owned() }
     }
 
-    /// The version of the program; empty when it does not tell one.
+    /// Returns the program's version, or an empty string if it is unknown.
     pub async fn version(&self) -> String {
-        const PACKAGES: Tool = Tool { program: "dpkg-query", package: "dpkg" };
-        let said = match self.version {
+        const DPKG_QUERY: Tool = Tool { program: "dpkg-query", package: "dpkg" };
+        let output = match self.version {
             Some(argument) => self.tool.run(&[argument], "").await,
             None => {
-                PACKAGES
+                DPKG_QUERY
                     .run(&["-W", "-f", "${source:Upstream-Version}", self.tool.package], "")
                     .await
             }
         };
-        let said = said.unwrap_or_default();
-        version_in(&said).unwrap_or_default().to_owned()
+        let output = output.unwrap_or_default();
+        version_in(&output).unwrap_or_default().to_owned()
     }
 }
 
-/// The first word that begins with a digit.
+/// Returns the first word that starts with a digit.
 pub(super) fn version_in(text: &str) -> Option<&str> {
     text.split_whitespace().find(|word| word.starts_with(|c: char| c.is_ascii_digit()))
 }
 
-/// What a daemon is to run with.
+/// The generated settings of a daemon.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Plan {
     /// Its files by name.
     pub(super) files: BTreeMap<&'static str, String>,
-    /// Arguments beside those that it always has.
+    /// Arguments in addition to the fixed ones.
     pub(super) options: Vec<String>,
-    /// The text that its checker is to judge.
-    pub(super) judged: String,
-    /// What it takes over only at a start.
-    pub(super) firm: String,
+    /// The text to pass to its checker.
+    pub(super) checked: String,
+    /// The settings that only a restart can change.
+    pub(super) restart_settings: String,
 }
 
 impl Plan {
-    /// All that is written for it: the unit reads the options from a file, too.
-    pub(super) fn written(&self) -> BTreeMap<&'static str, String> {
+    /// Returns all files to write, including the options file that the systemd unit reads.
+    pub(super) fn all_files(&self) -> BTreeMap<&'static str, String> {
         let mut files = self.files.clone();
         files.insert("options", format!("OPTIONS={}\n", self.options.join(" ")));
         files
     }
 }
 
-/// Where a daemon has its files.
+/// The directories of a daemon.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Places {
-    /// Those that this process writes.
+pub(super) struct Dirs {
+    /// Files that this process generates.
     pub(super) files: PathBuf,
-    /// Those that the daemon writes.
+    /// Files that the daemon writes.
     pub(super) state: PathBuf,
 }
 
-/// Whether this process is a service, and companions are too.
+/// Returns whether this process runs as a systemd service, in which case managed services do too.
 #[must_use]
 pub fn has_units() -> bool {
-    std::env::var_os(FOLDER_GIVEN).is_some_and(|folder| folder == FOLDER)
+    std::env::var_os(RUNTIME_DIR_VAR).is_some_and(|dir| dir == RUNTIME_DIR)
 }
 
-impl Places {
-    /// Those of a daemon on this node. Without units several nodes may be on one machine.
+impl Dirs {
+    /// Returns a daemon's directories on `node`. Without systemd, several nodes may share one machine.
     pub(super) fn of(daemon: &Daemon, node: &str) -> Self {
-        let folder = Path::new(FOLDER);
+        let dir = Path::new(RUNTIME_DIR);
         if has_units() {
             let state = Path::new("/var/lib").join(format!("tandem-{}", daemon.name));
-            return Self { files: folder.join(daemon.name), state };
+            return Self { files: dir.join(daemon.name), state };
         }
-        let files = folder.join(node).join(daemon.name);
+        let files = dir.join(node).join(daemon.name);
         Self { state: files.join("state"), files }
     }
 
-    /// The folder with the files in force, as the daemon is told it.
-    pub(super) fn in_force(&self) -> PathBuf {
-        self.files.join(super::files::IN_FORCE)
+    /// Returns the path of the symlink to the current files.
+    pub(super) fn current(&self) -> PathBuf {
+        self.files.join(super::files::CURRENT_LINK)
     }
 
-    /// The daemon's main file.
+    /// Returns the path of the daemon's main file.
     pub(super) fn main_file(&self, daemon: &Daemon) -> PathBuf {
-        self.in_force().join(daemon.main_file)
+        self.current().join(daemon.main_file)
     }
 }
 
@@ -179,7 +181,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn programs_tell_their_version_in_their_own_ways() {
+    fn version_is_found_in_each_programs_output() {
         for (text, want) in [
             ("chronyd (chrony) version 4.3 (+CMDMON +NTP)", Some("4.3")),
             ("Version 1.17.1\n\nConfigure line: --prefix=/usr", Some("1.17.1")),

@@ -1,6 +1,6 @@
-//! FRR: BGP by the section `bgp` of the configuration. One that the machine runs and configures itself is only told of.
+//! FRR: BGP as set in the `bgp` configuration section. An FRR that the host configures itself is only reported.
 
-use super::daemon::{Daemon, Places, Plan, Reads, version_in};
+use super::daemon::{ConfigSource, Daemon, Dirs, Plan, version_in};
 use super::site::Site;
 use api::types::Configuration;
 use api::types::config::BgpNeighborConfig;
@@ -11,16 +11,16 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::time::Duration;
 
-/// How long it may take to answer; the others are not kept waiting.
-const PATIENCE: Duration = Duration::from_secs(1);
+/// Timeout of a status query, so that it does not delay the other services.
+const STATUS_TIMEOUT: Duration = Duration::from_secs(1);
 
 const MAIN: &str = "frr.conf";
-/// It changes what differs, so sessions stay up.
+/// Applies only the differences, so BGP sessions stay up.
 const RELOAD: Tool = Tool { program: "/usr/lib/frr/frr-reload.py", package: "frr-pythontools" };
-/// No port for operators, and no file: bgpd is told, and zebra needs nothing.
+/// No VTY port and no configuration file: bgpd is configured by a reload, and zebra needs no settings.
 const ARGUMENTS: &[&str] = &["-P", "0", "--log", "stdout", "-f", "/dev/null"];
 
-/// What puts learned routes into the kernel.
+/// The daemon that installs learned routes in the kernel.
 pub(super) static ZEBRA: Daemon = Daemon {
     name: "zebra",
     section: "bgp",
@@ -31,15 +31,15 @@ pub(super) static ZEBRA: Daemon = Daemon {
     other_unit: "frr.service",
     user: "frr",
     main_file: MAIN,
-    reads: Reads::Nothing,
+    config_source: ConfigSource::Reload,
     arguments: ARGUMENTS,
     reload: None,
-    plan: |config, site, places| {
-        config.bgp.enabled.then(|| Plan { options: options(site, places), ..Plan::default() })
+    plan: |config, site, dirs| {
+        config.bgp.enabled.then(|| Plan { options: options(site, dirs), ..Plan::default() })
     },
 };
 
-/// What speaks BGP.
+/// The BGP daemon.
 pub(super) static BGP: Daemon = Daemon {
     name: "bgp",
     section: "bgp",
@@ -50,48 +50,54 @@ pub(super) static BGP: Daemon = Daemon {
     other_unit: "frr.service",
     user: "frr",
     main_file: MAIN,
-    reads: Reads::Nothing,
+    config_source: ConfigSource::Reload,
     arguments: ARGUMENTS,
     reload: Some((RELOAD, reload)),
     plan,
 };
 
-/// Where a daemon has its sockets, and finds zebra's.
-fn options(site: &Site, places: &Places) -> Vec<String> {
+/// Returns the options that locate a daemon's own sockets and zebra's.
+fn options(site: &Site, dirs: &Dirs) -> Vec<String> {
     let node = site.node.as_ref().map_or("", |(name, _)| name);
-    let (own, zebra) = (places.state.display(), Places::of(&ZEBRA, node).state);
+    let (state_dir, zebra) = (dirs.state.display(), Dirs::of(&ZEBRA, node).state);
     let socket = format!("--socket={}/zserv.api", zebra.display());
-    vec![format!("--vty_socket={own}"), format!("--pid_file={own}/pid"), socket]
+    vec![format!("--vty_socket={state_dir}"), format!("--pid_file={state_dir}/pid"), socket]
 }
 
-fn reload(places: &Places) -> Vec<String> {
-    let folders =
-        [("vty_socket", &places.state), ("rundir", &places.files), ("confdir", &places.in_force())];
-    let folders = folders.map(|(name, folder)| format!("--{name}={}", folder.display()));
+fn reload(dirs: &Dirs) -> Vec<String> {
+    let paths =
+        [("vty_socket", &dirs.state), ("rundir", &dirs.files), ("confdir", &dirs.current())];
+    let paths = paths.map(|(name, dir)| format!("--{name}={}", dir.display()));
     let fixed = ["--reload", "--stdout", "--log-level=error", "--daemon=bgpd"].map(str::to_owned);
-    [&fixed[..], &folders, &[places.main_file(&BGP).display().to_string()]].concat()
+    [&fixed[..], &paths, &[dirs.main_file(&BGP).display().to_string()]].concat()
 }
 
-fn plan(config: &Configuration, site: &Site, places: &Places) -> Option<Plan> {
+fn plan(config: &Configuration, site: &Site, dirs: &Dirs) -> Option<Plan> {
     let text = text(Some(config).filter(|config| config.bgp.enabled)?, site);
     let files = BTreeMap::from([(MAIN, text.clone()), ("vtysh.conf", String::new())]);
-    Some(Plan { files, options: options(site, places), judged: text, firm: String::new() })
+    Some(Plan {
+        files,
+        options: options(site, dirs),
+        checked: text,
+        restart_settings: String::new(),
+    })
 }
 
-/// The file, in the words in which FRR lists it. All nodes name the core address of a group as next hop, so a takeover needs no BGP.
+/// Generates frr.conf in FRR's canonical form. All nodes advertise a group's core address as next hop, so a failover
+/// needs no BGP update.
 fn text(config: &Configuration, site: &Site) -> String {
     let (bgp, vpn) = (&config.bgp, &config.vpn);
     let (mut lines, mut all) = (Vec::new(), BTreeSet::new());
-    for (place, group) in (1..).zip(&site.groups) {
+    for (sequence, group) in (1..).zip(&site.groups) {
         let more = bgp.networks.iter().filter(|(_, name)| **name == group.name);
-        let has_tunnels = vpn.group.as_ref().map_or(place == 1, |name| *name == group.name);
+        let has_tunnels = vpn.group.as_ref().map_or(sequence == 1, |name| *name == group.name);
         let mut networks = group.public.clone();
         networks.extend(more.filter_map(|(network, _)| network.parse::<Ipv4Net>().ok()));
         networks.extend(vpn.address.filter(|_| has_tunnels).map(Ipv4Net::from));
         let hop = group.core_address;
         lines.extend(networks.iter().map(|net| format!("ip prefix-list AT-{hop} permit {net}")));
         lines.push(format!(
-            "route-map TO-CORE permit {place}\n match ip address prefix-list AT-{hop}\n set ip next-hop {hop}\nexit"
+            "route-map TO-CORE permit {sequence}\n match ip address prefix-list AT-{hop}\n set ip next-hop {hop}\nexit"
         ));
         all.extend(networks);
     }
@@ -121,11 +127,11 @@ fn text(config: &Configuration, site: &Site) -> String {
     lines.join("\n") + "\n exit-address-family\nexit\n"
 }
 
-/// How the machine's own is, `None` where it is not installed. `socket` is the folder with the sockets of its daemons, when it is another than
-/// Debian's.
+/// Returns the status of the host's own FRR, or `None` if it is not installed. `socket` is its socket directory, if not
+/// Debian's default.
 pub(super) async fn info(socket: Option<&Path>) -> Option<ServiceInfo> {
-    let said = tokio::time::timeout(PATIENCE, host::ask_frr("show version", socket)).await;
-    let version = match &said {
+    let output = tokio::time::timeout(STATUS_TIMEOUT, host::ask_frr("show version", socket)).await;
+    let version = match &output {
         Ok(Err(DataplaneError::ToolMissing { .. })) => return None,
         Ok(Ok(text)) => version_in(text),
         Ok(Err(_)) | Err(_) => None,

@@ -1,4 +1,4 @@
-//! What companions have said: the journal has it where systemd runs them, else this process keeps the newest lines.
+//! Logs of managed services: read from the journal under systemd, otherwise from an in-memory ring buffer.
 
 use super::daemon::{Daemon, has_units};
 use dataplane::Tool;
@@ -8,26 +8,26 @@ use tokio::io::{AsyncBufReadExt as _, BufReader};
 use tokio::process::ChildStdout;
 
 const JOURNALCTL: Tool = Tool { program: "journalctl", package: "systemd" };
-/// Lines that are kept.
+/// Maximum number of lines kept.
 const LINES_MAX: usize = 1000;
-/// Characters of a line that are kept.
+/// Maximum characters kept per line.
 const LINE_CHARS_MAX: usize = 1000;
 
 /// The log of one daemon.
 #[derive(Clone, Debug)]
 pub(super) enum Log {
-    /// What the journal has of a unit.
+    /// The journal of a systemd unit.
     Journal(&'static str),
-    /// The newest lines, the oldest first.
-    Kept(Arc<Mutex<VecDeque<String>>>),
+    /// The most recent lines, oldest first.
+    Memory(Arc<Mutex<VecDeque<String>>>),
 }
 
 impl Log {
     pub(super) fn of(daemon: &Daemon) -> Self {
-        if has_units() { Self::Journal(daemon.unit) } else { Self::Kept(Arc::default()) }
+        if has_units() { Self::Journal(daemon.unit) } else { Self::Memory(Arc::default()) }
     }
 
-    /// Keeps what a daemon says until it ends.
+    /// Captures a daemon's output until it exits.
     pub(super) fn follow(&self, output: ChildStdout) {
         let log = self.clone();
         tokio::spawn(async move {
@@ -39,7 +39,7 @@ impl Log {
     }
 
     fn add(&self, line: String) {
-        let Self::Kept(lines) = self else { return };
+        let Self::Memory(lines) = self else { return };
         let mut lines = lines.lock().unwrap_or_else(PoisonError::into_inner);
         if lines.len() == LINES_MAX {
             lines.pop_front();
@@ -47,17 +47,17 @@ impl Log {
         lines.push_back(line);
     }
 
-    /// The newest lines that `is_wanted`, the oldest first.
+    /// Returns the last `count` lines that match `is_wanted`, oldest first.
     ///
     /// # Errors
-    /// Why the journal cannot be read.
+    /// The journal cannot be read.
     pub(super) async fn lines(
         &self,
         count: usize,
         is_wanted: impl Fn(&str) -> bool,
     ) -> Result<Vec<String>, String> {
         let all: Vec<String> = match self {
-            Self::Kept(lines) => {
+            Self::Memory(lines) => {
                 let lines = lines.lock().unwrap_or_else(PoisonError::into_inner);
                 lines.iter().cloned().collect()
             }
@@ -68,8 +68,8 @@ impl Log {
                 text.lines().map(str::to_owned).collect()
             }
         };
-        let wanted: Vec<String> = all.into_iter().filter(|line| is_wanted(line)).collect();
-        Ok(wanted[wanted.len().saturating_sub(count)..].to_vec())
+        let matching: Vec<String> = all.into_iter().filter(|line| is_wanted(line)).collect();
+        Ok(matching[matching.len().saturating_sub(count)..].to_vec())
     }
 }
 
@@ -78,8 +78,8 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn the_newest_lines_are_kept_and_found_by_their_words() {
-        let log = Log::Kept(Arc::default());
+    async fn newest_lines_are_kept_and_can_be_filtered() {
+        let log = Log::Memory(Arc::default());
         for n in 0..LINES_MAX + 5 {
             log.add(format!("line {n}"));
         }

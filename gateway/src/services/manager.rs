@@ -1,10 +1,10 @@
-//! Makes a companion what the configuration says, and keeps it so.
+//! Service manager: starts, reloads, restarts and stops one daemon to match the configuration.
 
-use super::daemon::{Daemon, Places, Plan, Reads};
+use super::backoff::Backoff;
+use super::daemon::{ConfigSource, Daemon, Dirs, Plan};
 use super::files;
 use super::has_same_settings;
 use super::log::Log;
-use super::pauses::Pauses;
 use super::runner::Runner;
 use super::site::Site;
 use crate::clock;
@@ -16,169 +16,177 @@ use std::time::Duration;
 use tokio::sync::{Notify, watch};
 use tracing::{error, info, warn};
 
-/// How often the daemon is looked at, and whether its package is there now.
-const LOOK: Duration = Duration::from_secs(5);
-/// Who does not like its settings, or finds its port taken, has ended by then.
-const SETTLE: Duration = Duration::from_millis(500);
+/// How often the daemon and its package are checked.
+const CHECK_INTERVAL: Duration = Duration::from_secs(5);
+/// Startup grace period: a daemon with bad settings or a busy port exits within it.
+const STARTUP_GRACE: Duration = Duration::from_millis(500);
 
-/// How a companion is.
+/// The status of a managed service.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(super) struct Condition {
-    /// Whether the configuration wants it.
+pub(super) struct ServiceStatus {
+    /// Whether the configuration enables it.
     pub(super) enabled: bool,
     pub(super) running: bool,
-    /// How often it died.
-    pub(super) deaths: u64,
-    /// Why it does not run as it should.
+    /// Number of unexpected exits.
+    pub(super) crashes: u64,
+    /// Why it is not running as configured.
     pub(super) problem: Option<String>,
 }
 
-/// What a plan was made of.
-struct Seen {
+/// A cached plan and its inputs.
+struct CachedPlan {
     config: Arc<Running>,
     site: Site,
     plan: Option<Arc<Plan>>,
 }
 
-/// What keeps one companion.
-pub(super) struct Keeper {
+/// The manager of one daemon.
+pub(super) struct ServiceManager {
     daemon: &'static Daemon,
-    places: Places,
+    dirs: Dirs,
     log: Log,
     runner: Runner,
-    /// What this process has started it with, or found it running with.
+    /// The plan that the daemon is running with.
     plan: Option<Arc<Plan>>,
-    seen: Option<Seen>,
-    pauses: Pauses,
-    /// It is not started before.
-    rest: Tick,
-    /// It is to start anew, whether anything changed or not.
-    anew: bool,
-    /// Nothing of it runs, as far as this process has seen to that.
-    is_off: bool,
-    condition: watch::Sender<Condition>,
-    /// Operators want it to start anew.
-    asked: Arc<Notify>,
+    cached: Option<CachedPlan>,
+    backoff: Backoff,
+    /// Earliest time of the next start.
+    not_before: Tick,
+    /// Restart even if nothing changed.
+    force_restart: bool,
+    /// This process has ensured that the daemon is stopped.
+    is_stopped: bool,
+    status: watch::Sender<ServiceStatus>,
+    /// Notified when an operator requests a restart.
+    restart_requested: Arc<Notify>,
 }
 
-impl Keeper {
+impl ServiceManager {
     pub(super) fn new(
-        (daemon, places, log): (&'static Daemon, Places, Log),
-        condition: watch::Sender<Condition>,
-        asked: Arc<Notify>,
+        daemon: &'static Daemon,
+        dirs: Dirs,
+        log: Log,
+        status: watch::Sender<ServiceStatus>,
+        restart_requested: Arc<Notify>,
     ) -> Self {
         Self {
             daemon,
-            runner: Runner::new(daemon, places.clone(), log.clone()),
-            places,
+            runner: Runner::new(daemon, dirs.clone(), log.clone()),
+            dirs,
             log,
             plan: None,
-            seen: None,
-            pauses: Pauses::default(),
-            rest: Tick::ZERO,
-            anew: false,
-            is_off: false,
-            condition,
-            asked,
+            cached: None,
+            backoff: Backoff::default(),
+            not_before: Tick::ZERO,
+            force_restart: false,
+            is_stopped: false,
+            status,
+            restart_requested,
         }
     }
 
-    /// Runs until the store stops. Daemons of units outlive this process: whoever they serve goes on.
+    /// Runs until the store stops. Daemons under systemd outlive this process and keep serving.
     pub(super) async fn run(mut self, store: Store, me: NodeId) {
         loop {
             let state = store.state();
-            let now = version(&state);
-            let wanted = self.wanted(&state, me);
+            let current = version(&state);
+            let desired_plan = self.desired_plan(&state, me);
             drop(state);
-            let enabled = wanted.is_some();
-            let done = match wanted {
-                Some(plan) => self.keep(plan).await,
-                None => self.end().await,
+            let enabled = desired_plan.is_some();
+            let result = match desired_plan {
+                Some(plan) => self.ensure_running(plan).await,
+                None => self.ensure_stopped().await,
             };
-            self.tell(enabled, done.err());
-            let look = clock::now() + LOOK;
-            let next = if self.rest > clock::now() { self.rest.min(look) } else { look };
+            self.publish(enabled, result.err());
+            let next_check = clock::now() + CHECK_INTERVAL;
+            let next = if self.not_before > clock::now() {
+                self.not_before.min(next_check)
+            } else {
+                next_check
+            };
             tokio::select! {
-                committed = replaced(&store, now) => {
+                committed = replaced(&store, current) => {
                     if committed.is_err() {
                         return;
                     }
-                    // What kept it from running may have been changed.
-                    self.rest = Tick::ZERO;
+                    // The new configuration may have fixed the failure.
+                    self.not_before = Tick::ZERO;
                 }
                 () = self.runner.ended() => {}
-                () = self.asked.notified() => (self.anew, self.rest) = (true, Tick::ZERO),
+                () = self.restart_requested.notified() => (self.force_restart, self.not_before) = (true, Tick::ZERO),
                 () = clock::until(Some(next)) => {}
             }
         }
     }
 
-    /// What the daemon is to run with. It is worked out anew only when something of it has changed: there may be many names to block.
-    fn wanted(&mut self, state: &State, me: NodeId) -> Option<Arc<Plan>> {
+    /// Returns the daemon's plan. It is regenerated only when its inputs change, because blocklists can be large.
+    fn desired_plan(&mut self, state: &State, me: NodeId) -> Option<Arc<Plan>> {
         let config = running(state);
-        let site = Site::whole(state, me, &config.config.dns);
-        let is_known = |seen: &Seen| {
-            has_same_settings(&seen.config.config, &config.config) && seen.site == site
+        let site = Site::with_blocklists(state, me, &config.config.dns);
+        let is_current = |cached: &CachedPlan| {
+            has_same_settings(&cached.config.config, &config.config) && cached.site == site
         };
-        if let Some(seen) = self.seen.as_ref().filter(|seen| is_known(seen)) {
-            return seen.plan.clone();
+        if let Some(cached) = self.cached.as_ref().filter(|cached| is_current(cached)) {
+            return cached.plan.clone();
         }
-        let plan = (self.daemon.plan)(&config.config, &site, &self.places).map(Arc::new);
-        self.seen = Some(Seen { config, site, plan: plan.clone() });
+        let plan = (self.daemon.plan)(&config.config, &site, &self.dirs).map(Arc::new);
+        self.cached = Some(CachedPlan { config, site, plan: plan.clone() });
         plan
     }
 
-    /// Makes the daemon run with a plan.
-    async fn keep(&mut self, plan: Arc<Plan>) -> Result<(), String> {
-        self.is_off = false;
+    /// Ensures that the daemon runs with `plan`.
+    async fn ensure_running(&mut self, plan: Arc<Plan>) -> Result<(), String> {
+        self.is_stopped = false;
         if !self.daemon.is_installed() {
             return Err(self.daemon.missing());
         }
         let is_running = self.runner.is_running().await;
         if self.plan.is_some() && !is_running {
-            self.died().await;
+            self.on_exit().await;
         }
-        if is_running && self.plan.as_ref() == Some(&plan) && !self.anew {
+        if is_running && self.plan.as_ref() == Some(&plan) && !self.force_restart {
             return Ok(());
         }
-        if clock::now() < self.rest {
-            return self.still_dead();
+        if clock::now() < self.not_before {
+            return self.last_failure();
         }
-        let (folder, is_told) = (&self.places.files, self.daemon.reads == Reads::Nothing);
-        let secret = is_told.then_some(self.daemon.main_file);
-        let is_new = files::replace(folder, &plan.written(), secret).map_err(|error| {
-            format!("its files in {} cannot be written: {error}", folder.display())
+        let (dir, loads_by_reload) =
+            (&self.dirs.files, self.daemon.config_source == ConfigSource::Reload);
+        let secret = loads_by_reload.then_some(self.daemon.main_file);
+        let files_changed = files::replace(dir, &plan.all_files(), secret).map_err(|error| {
+            format!("its files in {} cannot be written: {error}", dir.display())
         })?;
-        let is_firm = self.plan.as_ref().is_some_and(|old| old.firm == plan.firm);
+        let can_reload =
+            self.plan.as_ref().is_some_and(|old| old.restart_settings == plan.restart_settings);
         if is_running
-            && is_new
-            && is_firm
-            && !is_told
-            && !self.anew
+            && files_changed
+            && can_reload
+            && !loads_by_reload
+            && !self.force_restart
             && self.runner.reload().await.is_ok()
         {
             self.plan = Some(plan);
             return Ok(());
         }
-        // One that a former process has started goes on with the same files.
-        if !is_running || (is_new && !is_told) || self.anew {
-            self.anew = false;
+        // A daemon started by an earlier process keeps running if its files are unchanged.
+        if !is_running || (files_changed && !loads_by_reload) || self.force_restart {
+            self.force_restart = false;
             let started = self.runner.start(&plan.options).await;
             if started.is_err() {
-                self.rest = clock::now() + self.pauses.note(clock::now());
+                self.not_before = clock::now() + self.backoff.record(clock::now());
             }
             started?;
             tokio::select! {
                 () = self.runner.ended() => {}
-                () = clock::until(Some(clock::now() + SETTLE)) => {}
+                () = clock::until(Some(clock::now() + STARTUP_GRACE)) => {}
             }
             if !self.runner.is_running().await {
-                self.died().await;
-                return self.still_dead();
+                self.on_exit().await;
+                return self.last_failure();
             }
         }
-        if is_told && self.daemon.reload.is_some() {
-            // What fails is told again at the next look.
+        if loads_by_reload && self.daemon.reload.is_some() {
+            // If the reload fails, the next check repeats it.
             self.plan = None;
             self.runner.reload().await?;
         }
@@ -186,65 +194,64 @@ impl Keeper {
         Ok(())
     }
 
-    /// What it died of stays told until it runs.
-    fn still_dead(&self) -> Result<(), String> {
-        self.condition.borrow().problem.clone().map_or(Ok(()), Err)
+    /// Returns the last failure, which stays reported until the daemon runs.
+    fn last_failure(&self) -> Result<(), String> {
+        self.status.borrow().problem.clone().map_or(Ok(()), Err)
     }
 
-    async fn end(&mut self) -> Result<(), String> {
-        (self.anew, self.rest) = (false, Tick::ZERO);
-        if self.is_off {
+    async fn ensure_stopped(&mut self) -> Result<(), String> {
+        (self.force_restart, self.not_before) = (false, Tick::ZERO);
+        if self.is_stopped {
             return Ok(());
         }
-        // One that a former process has started runs, too.
+        // An earlier process may have started the daemon.
         if self.plan.take().is_some() || self.runner.is_running().await {
             self.runner.stop().await?;
         }
-        self.is_off = true;
+        self.is_stopped = true;
         Ok(())
     }
 
-    /// Notes that the daemon has ended by itself.
-    async fn died(&mut self) {
+    /// Records an unexpected exit and schedules the restart.
+    async fn on_exit(&mut self) {
         self.plan = None;
-        let pause = self.pauses.note(clock::now());
-        self.rest = clock::now() + pause;
+        let pause = self.backoff.record(clock::now());
+        self.not_before = clock::now() + pause;
         let last = self.log.lines(1, |_| true).await.unwrap_or_default().pop();
-        let why = last.unwrap_or_else(|| "it said nothing".to_owned());
+        let why = last.unwrap_or_else(|| "no log output".to_owned());
         warn!(
             event = "TANDEM-COMPANION-DIED",
             service = self.daemon.name,
             program = self.daemon.program(),
             why,
             again_in_s = pause.as_secs(),
-            "a daemon beside this one has ended by itself; it is started again"
+            "managed service exited unexpectedly; restarting"
         );
-        self.condition.send_modify(|condition| {
-            condition.deaths += 1;
-            condition.problem = Some(format!("it has ended by itself: {why}"));
+        self.status.send_modify(|status| {
+            status.crashes += 1;
+            status.problem = Some(format!("it exited unexpectedly: {why}"));
         });
     }
 
-    /// Says what is new about it.
-    fn tell(&self, enabled: bool, problem: Option<String>) {
+    /// Publishes the status and logs changes.
+    fn publish(&self, enabled: bool, problem: Option<String>) {
         let (service, program) = (self.daemon.name, self.daemon.program());
-        let before = self.condition.borrow().clone();
+        let before = self.status.borrow().clone();
         let running = enabled && problem.is_none() && self.plan.is_some();
         if let Some(why) = problem.as_ref().filter(|_| before.problem != problem) {
             error!(
                 event = "TANDEM-COMPANION-FAILED",
-                service,
-                program,
-                why,
-                "a daemon beside this one does not run as it should; trying again"
+                service, program, why, "managed service failed; retrying"
             );
         }
         if running && !before.running {
-            info!(
-                event = "TANDEM-COMPANION-RUNS",
-                service, program, "a daemon beside this one runs"
-            );
+            info!(event = "TANDEM-COMPANION-RUNS", service, program, "managed service is running");
         }
-        self.condition.send_replace(Condition { enabled, running, problem, deaths: before.deaths });
+        self.status.send_replace(ServiceStatus {
+            enabled,
+            running,
+            problem,
+            crashes: before.crashes,
+        });
     }
 }

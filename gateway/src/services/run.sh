@@ -1,11 +1,11 @@
-# Runs a daemon as the unit of the package would: USER STATE PROGRAM ARGUMENTS…
-# It ends with whoever holds the other end of the standard input, however that ends.
+# Runs a daemon as its systemd unit would. Arguments: USER STATE PROGRAM ARGUMENTS…
+# Stops the daemon when standard input closes, that is, when the parent exits for any reason.
 exec 3<&0 2>&1
 user=$1 state=$2
 shift 2
 install -d -m 0750 -o "$user" "$state" && rm -f "$state/pid" || exit 1
 (
-	# Where AppArmor is on, Debian's profiles know only the files of Debian's units.
+	# Debian's AppArmor profiles allow only the paths of Debian's own units.
 	{ echo "exec unconfined" > /proc/self/attr/exec; } 2> /dev/null
 	exec "$@"
 ) < /dev/null 3<&- &

@@ -1,6 +1,6 @@
-//! Who runs the program of a companion: systemd where it runs `bngd`, by a unit of the package, else this process.
+//! Runs a managed daemon: as a systemd unit if `bngd` itself runs under systemd, otherwise as a child process.
 
-use super::daemon::{Daemon, Places, Reads, has_units};
+use super::daemon::{ConfigSource, Daemon, Dirs, has_units};
 use super::log::Log;
 use dataplane::{DataplaneError, Tool};
 use std::process::Stdio;
@@ -9,70 +9,70 @@ use tokio::process::{Child, ChildStdin, Command};
 
 const SYSTEMCTL: Tool = Tool { program: "systemctl", package: "systemd" };
 const SCRIPT: &str = include_str!("run.sh");
-/// How long the script may take to end a program.
-const GOODBYE: Duration = Duration::from_secs(10);
+/// How long the wrapper script may take to stop the daemon.
+const STOP_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Runs one daemon.
 pub(super) struct Runner {
     daemon: &'static Daemon,
-    places: Places,
+    dirs: Dirs,
     log: Log,
-    by: By,
+    mode: Mode,
 }
 
-enum By {
+enum Mode {
     Unit,
-    Own(Option<Own>),
+    Child(Option<ChildProcess>),
 }
 
-/// A program that this process runs, by way of the script.
-struct Own {
+/// A daemon that runs as a child process, under the wrapper script.
+struct ChildProcess {
     child: Box<Child>,
-    /// The script ends the program when this is closed.
-    hold: ChildStdin,
+    /// The script stops the daemon when this pipe closes.
+    stdin_pipe: ChildStdin,
 }
 
 impl Runner {
-    pub(super) fn new(daemon: &'static Daemon, places: Places, log: Log) -> Self {
-        let by = if has_units() { By::Unit } else { By::Own(None) };
-        Self { daemon, places, log, by }
+    pub(super) fn new(daemon: &'static Daemon, dirs: Dirs, log: Log) -> Self {
+        let mode = if has_units() { Mode::Unit } else { Mode::Child(None) };
+        Self { daemon, dirs, log, mode }
     }
 
-    /// Whether the daemon runs, also when a former process has started it.
+    /// Returns whether the daemon is running, even if an earlier process started it.
     pub(super) async fn is_running(&mut self) -> bool {
-        match &mut self.by {
-            By::Unit => systemctl(&["is-active", self.daemon.unit]).await.is_ok(),
-            By::Own(own) => {
-                own.take_if(|own| !matches!(own.child.try_wait(), Ok(None)));
-                own.is_some()
+        match &mut self.mode {
+            Mode::Unit => systemctl(&["is-active", self.daemon.unit]).await.is_ok(),
+            Mode::Child(process) => {
+                process.take_if(|process| !matches!(process.child.try_wait(), Ok(None)));
+                process.is_some()
             }
         }
     }
 
-    /// Starts it, anew if it runs; what it says then is in its log.
+    /// Starts or restarts the daemon. Its output goes to its log.
     pub(super) async fn start(&mut self, options: &[String]) -> Result<(), String> {
-        match &mut self.by {
-            By::Unit => systemctl(&["restart", self.daemon.unit]).await.map(drop),
-            By::Own(own) => {
-                end(own.take()).await?;
-                *own = Some(spawn(self.daemon, &self.places, options, &self.log)?);
+        match &mut self.mode {
+            Mode::Unit => systemctl(&["restart", self.daemon.unit]).await.map(drop),
+            Mode::Child(process) => {
+                terminate(process.take()).await?;
+                *process = Some(spawn(self.daemon, &self.dirs, options, &self.log)?);
                 Ok(())
             }
         }
     }
 
-    /// Lets a running daemon take over its files.
+    /// Makes a running daemon reload its files.
     pub(super) async fn reload(&self) -> Result<(), String> {
-        let (tool, arguments) = self.daemon.reload.ok_or("it reads its files at a start alone")?;
-        let arguments = arguments(&self.places);
+        let (tool, arguments) = self.daemon.reload.ok_or("it does not support reloading")?;
+        let arguments = arguments(&self.dirs);
         let arguments: Vec<_> = arguments.iter().map(String::as_str).collect();
         tool.run(&arguments, "").await.map(drop).map_err(|error| error.to_string())
     }
 
-    /// Ends it, and gives its place back to the unit of its own package, if that is wanted at boot.
+    /// Stops the daemon, and starts its own package's unit if that is enabled.
     pub(super) async fn stop(&mut self) -> Result<(), String> {
-        match &mut self.by {
-            By::Unit => {
+        match &mut self.mode {
+            Mode::Unit => {
                 systemctl(&["stop", self.daemon.unit]).await?;
                 let other = self.daemon.other_unit;
                 if systemctl(&["is-enabled", other]).await.is_ok() {
@@ -80,57 +80,62 @@ impl Runner {
                 }
                 Ok(())
             }
-            By::Own(own) => end(own.take()).await,
+            Mode::Child(process) => terminate(process.take()).await,
         }
     }
 
-    /// Waits until a daemon that this process runs has ended; systemd is asked from time to time instead.
+    /// Waits until a child process exits. Never returns for a systemd unit, which is polled instead.
     pub(super) async fn ended(&mut self) {
-        match &mut self.by {
-            By::Own(Some(own)) => drop(own.child.wait().await),
-            By::Unit | By::Own(None) => std::future::pending().await,
+        match &mut self.mode {
+            Mode::Child(Some(process)) => drop(process.child.wait().await),
+            Mode::Unit | Mode::Child(None) => std::future::pending().await,
         }
     }
 }
 
-async fn end(own: Option<Own>) -> Result<(), String> {
-    let Some(Own { mut child, hold }) = own else { return Ok(()) };
-    drop(hold);
-    if tokio::time::timeout(GOODBYE, child.wait()).await.is_err() {
+async fn terminate(process: Option<ChildProcess>) -> Result<(), String> {
+    let Some(ChildProcess { mut child, stdin_pipe }) = process else { return Ok(()) };
+    drop(stdin_pipe);
+    if tokio::time::timeout(STOP_TIMEOUT, child.wait()).await.is_err() {
         child.kill().await.map_err(|error| error.to_string())?;
     }
     Ok(())
 }
 
-/// Asks systemd.
+/// Runs `systemctl`.
 ///
 /// # Errors
-/// What it says, and what is needed for what it does not allow.
+/// Its error output, with a hint if access was denied.
 pub async fn systemctl(args: &[&str]) -> Result<String, String> {
     let args = [&["--no-ask-password"][..], args].concat();
-    SYSTEMCTL.run(&args, "").await.map_err(|error| refused(&error))
+    SYSTEMCTL.run(&args, "").await.map_err(|error| describe_error(&error))
 }
 
-/// What systemd does not allow, with what is needed for it.
-fn refused(error: &DataplaneError) -> String {
+/// Formats a `systemctl` error, adding a polkit hint if access was denied.
+fn describe_error(error: &DataplaneError) -> String {
     let text = error.to_string();
     let is_denied = ["ccess denied", "uthentication required"].iter().any(|w| text.contains(w));
     if !is_denied {
         return text;
     }
     format!(
-        "{text}; is polkit there (package polkitd), with /usr/share/polkit-1/rules.d/tandem.rules?"
+        "{text}; is polkit installed (package polkitd), with /usr/share/polkit-1/rules.d/tandem.rules?"
     )
 }
 
-fn spawn(daemon: &Daemon, places: &Places, options: &[String], log: &Log) -> Result<Own, String> {
+fn spawn(
+    daemon: &Daemon,
+    dirs: &Dirs,
+    options: &[String],
+    log: &Log,
+) -> Result<ChildProcess, String> {
     let mut command = Command::new("/bin/sh");
-    command.args(["-c", SCRIPT, "sh", daemon.user]).arg(&places.state);
+    command.args(["-c", SCRIPT, "sh", daemon.user]).arg(&dirs.state);
     command.arg(daemon.path()).args(daemon.arguments);
-    match daemon.reads {
-        Reads::Argument => command.arg(places.main_file(daemon)),
-        Reads::Variable(name) => command.env(name, places.main_file(daemon)),
-        Reads::Nothing => &mut command,
+    match daemon.config_source {
+        ConfigSource::Argument => command.arg(dirs.main_file(daemon)),
+        ConfigSource::Variable(name) => command.env(name, dirs.main_file(daemon)),
+        ConfigSource::Reload => &mut command,
     };
     let mut child = command
         .args(options)
@@ -139,6 +144,6 @@ fn spawn(daemon: &Daemon, places: &Places, options: &[String], log: &Log) -> Res
         .spawn()
         .map_err(|error| format!("/bin/sh cannot be run: {error}"))?;
     child.stdout.take().into_iter().for_each(|output| log.follow(output));
-    let hold = child.stdin.take().ok_or("/bin/sh has no input")?;
-    Ok(Own { child: Box::new(child), hold })
+    let stdin_pipe = child.stdin.take().ok_or("/bin/sh has no input")?;
+    Ok(ChildProcess { child: Box::new(child), stdin_pipe })
 }

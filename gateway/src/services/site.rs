@@ -1,6 +1,6 @@
-//! What companions are told of the cluster, besides their own settings.
+//! Cluster facts that managed services need in addition to their own settings.
 
-use super::blocked::{is_used, names_key};
+use super::blocklist::{is_used, names_key};
 use crate::settings::cluster_access;
 use api::types::config::DnsConfig;
 use ipnet::{IpNet, Ipv4Subnets};
@@ -10,33 +10,33 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr};
 use std::sync::Arc;
 
-/// Who is served, and where.
+/// The networks and addresses that managed services serve.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Site {
-    /// Addresses that every data node has for its subscribers.
+    /// Subscriber gateway addresses, present on every data node.
     pub(super) gateways: BTreeSet<IpAddr>,
-    /// Networks of subscribers.
+    /// Subscriber networks.
     pub(super) subscribers: BTreeSet<IpNet>,
     /// Addresses of the members.
     pub(super) members: BTreeSet<IpAddr>,
-    /// Names of block lists, one on each line, by the ids of the lists.
+    /// Blocked names, one per line, by blocklist ID.
     pub(super) blocklists: BTreeMap<String, Arc<[u8]>>,
-    /// The groups, the first one first.
-    pub(super) groups: Vec<Served>,
-    /// This node: its name, and an IPv4 address that no other has.
+    /// The groups, in ID order.
+    pub(super) groups: Vec<GroupPrefixes>,
+    /// This node's name and a unique IPv4 address for use as router ID.
     pub(super) node: Option<(String, Ipv4Addr)>,
 }
 
-/// A group as the core knows it.
+/// A group as advertised to the core.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Served {
+pub(super) struct GroupPrefixes {
     pub(super) name: String,
     pub(super) core_address: Ipv4Addr,
-    /// Where its subscribers are reached from outside.
+    /// The public prefixes of its subscribers.
     pub(super) public: BTreeSet<ipnet::Ipv4Net>,
 }
 
-impl Served {
+impl GroupPrefixes {
     fn of(group: &Group, state: &State) -> Self {
         let range = |pool: &Pool| match &pool.nat {
             Some(nat) => Some((nat.public.first, nat.public.last)),
@@ -51,7 +51,7 @@ impl Served {
 }
 
 impl Site {
-    /// As the state has it.
+    /// Collects the facts from `state`, without blocklists.
     pub(super) fn of(state: &State, me: NodeId) -> Self {
         let node = state.node(me).map(|node| match node.raft_addr.ip() {
             IpAddr::V4(address) if !address.is_loopback() => (node.name.clone(), address),
@@ -60,15 +60,15 @@ impl Site {
                 (node.name.clone(), Ipv4Addr::new(10, a, b, c))
             }
         });
-        let groups = state.groups().map(|group| Served::of(group, state)).collect();
+        let groups = state.groups().map(|group| GroupPrefixes::of(group, state)).collect();
         let members = cluster_access(state).addresses;
         let mut site = Self { members, groups, node, ..Self::default() };
         state.pools().for_each(|pool| site.add(pool));
         site
     }
 
-    /// The same with the names of block lists, which may be many.
-    pub(super) fn whole(state: &State, me: NodeId, dns: &DnsConfig) -> Self {
+    /// Like [`Self::of`], but includes the blocklists, which can be large.
+    pub(super) fn with_blocklists(state: &State, me: NodeId, dns: &DnsConfig) -> Self {
         let names = |id: &String| {
             let document = state.document(Collection::Config, &names_key(id))?;
             Some((id.clone(), Arc::clone(&document.value)))

@@ -1,6 +1,7 @@
-//! strongSwan: the keys of IPsec. It runs empty on every data node, and the owner's is told the tunnels (`crate::vpn::ipsec`).
+//! strongSwan, the IKE daemon. It runs without connections on every data node; `crate::vpn::ipsec` loads the tunnels on
+//! the active node.
 
-use super::daemon::{Daemon, Places, Plan, Reads};
+use super::daemon::{ConfigSource, Daemon, Dirs, Plan};
 use super::site::Site;
 use api::types::Configuration;
 use dataplane::Tool;
@@ -11,7 +12,7 @@ use std::path::PathBuf;
 const MAIN: &str = "strongswan.conf";
 const SOCKET: &str = "charon.vici";
 
-/// What speaks IKE. Its file has nothing that operators write, so there is nothing to judge.
+/// The IKE daemon. Its file contains no operator input, so it needs no checker.
 pub(super) static IPSEC: Daemon = Daemon {
     name: "ipsec",
     section: "vpn.ipsec",
@@ -22,23 +23,23 @@ pub(super) static IPSEC: Daemon = Daemon {
     other_unit: "strongswan.service",
     user: "tandem-ipsec",
     main_file: MAIN,
-    reads: Reads::Variable("STRONGSWAN_CONF"),
+    config_source: ConfigSource::Variable("STRONGSWAN_CONF"),
     arguments: &[],
     reload: None,
     plan,
 };
 
-/// Where that of a node takes orders.
+/// Returns the path of a node's VICI socket.
 pub(crate) fn socket(node: &str) -> PathBuf {
-    Places::of(&IPSEC, node).state.join(SOCKET)
+    Dirs::of(&IPSEC, node).state.join(SOCKET)
 }
 
-/// See strongswan.conf(5). Its packets have the mark of tunnels, by which they pass the fence of the group.
-fn plan(config: &Configuration, _: &Site, places: &Places) -> Option<Plan> {
+/// Generates strongswan.conf(5). IKE packets carry the tunnel fwmark, which lets them pass the group's fence.
+fn plan(config: &Configuration, _: &Site, dirs: &Dirs) -> Option<Plan> {
     let ipsec = &config.vpn.ipsec;
     ipsec.in_force().next()?;
     let (socket, esp) =
-        (places.state.join(SOCKET), if ipsec.userspace { "kernel-libipsec! " } else { "" });
+        (dirs.state.join(SOCKET), if ipsec.userspace { "kernel-libipsec! " } else { "" });
     let socket = socket.display();
     let text = format!(
         "# Written by bngd from the section `vpn.ipsec` of the configuration.
@@ -73,5 +74,5 @@ charon-systemd {{
 }}
 "
     );
-    Some(Plan { files: BTreeMap::from([(MAIN, text.clone())]), judged: text, ..Plan::default() })
+    Some(Plan { files: BTreeMap::from([(MAIN, text.clone())]), checked: text, ..Plan::default() })
 }

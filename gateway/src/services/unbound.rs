@@ -1,7 +1,7 @@
-//! unbound: names, for subscribers at their gateway.
+//! Unbound: the DNS resolver that subscribers reach at their gateway address.
 
-use super::blocked;
-use super::daemon::{Daemon, Places, Plan, Reads};
+use super::blocklist;
+use super::daemon::{ConfigSource, Daemon, Dirs, Plan};
 use super::site::Site;
 use api::types::Configuration;
 use api::types::config::{
@@ -14,9 +14,10 @@ use std::path::Path;
 
 const MAIN: &str = "unbound.conf";
 const BLOCKED: &str = "blocked.conf";
-/// The root's keys, which Debian keeps up to date.
+/// The root trust anchor, maintained by Debian.
 const ROOT_KEYS: &str = "/usr/share/dns/root.key";
-/// Where addresses are that no name from elsewhere should lead to. RFC 1918, RFC 3927, RFC 6598, RFC 4193, RFC 4291 §2.5.6.
+/// Private ranges that external names must not resolve to (rebinding protection). RFC 1918, RFC 3927, RFC 6598, RFC
+/// 4193, RFC 4291 §2.5.6.
 const PRIVATE: [&str; 7] = [
     "10.0.0.0/8",
     "172.16.0.0/12",
@@ -26,14 +27,15 @@ const PRIVATE: [&str; 7] = [
     "fc00::/7",
     "fe80::/10",
 ];
-/// Seconds for which a name of our own may be remembered.
+/// TTL of locally defined records.
 const TTL_S: u32 = 300;
-/// Seconds for which an old answer is better than none, and milliseconds that a client waits for a new one. RFC 8767 §5, §6.
-const EXPIRED_S: u32 = 86_400;
-const PATIENCE_MS: u32 = 1800;
+/// How long expired records may be served. RFC 8767 §5, §6.
+const SERVE_EXPIRED_S: u32 = 86_400;
+/// How long a client waits for a fresh response before it gets an expired one.
+const CLIENT_TIMEOUT_MS: u32 = 1800;
 const CONTROL: Tool = Tool { program: "unbound-control", package: "unbound" };
 
-/// The name service.
+/// The DNS resolver.
 pub static DNS: Daemon = Daemon {
     name: "dns",
     section: "dns",
@@ -44,32 +46,32 @@ pub static DNS: Daemon = Daemon {
     other_unit: "unbound.service",
     user: "tandem-dns",
     main_file: MAIN,
-    reads: Reads::Argument,
+    config_source: ConfigSource::Argument,
     arguments: &["-d", "-c"],
-    reload: Some((CONTROL, |places| {
-        vec!["-c".into(), places.main_file(&DNS).display().to_string(), "reload".into()]
+    reload: Some((CONTROL, |dirs| {
+        vec!["-c".into(), dirs.main_file(&DNS).display().to_string(), "reload".into()]
     })),
     plan,
 };
 
-fn plan(config: &Configuration, site: &Site, places: &Places) -> Option<Plan> {
+fn plan(config: &Configuration, site: &Site, dirs: &Dirs) -> Option<Plan> {
     let dns = Some(&config.dns).filter(|dns| dns.enabled)?;
-    let (listen, rest) = (listen(dns, site), text(dns, site, places));
-    let judged = format!("{listen}{rest}");
-    // The daemon's folder is made at its first start, so the checker would miss it.
-    let (state, now) = (places.state.display(), places.in_force());
+    let (listen, rest) = (listen(dns, site), text(dns, site, dirs));
+    let checked = format!("{listen}{rest}");
+    // The state directory is created at the first start, so the checker must not see these paths.
+    let (state, now) = (dirs.state.display(), dirs.current());
     let paths = format!(
         "server:\n  directory: \"{state}\"\n  pidfile: \"{state}/pid\"\n  include: \"{}/{BLOCKED}\"\n",
         now.display()
     );
     let files = BTreeMap::from([
-        (MAIN, format!("{judged}{paths}")),
-        (BLOCKED, blocked::zones(dns, &site.blocklists)),
+        (MAIN, format!("{checked}{paths}")),
+        (BLOCKED, blocklist::zones(dns, &site.blocklists)),
     ]);
-    Some(Plan { files, options: Vec::new(), judged, firm: listen })
+    Some(Plan { files, options: Vec::new(), checked, restart_settings: listen })
 }
 
-/// What a running unbound does not take over: its sockets and threads.
+/// Generates the settings that a reload cannot change: sockets and threads.
 fn listen(dns: &DnsConfig, site: &Site) -> String {
     let mut lines = vec![
         "# Written by bngd from the section `dns` of the configuration.".to_owned(),
@@ -78,14 +80,14 @@ fn listen(dns: &DnsConfig, site: &Site) -> String {
         "  interface: 127.0.0.1".to_owned(),
     ];
     lines.extend(site.gateways.iter().map(|address| format!("  interface: {address}")));
-    // A gateway may come to the kernel after its configuration.
+    // The kernel may get a gateway address after Unbound has started.
     lines.push("  ip-freebind: yes".to_owned());
     lines.join("\n") + "\n"
 }
 
-/// The rest of the file. See unbound.conf(5).
-fn text(dns: &DnsConfig, site: &Site, places: &Places) -> String {
-    let state = places.state.display();
+/// Generates the rest of unbound.conf(5).
+fn text(dns: &DnsConfig, site: &Site, dirs: &Dirs) -> String {
+    let state = dirs.state.display();
     let mut lines = vec![
         "  username: \"tandem-dns\"".to_owned(),
         "  chroot: \"\"".to_owned(),
@@ -96,16 +98,16 @@ fn text(dns: &DnsConfig, site: &Site, places: &Places) -> String {
         "  extended-statistics: yes".to_owned(),
         "  statistics-cumulative: yes".to_owned(),
         "  serve-expired: yes".to_owned(),
-        format!("  serve-expired-ttl: {EXPIRED_S}"),
-        format!("  serve-expired-client-timeout: {PATIENCE_MS}"),
+        format!("  serve-expired-ttl: {SERVE_EXPIRED_S}"),
+        format!("  serve-expired-client-timeout: {CLIENT_TIMEOUT_MS}"),
         "  edns-buffer-size: 1232".to_owned(),
         format!("  msg-cache-size: {}", dns.msg_cache_size),
         format!("  rrset-cache-size: {}", dns.rrset_cache_size),
         format!("  cache-max-ttl: {}", dns.cache_max_ttl),
         format!("  cache-min-ttl: {}", dns.cache_min_ttl),
-        format!("  prefetch: {}", yes(dns.prefetch)),
-        format!("  log-queries: {}", yes(dns.log_queries)),
-        format!("  log-local-actions: {}", yes(dns.log_blocked)),
+        format!("  prefetch: {}", yes_no(dns.prefetch)),
+        format!("  log-queries: {}", yes_no(dns.log_queries)),
+        format!("  log-local-actions: {}", yes_no(dns.log_blocked)),
         format!("  ip-ratelimit: {}", dns.client_rate_limit),
     ];
     if dns.dnssec {
@@ -118,7 +120,7 @@ fn text(dns: &DnsConfig, site: &Site, places: &Places) -> String {
         lines.extend(PRIVATE.iter().map(|net| format!("  private-address: {net}")));
     }
     lines.extend(allowed(dns, site));
-    // Apart from blocked domains above them.
+    // Exempt local names from blocked parent domains.
     let ours: BTreeSet<String> = hosts(dns).map(DnsHostConfig::full_name).collect();
     lines.extend(ours.iter().map(|name| format!("  local-zone: \"{name}.\" transparent")));
     lines
@@ -129,18 +131,19 @@ fn text(dns: &DnsConfig, site: &Site, places: &Places) -> String {
         format!("  control-interface: \"{state}/control\""),
         "  control-use-cert: no".to_owned(),
     ]);
-    let (inside, zones) = domains(dns);
+    let (server_lines, zones) = domains(dns);
     lines.push("server:".to_owned());
-    lines.extend(inside);
+    lines.extend(server_lines);
     lines.extend(zones);
     lines.join("\n") + "\n"
 }
 
-fn yes(value: bool) -> &'static str {
+fn yes_no(value: bool) -> &'static str {
     if value { "yes" } else { "no" }
 }
 
-/// Who may ask; the smallest network that holds an address decides, and of two that are the same the operators'.
+/// Generates the access control list. The longest prefix wins, and an operator's entry overrides an equal automatic
+/// one.
 fn allowed(dns: &DnsConfig, site: &Site) -> Vec<String> {
     let members = site.members.iter().map(|address| IpNet::from(*address));
     let all = site.subscribers.iter().copied().chain(members);
@@ -154,7 +157,8 @@ fn allowed(dns: &DnsConfig, site: &Site) -> Vec<String> {
     actions.into_iter().map(line).collect()
 }
 
-/// What is said of a name of our own. Clients do not look for what another name leads to, so that is said in its place.
+/// Generates the records of a local name. Stub resolvers do not follow CNAMEs, so an alias of a local host gets that
+/// host's addresses.
 fn records(dns: &DnsConfig, host: &DnsHostConfig) -> Vec<String> {
     let (name, value) = (host.full_name(), host.value.trim_end_matches('.'));
     let data = |record: &str| format!("  local-data: \"{name}. {TTL_S} {record}\"");
@@ -165,7 +169,7 @@ fn records(dns: &DnsConfig, host: &DnsHostConfig) -> Vec<String> {
             vec![data(&format!("MX {} {value}.", host.mx_priority.unwrap_or(10)))]
         }
         DnsRecordType::Cname => {
-            let is_it = |other: &&DnsHostConfig| {
+            let is_target = |other: &&DnsHostConfig| {
                 let has_address =
                     matches!(other.record_type, DnsRecordType::A | DnsRecordType::Aaaa);
                 other.enabled && has_address && other.full_name().eq_ignore_ascii_case(value)
@@ -173,7 +177,7 @@ fn records(dns: &DnsConfig, host: &DnsHostConfig) -> Vec<String> {
             let ours: Vec<String> = dns
                 .hosts
                 .values()
-                .filter(is_it)
+                .filter(is_target)
                 .map(|other| {
                     let kind = if other.record_type == DnsRecordType::A { "A" } else { "AAAA" };
                     data(&format!("{kind} {}", other.value))
@@ -182,32 +186,33 @@ fn records(dns: &DnsConfig, host: &DnsHostConfig) -> Vec<String> {
             if !ours.is_empty() {
                 return ours;
             }
-            // Only in such a zone unbound looks for it.
+            // Unbound resolves a local CNAME's target only in a redirect zone.
             vec![format!("  local-zone: \"{name}.\" redirect"), data(&format!("CNAME {value}."))]
         }
     }
 }
 
-/// Names of our own that have records here.
+/// Returns the enabled local hosts, except aliases.
 fn hosts(dns: &DnsConfig) -> impl Iterator<Item = &DnsHostConfig> {
     let is_alias = |host: &&DnsHostConfig| host.record_type == DnsRecordType::Cname;
     dns.hosts.values().filter(move |host| host.enabled && !is_alias(host))
 }
 
-/// The way back from an address to its name.
+/// Generates a PTR record.
 fn pointer(address: &str, name: &str) -> String {
     format!("  local-data-ptr: \"{address} {TTL_S} {name}.\"")
 }
 
-/// Domains with servers of their own, and the servers of all others: what the section of the server says of them, and their own sections.
+/// Generates domain overrides and default forwarders. Returns the lines for the `server` clause and the `forward-zone`
+/// clauses.
 fn domains(dns: &DnsConfig) -> (Vec<String>, Vec<String>) {
-    let (mut inside, mut zones) = (Vec::new(), Vec::new());
+    let (mut server_lines, mut zones) = (Vec::new(), Vec::new());
     for domain in dns.domains.values().filter(|domain| domain.enabled) {
         let name = domain.domain.trim_end_matches('.');
-        // They are our own: unsigned, and with private addresses.
-        inside.push(format!("  domain-insecure: \"{name}.\""));
-        inside.push(format!("  private-domain: \"{name}.\""));
-        inside.push(format!("  local-zone: \"{name}.\" transparent"));
+        // Internal domains are unsigned and may resolve to private addresses.
+        server_lines.push(format!("  domain-insecure: \"{name}.\""));
+        server_lines.push(format!("  private-domain: \"{name}.\""));
+        server_lines.push(format!("  local-zone: \"{name}.\" transparent"));
         let server: Option<Upstream> = domain.server.parse().ok();
         zones.extend(forward(name, server.as_slice()));
     }
@@ -216,7 +221,7 @@ fn domains(dns: &DnsConfig) -> (Vec<String>, Vec<String>) {
     if !servers.is_empty() {
         zones.extend(forward("", &servers));
     }
-    (inside, zones)
+    (server_lines, zones)
 }
 
 fn forward(name: &str, servers: &[Upstream]) -> Vec<String> {
@@ -232,32 +237,32 @@ fn forward(name: &str, servers: &[Upstream]) -> Vec<String> {
     lines
 }
 
-/// What a running unbound has counted since it started.
+/// Unbound's counters since it started.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Statistics {
-    /// Questions.
+    /// Queries received.
     pub queries: u64,
-    /// Those that were answered without asking anybody.
+    /// Cache hits.
     pub hits: u64,
-    /// Those for which others were asked.
+    /// Cache misses.
     pub misses: u64,
-    /// Answers that are remembered now.
+    /// Entries in the message cache.
     pub entries: u64,
-    /// Answers that a name does not exist, what is blocked among them.
+    /// NXDOMAIN responses, including blocked names.
     pub nxdomain: u64,
-    /// Questions that had no answer.
+    /// SERVFAIL responses.
     pub failed: u64,
-    /// Questions of clients that asked too much.
+    /// Queries dropped by the per-client rate limit.
     pub limited: u64,
 }
 
-/// Asks the unbound of a node; `None` when it does not answer.
+/// Queries a node's Unbound. Returns `None` if it does not respond.
 pub(super) async fn statistics(main_file: &Path) -> Option<Statistics> {
     let file = main_file.to_str()?;
-    Some(read_statistics(&CONTROL.run(&["-c", file, "stats_noreset"], "").await.ok()?))
+    Some(parse_statistics(&CONTROL.run(&["-c", file, "stats_noreset"], "").await.ok()?))
 }
 
-fn read_statistics(text: &str) -> Statistics {
+fn parse_statistics(text: &str) -> Statistics {
     let all: BTreeMap<&str, &str> = text.lines().filter_map(|line| line.split_once('=')).collect();
     let count = |name: &str| all.get(name).and_then(|n| n.parse().ok()).unwrap_or(0);
     Statistics {
@@ -287,12 +292,12 @@ mod tests {
             blocklists: BTreeMap::from([("a".to_owned(), Arc::from(&b"ads.example"[..]))]),
             ..Site::default()
         };
-        let places = Places { files: "/run/tandem/dns".into(), state: "/var/lib/d".into() };
-        plan(&config, &site, &places)
+        let dirs = Dirs { files: "/run/tandem/dns".into(), state: "/var/lib/d".into() };
+        plan(&config, &site, &dirs)
     }
 
     #[test]
-    fn the_file_has_what_the_configuration_says() {
+    fn generated_file_matches_the_configuration() {
         assert_eq!(planned(json!({})), None);
         let host = |name: &str, kind: &str, value: &str| json!({ "hostname": name, "domain": "isp.example", "record_type": kind, "value": value });
         let plan = planned(json!({
@@ -309,7 +314,7 @@ mod tests {
             "forwarding_servers": ["192.0.2.53@853#dns.example"],
         }));
         let plan = plan.unwrap();
-        let has = |lines: &str| assert!(plan.judged.contains(lines), "{lines}\n{}", plan.judged);
+        let has = |lines: &str| assert!(plan.checked.contains(lines), "{lines}\n{}", plan.checked);
         has(
             "server:\n  num-threads: 2\n  interface: 127.0.0.1\n  interface: 100.64.0.1\n  ip-freebind: yes\n",
         );
@@ -350,18 +355,20 @@ forward-zone:
     }
 
     #[test]
-    fn only_another_place_to_listen_needs_a_new_start() {
-        let firm = |dns| planned(dns).unwrap().firm;
-        let plain = firm(json!({ "enabled": true }));
+    fn only_socket_and_thread_changes_need_a_restart() {
+        let restart_settings = |dns| planned(dns).unwrap().restart_settings;
+        let plain = restart_settings(json!({ "enabled": true }));
         assert_eq!(
-            firm(json!({ "enabled": true, "dnssec": false, "whitelist": { "a.b": "" } })),
+            restart_settings(
+                json!({ "enabled": true, "dnssec": false, "whitelist": { "a.b": "" } })
+            ),
             plain
         );
-        assert_ne!(firm(json!({ "enabled": true, "num_threads": 4 })), plain);
+        assert_ne!(restart_settings(json!({ "enabled": true, "num_threads": 4 })), plain);
     }
 
     #[test]
-    fn what_unbound_has_counted_is_read() {
+    fn statistics_are_parsed() {
         let text = "total.num.queries=12\ntotal.num.cachehits=11\ntotal.num.cachemiss=1\nmsg.cache.count=3\n\
                     num.answer.rcode.NXDOMAIN=2\nnum.answer.rcode.SERVFAIL=1\ntime.up=1.7\n";
         let want = Statistics {
@@ -373,6 +380,6 @@ forward-zone:
             failed: 1,
             limited: 0,
         };
-        assert_eq!(read_statistics(text), want);
+        assert_eq!(parse_statistics(text), want);
     }
 }

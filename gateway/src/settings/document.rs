@@ -1,11 +1,11 @@
-//! Records of the management plane as documents of the replicated state, in JSON.
+//! Stores management records as JSON documents in the replicated state.
 
 use model::{Collection, Revision};
 use raft_store::{DocKey, Document, DocumentOp, Expect};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-/// What a document holds; nothing when it cannot be read.
+/// Deserialises a document. Logs an error and returns `None` if it is invalid.
 pub fn read<T: DeserializeOwned>(document: &Document) -> Option<T> {
     serde_json::from_slice(&document.value)
         .inspect_err(|error| {
@@ -13,13 +13,13 @@ pub fn read<T: DeserializeOwned>(document: &Document) -> Option<T> {
                 event = "TANDEM-RECORD-UNREADABLE",
                 revision = %document.modified,
                 %error,
-                "a document of the management plane cannot be read"
+                "cannot parse a stored management document"
             );
         })
         .ok()
 }
 
-/// Writes a document under a name.
+/// Returns the operation that writes a document under a name.
 pub fn put<T: Serialize>(
     collection: Collection,
     key: &str,
@@ -29,7 +29,7 @@ pub fn put<T: Serialize>(
     put_at(collection, DocKey::Named(key.to_owned()), value, expect)
 }
 
-/// Writes a document.
+/// Returns the operation that writes a document.
 pub fn put_at<T: Serialize>(
     collection: Collection,
     key: DocKey,
@@ -40,12 +40,12 @@ pub fn put_at<T: Serialize>(
     DocumentOp::Put { collection, key, value, expect }
 }
 
-/// Removes a document.
+/// Returns the operation that deletes a document.
 pub fn delete(collection: Collection, key: &str, expect: Expect) -> DocumentOp {
     DocumentOp::Delete { collection, key: key.to_owned(), expect }
 }
 
-/// The revision that made a key of [`DocKey::FromRevision`]: `…0042-0001` is 42.
+/// Returns the revision in a [`DocKey::FromRevision`] key: `…0042-0001` gives 42.
 pub fn revision_of(key: &str) -> Option<Revision> {
     key.split_once('-')?.0.parse().ok().map(Revision)
 }

@@ -1,4 +1,4 @@
-//! The packet filter that the configuration asks for.
+//! Derives the firewall rules from the running configuration.
 
 use super::running::{running, unreadable};
 use api::ApiError;
@@ -8,17 +8,17 @@ use raft_store::State;
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 
-/// Where people log in to a machine.
+/// Always reachable on members, to prevent lockout.
 const SSH_PORT: u16 = 22;
 
-/// The rules that run, as the data plane takes them.
+/// Returns the running firewall rules in the data plane's format.
 ///
 /// # Errors
-/// [`ApiError::Internal`] when this build cannot read them: the kernel keeps those that it has.
+/// [`ApiError::Internal`] if this build cannot parse them. The kernel then keeps its current rules.
 pub fn wanted_firewall(state: &State) -> Result<Firewall, ApiError> {
     let running = running(state);
-    if let Some(words) = running.complaint() {
-        return Err(unreadable(words));
+    if let Some(message) = running.unsupported() {
+        return Err(unreadable(message));
     }
     let planned = running.config.firewall.plan();
     let mut firewall = planned.map_err(|errors| unreadable(ApiError::Invalid { errors }))?;
@@ -28,10 +28,11 @@ pub fn wanted_firewall(state: &State) -> Result<Firewall, ApiError> {
     Ok(firewall)
 }
 
-/// Adds subscribers to the aliases that their login names as filters. RFC 2865 §5.11.
+/// Adds each subscriber to the aliases named by its Filter-Id attributes. RFC 2865 §5.11.
 fn add_subscribers(sets: &mut BTreeMap<String, NamedSet>, state: &State) {
     for session in state.sessions() {
-        let filters = session.authorisation.iter().flat_map(|given| &given.terms.filters);
+        let filters =
+            session.authorisation.iter().flat_map(|authorisation| &authorisation.terms.filters);
         for filter in filters {
             if let Some(NamedSet::Networks(members)) = sets.get_mut(filter) {
                 members.push(IpAddr::from(session.address).into());
@@ -43,7 +44,7 @@ fn add_subscribers(sets: &mut BTreeMap<String, NamedSet>, state: &State) {
     }
 }
 
-/// What rules must not keep from the members.
+/// Returns the member addresses and ports that firewall rules must never block.
 #[must_use]
 pub fn cluster_access(state: &State) -> ClusterAccess {
     let mut access = ClusterAccess::default();

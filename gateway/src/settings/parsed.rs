@@ -1,24 +1,24 @@
-//! What documents say, of those that this node has read or written last: the same text says the same, and reading a large
-//! one takes as long as all else of a small change.
+//! Cache of recently parsed documents, keyed by content. Parsing a large document would otherwise double the cost of a
+//! small change.
 
 use std::any::Any;
 use std::sync::{Arc, Mutex, PoisonError};
 
-/// Documents of one type: the one in force, and the one that is about to be.
-const KEPT: usize = 2;
+/// Entries per type: the current document and its successor.
+const ENTRIES_PER_TYPE: usize = 2;
 
-struct Known {
+struct CacheEntry {
     text: Arc<[u8]>,
     value: Arc<dyn Any + Send + Sync>,
 }
 
 /// Newest last.
-static KNOWN: Mutex<Vec<Known>> = Mutex::new(Vec::new());
+static CACHE: Mutex<Vec<CacheEntry>> = Mutex::new(Vec::new());
 
-/// What a document says, read anew only when it is not known.
+/// Returns the parsed document, calling `read` only on a cache miss.
 ///
 /// # Errors
-/// Those of `read`.
+/// The error of `read`.
 pub fn read<T: Any + Send + Sync, E>(
     text: &Arc<[u8]>,
     read: impl FnOnce(&[u8]) -> Result<T, E>,
@@ -32,23 +32,24 @@ pub fn read<T: Any + Send + Sync, E>(
 }
 
 fn find<T: Any + Send + Sync>(text: &Arc<[u8]>) -> Option<Arc<T>> {
-    let mut all = KNOWN.lock().unwrap_or_else(PoisonError::into_inner);
-    let known = all.iter_mut().rev().find(|known| known.value.is::<T>() && known.text == *text)?;
-    // The next look finds the same octets.
-    known.text = Arc::clone(text);
-    Arc::clone(&known.value).downcast().ok()
+    let mut cache = CACHE.lock().unwrap_or_else(PoisonError::into_inner);
+    let entry =
+        cache.iter_mut().rev().find(|entry| entry.value.is::<T>() && entry.text == *text)?;
+    // Share the buffer, so that the next comparison is a pointer check.
+    entry.text = Arc::clone(text);
+    Arc::clone(&entry.value).downcast().ok()
 }
 
-/// Keeps in mind what a text says.
+/// Adds a parsed document to the cache.
 pub fn remember<T: Any + Send + Sync>(text: Arc<[u8]>, value: Arc<T>) {
-    let mut all = KNOWN.lock().unwrap_or_else(PoisonError::into_inner);
-    let of_type = |known: &Known| known.value.is::<T>();
-    if all.iter().filter(|known| of_type(known)).count() >= KEPT
-        && let Some(oldest) = all.iter().position(of_type)
+    let mut cache = CACHE.lock().unwrap_or_else(PoisonError::into_inner);
+    let of_type = |entry: &CacheEntry| entry.value.is::<T>();
+    if cache.iter().filter(|entry| of_type(entry)).count() >= ENTRIES_PER_TYPE
+        && let Some(oldest) = cache.iter().position(of_type)
     {
-        all.remove(oldest);
+        cache.remove(oldest);
     }
-    all.push(Known { text, value });
+    cache.push(CacheEntry { text, value });
 }
 
 #[cfg(test)]
@@ -56,23 +57,30 @@ mod tests {
     use super::*;
 
     #[derive(Debug, PartialEq)]
-    struct Words(String);
+    struct Parsed(String);
 
     #[test]
-    fn a_text_is_read_once_whoever_holds_it() {
+    fn equal_text_is_parsed_once() {
         let text = |n: usize| Arc::<[u8]>::from(format!("text {n}").as_bytes());
         let mut reads = 0;
-        let mut look = |n: usize| {
-            let words = read(&text(n), |octets| {
+        let mut reads_after = |n: usize| {
+            let parsed = read(&text(n), |bytes| {
                 reads += 1;
-                String::from_utf8(octets.to_vec()).map(Words)
+                String::from_utf8(bytes.to_vec()).map(Parsed)
             });
-            assert_eq!(words.unwrap().0, format!("text {n}"));
+            assert_eq!(parsed.unwrap().0, format!("text {n}"));
             reads
         };
-        assert_eq!([look(1), look(1), look(2), look(1), look(2)], [1, 1, 2, 2, 2]);
-        assert_eq!([look(3), look(2), look(3), look(1)], [3, 3, 3, 4], "the oldest is forgotten");
-        remember(text(9), Arc::new(Words("text 9".to_owned())));
-        assert_eq!(look(9), 4, "what was written is known");
+        assert_eq!(
+            [reads_after(1), reads_after(1), reads_after(2), reads_after(1), reads_after(2)],
+            [1, 1, 2, 2, 2]
+        );
+        assert_eq!(
+            [reads_after(3), reads_after(2), reads_after(3), reads_after(1)],
+            [3, 3, 3, 4],
+            "the oldest is evicted"
+        );
+        remember(text(9), Arc::new(Parsed("text 9".to_owned())));
+        assert_eq!(reads_after(9), 4, "an inserted document is cached");
     }
 }

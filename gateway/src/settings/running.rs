@@ -1,8 +1,8 @@
-//! What this build understands of the running configuration: all of it, unless a newer one wrote it.
+//! The running configuration, tolerant of keys that a newer build has written.
 
 use super::parsed;
+use crate::context::NodeContext;
 use crate::eligibility::Fault;
-use crate::peer::NodeContext;
 use api::ApiError;
 use api::types::Configuration;
 use model::{Collection, Revision};
@@ -17,60 +17,59 @@ use tracing::{error, info};
 /// Key of the running configuration in [`Collection::Config`].
 pub const RUNNING: &str = "running";
 
-/// The running configuration without what lives in the state, as far as it is understood.
+/// The running configuration, without the groups and pools that the state holds directly.
 #[derive(Clone, Debug, Default, Deserialize)]
 pub struct Running {
-    /// As far as it is understood.
+    /// The part that this build understands.
     pub config: Configuration,
-    /// Places that mean nothing to this build.
+    /// Paths that this build does not understand.
     #[serde(skip)]
-    pub left_out: Vec<String>,
+    pub unknown_paths: Vec<String>,
 }
 
-/// What runs besides groups and pools; defaults before the first commit. Everybody who serves subscribers asks, and it
+/// Returns the running configuration, or the defaults before the first commit. Cached, since it is read often and
 /// rarely changes.
 #[must_use]
 pub fn running(state: &State) -> Arc<Running> {
     let document = state.document(Collection::Config, RUNNING);
     let read = |text: &[u8]| Ok::<_, Infallible>(Running::read(text));
-    let known = document.map(|document| parsed::read(&document.value, read));
-    known.and_then(Result::ok).unwrap_or_default()
+    let cached = document.map(|document| parsed::read(&document.value, read));
+    cached.and_then(Result::ok).unwrap_or_default()
 }
 
-/// What is set besides groups and pools, which the state itself has: defaults before the first commit, and what this
-/// build understands where a newer one has written more.
+/// Returns an owned copy of the configuration that [`running`] returns.
 #[must_use]
 pub fn settings(state: &State) -> Configuration {
     running(state).config.clone()
 }
 
-/// The revision that made what runs; `None` before the first commit.
+/// Returns the revision of the running configuration, or `None` before the first commit.
 #[must_use]
 pub fn version(state: &State) -> Option<Revision> {
     state.document(Collection::Config, RUNNING).map(|document| document.modified)
 }
 
-/// Waits until another configuration runs than that of a version.
+/// Waits until the running configuration's version differs from `seen`.
 ///
 /// # Errors
-/// That the store has stopped.
+/// The store has stopped.
 pub async fn replaced(store: &Store, seen: Option<Revision>) -> Result<(), RecvError> {
     store.applied().wait_for(|_| version(&store.state()) != seen).await?;
     Ok(())
 }
 
-/// An error in what only this product writes.
+/// Wraps an error in stored configuration as an internal error, since only Tandem writes it.
 pub fn unreadable(cause: impl std::fmt::Display) -> ApiError {
     ApiError::internal(format!("configuration: {cause}"))
 }
 
-/// Keeps groups away from a node that does not understand the whole configuration, while another one does.
-pub fn watch(local: &NodeContext) {
-    let words = running(&local.store.state()).complaint();
-    if !local.fitness.set(Fault::Configuration, words.clone()) {
+/// Raises or clears the fault of a node that does not understand the whole configuration.
+pub fn watch(context: &NodeContext) {
+    let message = running(&context.store.state()).unsupported();
+    if !context.eligibility.set(Fault::Configuration, message.clone()) {
         return;
     }
-    match words {
+    match message {
         Some(why) => error!(
             event = "TANDEM-CONFIG-NOT-UNDERSTOOD",
             why, "a newer build has written the running configuration"
@@ -84,23 +83,23 @@ pub fn watch(local: &NodeContext) {
 impl Running {
     fn read(text: &[u8]) -> Self {
         #[derive(Deserialize)]
-        struct Foreign {
+        struct Untyped {
             config: Value,
         }
         serde_json::from_slice(text).unwrap_or_else(|_| {
-            let (config, left_out) = match serde_json::from_slice::<Foreign>(text) {
-                Ok(Foreign { config }) => Configuration::understood(config),
+            let (config, unknown_paths) = match serde_json::from_slice::<Untyped>(text) {
+                Ok(Untyped { config }) => Configuration::understood(config),
                 Err(error) => (Configuration::default(), vec![error.to_string()]),
             };
-            Self { config, left_out }
+            Self { config, unknown_paths }
         })
     }
 
-    /// What to tell people when something was left out.
+    /// Returns an error message if part of the configuration was not understood.
     #[must_use]
-    pub fn complaint(&self) -> Option<String> {
-        let first = self.left_out.first()?;
-        let more = match self.left_out.len() {
+    pub fn unsupported(&self) -> Option<String> {
+        let first = self.unknown_paths.first()?;
+        let more = match self.unknown_paths.len() {
             1 => String::new(),
             count => format!(" and {} more", count - 1),
         };

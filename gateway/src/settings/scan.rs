@@ -1,23 +1,23 @@
-//! Looks at many records.
+//! Runs full scans of the state off the async runtime.
 
 use api::ApiError;
 use tokio::sync::Semaphore;
 
-/// One at a time, off the asynchronous threads: what looks at all records takes a core for some
-/// hundred milliseconds, and what serves subscribers must not wait for it.
+/// Allows one scan at a time. A scan occupies a CPU for hundreds of milliseconds and must not starve subscriber
+/// handling.
 static SCAN: Semaphore = Semaphore::const_new(1);
 
-/// Looks at many records.
+/// Runs `work` on a blocking thread, after any other scan.
 ///
 /// # Errors
-/// When the look panics.
+/// `work` panicked.
 pub async fn scan<T: Send + 'static>(
     work: impl FnOnce() -> T + Send + 'static,
 ) -> Result<T, ApiError> {
-    let turn = SCAN.acquire().await.map_err(|error| ApiError::internal(error.to_string()))?;
+    let permit = SCAN.acquire().await.map_err(|error| ApiError::internal(error.to_string()))?;
     let work = move || {
-        // Kept to the end, also when whoever asked does not wait any more.
-        let _turn = turn;
+        // Hold the permit until the scan ends, even if the caller is cancelled.
+        let _permit = permit;
         work()
     };
     tokio::task::spawn_blocking(work).await.map_err(|error| ApiError::internal(error.to_string()))

@@ -1,4 +1,4 @@
-//! Who may log in with what the cluster itself knows: PPP subscribers, and users that came in a batch.
+//! Local authentication database: PPP subscribers and batch-created users.
 
 use super::document;
 use api::types::parse_timestamp;
@@ -8,54 +8,54 @@ use raft_store::{Document, State};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
-/// Seconds of a day.
+/// Seconds per day.
 const DAY_S: u64 = 86_400;
 
-/// Whether an operator keeps somebody out, by the name that a login has or by a hardware address.
+/// Returns whether the customer with this username or MAC address is suspended.
 #[must_use]
 pub fn is_suspended(state: &State, name: &str) -> bool {
     state.user_called(name).is_some_and(|user| user.is_suspended)
 }
 
-/// A user that came in a batch as it is kept, under its name.
+/// A batch-created user, stored under its username.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct UserDoc {
-    /// What it has to know.
+    /// The password.
     pub password: Secret,
-    /// For the operator's other programs.
+    /// Email address, for the operator's other systems.
     pub email: String,
-    /// The same.
+    /// First name, for the operator's other systems.
     pub first_name: String,
-    /// The same.
+    /// Last name, for the operator's other systems.
     pub last_name: String,
-    /// Whether it may come in.
+    /// Whether the user may log in.
     pub is_active: bool,
     /// Name of its batch.
     pub batch: String,
-    /// The entry that began the batch. A batch of the same name that was begun later is another one, and
-    /// this user is nobody's: removing a batch is removing its document.
+    /// The revision that created the batch. Deleting a batch removes only its document, so this distinguishes orphaned
+    /// users from those of a later batch with the same name.
     pub begun: Revision,
 }
 
-/// A batch as it is kept, under its name.
+/// A batch of users, stored under its name.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct BatchDoc {
     /// `csv` or `prefix`.
     pub strategy: String,
-    /// The file that the users came from.
+    /// The file that the users were imported from.
     pub file: Option<String>,
-    /// What their names begin with.
+    /// The common prefix of the usernames.
     pub prefix: Option<String>,
-    /// The last day on which they may come in.
+    /// The last day on which its users may log in.
     pub expiration_date: Option<String>,
-    /// How many there are.
+    /// Number of users.
     pub users: usize,
-    /// Before that none of its users may come in.
+    /// Whether all users have been written. None may log in before that.
     pub is_complete: bool,
 }
 
 impl UserDoc {
-    /// What the audit trail keeps of it.
+    /// Returns the fields recorded in the audit log.
     #[must_use]
     pub fn record(&self) -> Value {
         json!({
@@ -66,7 +66,7 @@ impl UserDoc {
 }
 
 impl BatchDoc {
-    /// What the audit trail keeps of it.
+    /// Returns the fields recorded in the audit log.
     #[must_use]
     pub fn record(&self) -> Value {
         json!({
@@ -74,19 +74,19 @@ impl BatchDoc {
         })
     }
 
-    /// When the last day of its users is over.
+    /// Returns the end of the expiration day.
     fn ends_at(&self) -> Option<UnixMs> {
         Some(parse_timestamp(self.expiration_date.as_deref()?)?.plus_secs(DAY_S))
     }
 }
 
-/// The batch that a user belongs to, unless it was removed.
+/// Returns a user's batch, unless it was deleted.
 #[must_use]
 pub fn batch_of<'a>(state: &'a State, user: &UserDoc) -> Option<&'a Document> {
     state.document(Collection::RadiusBatch, &user.batch).filter(|batch| batch.created == user.begun)
 }
 
-/// A user of a batch that is there, also of one that is not complete.
+/// Returns a user of an existing batch, even an incomplete one.
 #[must_use]
 pub fn find(state: &State, username: &str) -> Option<(UserDoc, Revision)> {
     let document = state.document(Collection::RadiusUser, username)?;
@@ -95,40 +95,40 @@ pub fn find(state: &State, username: &str) -> Option<(UserDoc, Revision)> {
     Some((user, document.modified))
 }
 
-/// Whether the cluster has a user of that name, also one that is shut out.
+/// Returns whether a local user with this name exists, even a disabled one.
 #[must_use]
 pub fn is_known(state: &State, username: &str) -> bool {
-    let own = state.user_called(username).filter(|user| !user.password.expose().is_empty());
-    find(state, username).is_some() || own.is_some()
+    let subscriber = state.user_called(username).filter(|user| !user.password.expose().is_empty());
+    find(state, username).is_some() || subscriber.is_some()
 }
 
-/// What lets a user in.
+/// A user's credentials and authorisation.
 pub struct Account {
-    /// What it has to know.
+    /// The password.
     pub password: Secret,
-    /// What it is let in with.
+    /// The attributes granted on login.
     pub accept: AccessAccept,
 }
 
-/// The account of a user that may come in, at the cluster's time `now`, if it knows the password. A user
-/// of a batch goes before a PPP subscriber of the same name, so that one who was shut out stays out.
+/// Returns the account of a user who may log in at cluster time `now`. A batch user takes precedence over a PPP
+/// subscriber of the same name, so a disabled user stays locked out.
 #[must_use]
 pub fn account(state: &State, username: &str, now: UnixMs) -> Option<Account> {
     if is_suspended(state, username) {
         return None;
     }
     let Some((user, _)) = find(state, username) else {
-        // One whom only a RADIUS server knows has no password here.
+        // A subscriber that authenticates through RADIUS has no local password.
         let subscriber = state.user_called(username).filter(|u| !u.password.expose().is_empty())?;
         let accept = AccessAccept { address: subscriber.address, session_timeout_s: None };
         return Some(Account { password: subscriber.password.clone(), accept });
     };
     let batch: BatchDoc = document::read(batch_of(state, &user)?)?;
-    let left_s = batch.ends_at().map(|end| end.as_secs().saturating_sub(now.as_secs()));
-    if !user.is_active || !batch.is_complete || left_s == Some(0) {
+    let remaining_s = batch.ends_at().map(|end| end.as_secs().saturating_sub(now.as_secs()));
+    if !user.is_active || !batch.is_complete || remaining_s == Some(0) {
         return None;
     }
-    let session_timeout_s = left_s.map(|s| u32::try_from(s).unwrap_or(u32::MAX));
+    let session_timeout_s = remaining_s.map(|s| u32::try_from(s).unwrap_or(u32::MAX));
     let accept = AccessAccept { address: None, session_timeout_s };
     Some(Account { password: user.password, accept })
 }

@@ -1,44 +1,45 @@
-//! The subscriber side of one group: frames in, frames and log proposals out, while this node owns it.
+//! The access task of one group. While this node is active, it turns subscribers' control frames into replies and Raft
+//! proposals.
 
-mod calls;
 mod dhcp;
-mod dialling;
 mod engine;
 mod exhausted;
 mod host_logins;
 mod in_flight;
-mod in_kernel;
 mod intake;
 mod ipv6;
+mod kernel_wait;
 mod login;
 mod pppoe;
+mod pppoe_discovery;
 mod pppoe_session;
+mod pppoe_setup;
 mod refused;
 mod renewal_requests;
 mod statics;
 mod tags;
 
-pub use engine::{Engine, EventCounters, Output, Outside, Pending};
+pub use engine::{Engine, EventCounters, Output, Pending, Shared};
 pub(crate) use ipv6::{announcement as ipv6_announcement, is_served as serves_ipv6};
 pub use login::{Grant, LoginId, LoginOutcome, LoginRequest};
 pub use refused::{Refused, RefusedList};
-pub use tags::HeardTags;
+pub use tags::LearnedTpids;
 pub(crate) use tags::follow as follow_tags;
 
 use crate::clock;
+use crate::context::NodeContext;
 use crate::lease::LeaseStatus;
-use crate::peer::NodeContext;
 use crate::settings::{RUNNING, settings};
-use crate::subscribers::announce::{Announcer, Frames, Tagged};
-use crate::subscribers::pending_hosts::WaitingList;
+use crate::subscribers::announce::{Announcer, Frames, TaggedVlans};
+use crate::subscribers::pending_hosts::PendingHosts;
 use crate::subscribers::proposer::Proposer;
 use crate::subscribers::radius::Radius;
 use api::types::config::{Configuration, DhcpConfig, PppoeConfig, RadiusConfig};
 use dataplane::{PacketSocket, UnknownSource};
-use engine::Clients;
+use engine::ClientState;
 use in_flight::{InFlight, Outcome};
-use in_kernel::InKernel;
-use intake::{Fence, HeardFrame, Intake, Wanted};
+use intake::{AcceptedQueues, Fence, Intake, ReceivedFrame};
+use kernel_wait::KernelWait;
 use model::{Collection, Epoch, Group, GroupId, MacAddr, Pool, PortId, VlanSet};
 use raft_store::{Change, ChangeBatch, State};
 use std::collections::BTreeMap;
@@ -48,18 +49,19 @@ use tokio::sync::watch;
 use tokio::task::{AbortHandle, JoinSet};
 use tracing::{debug, info, warn};
 
-/// Proposal queue fill, in percent, at which nobody new is answered: the log cannot keep up.
+/// Proposal queue level, in percent, at which new subscribers are ignored because the Raft log cannot keep up.
 const BUSY_PERCENT: usize = 50;
-/// VLANs that are told of a new owner within a millisecond, and when they are told again.
-const TAGGED_PART: usize = 64;
-const TAGGED_AGAIN: [Duration; 3] =
+/// VLANs announced per millisecond after a failover.
+const VLANS_PER_MS: usize = 64;
+/// Start times of the VLAN announcement rounds.
+const VLAN_ANNOUNCE_ROUNDS: [Duration; 3] =
     [Duration::ZERO, Duration::from_millis(100), Duration::from_secs(2)];
-/// What a port carries where none can be asked.
+/// Default MTU if the access ports' MTU is unknown.
 const ETHERNET_MTU: u16 = 1500;
-/// How long changes and logins that are under way may keep new settings waiting.
-const SETTLED_IN: Duration = Duration::from_millis(500);
-/// How often the kernel is asked for sources that it knows no session of: what a static subscriber that
-/// only sends, and never asks for its gateway, waits until it is known.
+/// How long in-flight proposals and logins may delay new settings.
+const SETTLE_TIMEOUT: Duration = Duration::from_millis(500);
+/// How often the kernel is polled for unknown sources. This is the detection delay for a static subscriber that sends
+/// traffic but no ARP.
 const UNKNOWN_POLL: Duration = Duration::from_millis(200);
 
 /// The sockets of one group.
@@ -67,31 +69,32 @@ const UNKNOWN_POLL: Duration = Duration::from_millis(200);
 pub struct Ports {
     /// Access ports.
     pub access: BTreeMap<PortId, Arc<PacketSocket>>,
-    /// Ports whose outer tag is set: whether it is a service tag.
+    /// Whether the outer tag is an S-tag, for ports with a configured TPID.
     pub service_tags: BTreeMap<PortId, bool>,
-    /// What the other ports have heard.
-    pub heard_tags: HeardTags,
+    /// The outer TPIDs learned on the other ports.
+    pub learned_tpids: LearnedTpids,
     /// The outer VLANs of ports that share their interface with those of other groups.
     pub vlans: BTreeMap<PortId, VlanSet>,
     /// The core port.
     pub core: Option<Arc<PacketSocket>>,
-    /// Told when switches have to learn the group's place anew.
+    /// Notified when the group must be announced to the switches again.
     pub moved: watch::Sender<()>,
 }
 
 impl Ports {
-    /// Goes on with the interfaces that have the names now.
-    pub(crate) fn follow(&self) {
+    /// Rebinds the sockets to the current devices with their interface names.
+    pub(crate) fn rebind(&self) {
         for socket in self.access.values().chain(&self.core) {
             if let Err(error) = socket.follow() {
-                warn!(%error, "a port cannot be heard");
+                warn!(%error, "cannot rebind a port's socket");
             }
         }
         self.moved.send_replace(());
     }
 
     fn announce(&self, frames: &Frames) {
-        // Untagged as they are, they are for other groups' subscribers on the other ports; `announce_tagged` reaches those there.
+        // Skip ports that do not own the untagged VLAN, which belongs to another group there. `announce_tagged` covers
+        // them.
         let has_untagged = |port: &&PortId| self.vlans.get(port).is_none_or(|v| v.contains(0));
         for port in self.access.keys().filter(has_untagged) {
             self.send(*port, frames.access.clone());
@@ -105,20 +108,20 @@ impl Ports {
         }
     }
 
-    /// Sends frames on their access ports, those of one port together.
+    /// Sends frames on their access ports, batched per port.
     fn send_all(&self, frames: impl Iterator<Item = (PortId, Vec<u8>)>) {
         let mut by_port: BTreeMap<PortId, Vec<Vec<u8>>> = BTreeMap::new();
         frames.for_each(|(port, frame)| by_port.entry(port).or_default().push(frame));
         by_port.into_iter().for_each(|(port, frames)| self.send(port, frames));
     }
 
-    /// Sends frames on an access port, with the outer tag that it is set to.
+    /// Sends frames on an access port, using its configured or learned outer TPID.
     fn send(&self, port: PortId, mut frames: Vec<Vec<u8>>) {
         let Some(socket) = self.access.get(&port).filter(|_| !frames.is_empty()) else { return };
-        let (set, heard) = (self.service_tags.get(&port), self.heard_tags.of(port));
+        let (configured, learned) = (self.service_tags.get(&port), self.learned_tpids.of(port));
         for frame in &mut frames {
-            let heard = heard.filter(|_| ether::has_two_tags(frame));
-            if let Some(is_service) = set.copied().or(heard) {
+            let learned = learned.filter(|_| ether::has_two_tags(frame));
+            if let Some(is_service) = configured.copied().or(learned) {
                 ether::set_outer_tag(frame, is_service);
             }
         }
@@ -131,30 +134,30 @@ impl Ports {
     }
 }
 
-/// Tells the switches of the group's new place in each VLAN with sessions, in small parts: there may be one for each subscriber.
-async fn announce_tagged(ports: Ports, tagged: Tagged) {
-    let begun = clock::now();
-    for after in TAGGED_AGAIN {
-        clock::until(Some(begun + after)).await;
+/// Announces the group in each VLAN that has sessions. Paced, because there may be one VLAN per subscriber.
+async fn announce_tagged(ports: Ports, tagged: TaggedVlans) {
+    let started = clock::now();
+    for after in VLAN_ANNOUNCE_ROUNDS {
+        clock::until(Some(started + after)).await;
         let mut frames = tagged.frames().peekable();
         while frames.peek().is_some() {
-            ports.send_all(frames.by_ref().take(TAGGED_PART));
-            // So many broadcasts a millisecond are no storm yet.
+            ports.send_all(frames.by_ref().take(VLANS_PER_MS));
+            // This rate stays below a broadcast storm.
             clock::until(Some(clock::now() + Duration::from_millis(1))).await;
         }
     }
 }
 
-/// Announces the group whenever its fence opens. Until switches and routers have heard of the new owner, they send
-/// everything to the former one.
-async fn announce_at_once(local: NodeContext, id: GroupId, ports: Ports) {
-    let mut lease = local.lease.status();
+/// Announces the group as soon as its fence opens. Until then, switches and routers send all traffic to the previous
+/// owner.
+async fn announce_on_takeover(context: NodeContext, id: GroupId, ports: Ports) {
+    let mut lease = context.lease.status();
     let mut announced = None;
     loop {
-        let news = lease.wait_for(|s| s.open.get(&id).copied() != announced).await;
-        let Ok(open) = news.map(|s| s.open.get(&id).copied()) else { return };
+        let changed = lease.wait_for(|s| s.open.get(&id).copied() != announced).await;
+        let Ok(open) = changed.map(|s| s.open.get(&id).copied()) else { return };
         announced = open;
-        let state = local.store.state();
+        let state = context.store.state();
         if let (Some(_), Some(group)) = (open, state.group(id)) {
             ports.announce(&Announcer::new(group, &state).start(clock::now()));
         }
@@ -163,36 +166,36 @@ async fn announce_at_once(local: NodeContext, id: GroupId, ports: Ports) {
 
 /// Serves one group for the life of the daemon.
 pub struct Access {
-    local: NodeContext,
+    context: NodeContext,
     group: GroupId,
     ports: Ports,
     proposer: Proposer,
     counters: Arc<EventCounters>,
-    waiting: Arc<WaitingList>,
+    pending_hosts: Arc<PendingHosts>,
     radius: Arc<Radius>,
-    in_kernel: InKernel,
+    kernel_wait: KernelWait,
     intake: Intake,
     core_intake: Intake,
     announcing: AbortHandle,
-    /// Epoch and virtual MAC that VLANs were told of last, and what still tells them.
+    /// The epoch and virtual MAC last announced in the VLANs.
     announced: Option<(Epoch, MacAddr)>,
     announcing_tagged: JoinSet<()>,
-    /// The ownership under which subscribers are served.
+    /// The epoch in which subscribers are being served.
     served: Option<Epoch>,
-    /// What the last engine had under way when it ended, and under which ownership.
-    left: (Epoch, InFlight),
-    /// What is known of DHCP clients, while new settings make another engine.
-    clients: Clients,
+    /// The previous engine's epoch and in-flight work.
+    leftover: (Epoch, InFlight),
+    /// DHCP client state, carried over when new settings recreate the engine.
+    clients: ClientState,
 }
 
 impl Drop for Access {
     fn drop(&mut self) {
-        // Another group may come under this number.
+        // The group's ID may be reused.
         self.announcing.abort();
     }
 }
 
-/// Frees an engine, which has a link for each session, when nobody waits for the processor.
+/// Drops an engine after the failover has settled. Freeing its per-session state takes CPU time.
 async fn retire(engine: Engine) {
     clock::until(Some(clock::now() + clock::AFTER_MOVE)).await;
     tokio::task::spawn_blocking(move || drop(engine));
@@ -202,31 +205,31 @@ impl Access {
     /// Starts the readers of all ports.
     #[must_use]
     pub fn new(
-        local: NodeContext,
+        context: NodeContext,
         group: GroupId,
         ports: Ports,
         counters: Arc<EventCounters>,
-        waiting: Arc<WaitingList>,
+        pending_hosts: Arc<PendingHosts>,
         radius: Arc<Radius>,
     ) -> Self {
-        let tags = &ports.heard_tags;
-        let fence = Fence { lease: local.lease.status(), group };
+        let tags = &ports.learned_tpids;
+        let fence = Fence { lease: context.lease.status(), group };
         let intake =
             Intake::start(&ports.access, &ports.vlans, fence.clone(), tags, counters.clone());
         let core = ports.core.iter().map(|core| (PortId(0), core.clone())).collect();
-        let no_tags = HeardTags::default();
+        let no_tags = LearnedTpids::default();
         let core_intake = Intake::start(&core, &BTreeMap::new(), fence, &no_tags, counters.clone());
-        let proposer = Proposer::start(local.store.clone(), local.me, group);
+        let proposer = Proposer::start(context.store.clone(), context.me, group);
         let announcing =
-            local.lease.run_beside(announce_at_once(local.clone(), group, ports.clone()));
+            context.lease.spawn(announce_on_takeover(context.clone(), group, ports.clone()));
         Self {
-            in_kernel: InKernel::new(&local, counters.clone()),
-            local,
+            kernel_wait: KernelWait::new(&context, counters.clone()),
+            context,
             group,
             ports,
             proposer,
             counters,
-            waiting,
+            pending_hosts,
             radius,
             intake,
             core_intake,
@@ -234,77 +237,77 @@ impl Access {
             announced: None,
             announcing_tagged: JoinSet::new(),
             served: None,
-            left: Default::default(),
+            leftover: Default::default(),
             clients: Default::default(),
         }
     }
 
-    /// Waits for the fence to open, serves until it falls, and again.
+    /// Serves subscribers whenever the fence is open.
     pub async fn run(mut self) {
-        let mut lease = self.local.lease.status();
+        let mut lease = self.context.lease.status();
         loop {
             let open = lease.wait_for(|s| s.open.contains_key(&self.group)).await;
             let Ok(epoch) = open.map(|s| s.open.get(&self.group).copied()) else { return };
             if let Some(epoch) = epoch
-                && self.settle_left(epoch, &mut lease).await
+                && self.settle_leftover(epoch, &mut lease).await
             {
                 self.serve(epoch).await;
             }
             if !lease.borrow().open.contains_key(&self.group) {
-                self.intake.forget();
-                self.core_intake.forget();
+                self.intake.clear();
+                self.core_intake.clear();
             }
         }
     }
 
-    /// Waits for what the last engine has proposed under the same ownership; false when that ends first. The next engine does not
-    /// know of it: a client that comes back would get its DHCP lease renewed, and then the end that it had asked for before.
-    async fn settle_left(
+    /// Waits for the previous engine's proposals of the same epoch. Returns false if the epoch ends first. The new
+    /// engine does not know them, so it could renew a DHCP lease that an earlier release then ends.
+    async fn settle_leftover(
         &mut self,
         epoch: Epoch,
         lease: &mut watch::Receiver<LeaseStatus>,
     ) -> bool {
-        let (proposed, left) = &mut self.left;
+        let (proposed, leftover) = &mut self.leftover;
         if *proposed != epoch {
-            *left = InFlight::default();
+            *leftover = InFlight::default();
         }
         let group = self.group;
         tokio::select! {
             biased;
-            () = left.settle() => true,
+            () = leftover.settle() => true,
             _ = lease.wait_for(|s| s.open.get(&group) != Some(&epoch)) => false,
         }
     }
 
     async fn serve(&mut self, mut epoch: Epoch) {
-        let state = self.local.store.state();
+        let state = self.context.store.state();
         let Some(group) = state.group(self.group).cloned() else { return };
-        let Ok(mut feed) = self.local.store.changes(state.applied()) else { return };
+        let Ok(mut feed) = self.context.store.changes(state.applied()) else { return };
         let mut announcer = Announcer::new(&group, &state);
         let mut moved = self.ports.moved.subscribe();
         self.ports.announce(&announcer.start(clock::now()));
-        self.tell_vlans(epoch, &group, &state);
-        let (terms, mtu) = (Terms::of(self.group, &state), self.mtu());
+        self.announce_vlans(epoch, &group, &state);
+        let (engine_settings, mtu) = (EngineSettings::of(self.group, &state), self.mtu());
         let mut engine = self.engine(&group, &state);
-        // It would keep every session as it was then.
+        // Holding the snapshot would keep old versions of all sessions in memory.
         drop(state);
-        // What was noted while this node owned the group before is old news.
+        // Discard sources recorded during an earlier epoch.
         let _ = self.take_unknown();
-        let mut look_at = clock::now() + UNKNOWN_POLL;
+        let mut poll_at = clock::now() + UNKNOWN_POLL;
         self.begin(epoch, &group.name, engine.pppoe_sessions());
-        let mut lease = self.local.lease.status();
+        let mut lease = self.context.lease.status();
         let mut in_flight = InFlight::default();
-        let (mut heard, mut heard_from_core) = (Vec::new(), Vec::new());
-        // What was begun under the old settings ends before the new ones count: its outcome would be nobody's.
-        let mut ends_at = None;
+        let (mut received, mut received_from_core) = (Vec::new(), Vec::new());
+        // Work started under the old settings must finish first, or no engine would handle its outcome.
+        let mut restart_at = None;
         loop {
             let dhcp = self.proposer.load_percent() < BUSY_PERCENT;
-            let calls = Wanted { dhcp, pppoe: dhcp && engine.admits(clock::now()) };
-            let wake = [engine.deadline(), announcer.deadline(), Some(look_at), ends_at];
+            let accepted = AcceptedQueues { dhcp, pppoe: dhcp && engine.admits(clock::now()) };
+            let wake = [engine.deadline(), announcer.deadline(), Some(poll_at), restart_at];
             let wake = wake.into_iter().flatten().min();
             let mut is_outdated = false;
             tokio::select! {
-                // What is under way goes before what is new.
+                // Finish in-flight work before accepting new work.
                 biased;
                 r = lease.changed() => {
                     let open = r.ok().and_then(|()| lease.borrow_and_update().open.get(&self.group).copied());
@@ -316,34 +319,34 @@ impl Access {
                 Some(outcome) = in_flight.next(), if !in_flight.is_empty() => self.settle(&mut engine, outcome, &mut in_flight),
                 batch = feed.next() => match batch {
                     Ok(batch) => {
-                        let state = self.local.store.state();
-                        is_outdated = terms.are_outdated(&batch, self.group, &state);
+                        let state = self.context.store.state();
+                        is_outdated = engine_settings.are_outdated(&batch, self.group, &state);
                         engine.on_changes(&batch, &state, clock::now());
                     }
                     Err(_) => break,
                 },
-                Ok(()) = moved.changed() => self.announce_anew(&mut announcer, epoch, &group),
-                () = self.core_intake.next(Wanted::default(), epoch, &mut heard_from_core) => {
-                    heard_from_core.drain(..).for_each(|h| self.on_core_frame(&group, &h.frame));
+                Ok(()) = moved.changed() => self.reannounce(&mut announcer, epoch, &group),
+                () = self.core_intake.next(AcceptedQueues::default(), epoch, &mut received_from_core) => {
+                    received_from_core.drain(..).for_each(|h| self.on_core_frame(&group, &h.frame));
                 }
-                () = self.intake.next(calls, epoch, &mut heard), if ends_at.is_none() => {
-                    self.listen(&mut engine, &mut heard);
+                () = self.intake.next(accepted, epoch, &mut received), if restart_at.is_none() => {
+                    self.on_frames(&mut engine, &mut received);
                 }
                 () = clock::until(wake) => {}
             }
-            let (state, now) = (self.local.store.state(), clock::now());
-            if now >= look_at {
-                look_at = now + UNKNOWN_POLL;
+            let (state, now) = (self.context.store.state(), clock::now());
+            if now >= poll_at {
+                poll_at = now + UNKNOWN_POLL;
                 engine.on_unknown(&self.take_unknown(), &state, now, clock::wall());
                 is_outdated |= self.mtu() != mtu;
             }
-            ends_at = ends_at.or(is_outdated.then_some(now + SETTLED_IN));
+            restart_at = restart_at.or(is_outdated.then_some(now + SETTLE_TIMEOUT));
             engine.on_time(&state, now);
             self.ports.announce(&announcer.step(now));
-            self.carry_out(engine.take_output(), epoch, &mut in_flight);
-            if ends_at.is_some_and(|at| in_flight.is_empty() || now >= at) {
-                engine.end_begun();
-                self.carry_out(engine.take_output(), epoch, &mut in_flight);
+            self.execute(engine.take_output(), epoch, &mut in_flight);
+            if restart_at.is_some_and(|at| in_flight.is_empty() || now >= at) {
+                engine.abort_setups();
+                self.execute(engine.take_output(), epoch, &mut in_flight);
                 self.clients = engine.take_clients();
                 break;
             }
@@ -352,65 +355,67 @@ impl Access {
     }
 
     fn engine(&mut self, group: &Group, state: &State) -> Engine {
-        let mut engine = Engine::new(group, state, self.outside(), clock::now());
+        let mut engine = Engine::new(group, state, self.shared(), clock::now());
         engine.set_clients(std::mem::take(&mut self.clients), state, clock::now());
         engine
     }
 
-    /// Says that subscribers are served. Other settings make another engine, and change nothing for them.
+    /// Logs the start of service, unless only the engine was recreated.
     fn begin(&mut self, epoch: Epoch, group: &str, sessions: usize) {
         if self.served.replace(epoch) != Some(epoch) {
             info!(group, %epoch, sessions, "serving subscribers");
         }
     }
 
-    /// Says that they are not any more, unless only the settings are others.
+    /// Retires the engine, and logs the end of service if the fence has closed.
     fn end(&mut self, epoch: Epoch, group: &str, in_flight: InFlight, engine: Engine) {
         tokio::spawn(retire(engine));
-        self.left = (epoch, in_flight);
-        if !self.local.lease.status().borrow().open.contains_key(&self.group) {
+        self.leftover = (epoch, in_flight);
+        if !self.context.lease.status().borrow().open.contains_key(&self.group) {
             self.served = None;
             info!(group, %epoch, "no longer serving");
         }
     }
 
-    /// Tells the switches that the group is behind another link than before.
-    fn announce_anew(&mut self, announcer: &mut Announcer, epoch: Epoch, group: &Group) {
+    /// Announces the group again after its interface was recreated.
+    fn reannounce(&mut self, announcer: &mut Announcer, epoch: Epoch, group: &Group) {
         self.announced = None;
         self.ports.announce(&announcer.start(clock::now()));
-        self.tell_vlans(epoch, group, &self.local.store.state());
+        self.announce_vlans(epoch, group, &self.context.store.state());
     }
 
-    /// Subscribers in VLANs hear of another virtual MAC in no other way.
-    fn tell_vlans(&mut self, epoch: Epoch, group: &Group, state: &State) {
-        let news = Some((epoch, group.virtual_mac()));
-        if self.announced != news {
-            self.announced = news;
-            let tagged = announce_tagged(self.ports.clone(), Tagged::of(group, state));
+    /// Starts the per-VLAN announcements, the only way for tagged subscribers to learn a new virtual MAC.
+    fn announce_vlans(&mut self, epoch: Epoch, group: &Group, state: &State) {
+        let current = Some((epoch, group.virtual_mac()));
+        if self.announced != current {
+            self.announced = current;
+            let tagged = announce_tagged(self.ports.clone(), TaggedVlans::of(group, state));
             self.announcing_tagged.abort_all();
             self.announcing_tagged.spawn(tagged);
         }
     }
 
-    /// What the access ports carry.
+    /// Returns the MTU of the access ports.
     fn mtu(&self) -> u16 {
-        let dataplane = self.local.dataplane.as_ref();
+        let dataplane = self.context.dataplane.as_ref();
         dataplane.and_then(|dataplane| dataplane.access_mtu()).unwrap_or(ETHERNET_MTU)
     }
 
-    fn outside(&self) -> Outside {
-        let dataplane = self.local.dataplane.clone();
-        Outside {
+    fn shared(&self) -> Shared {
+        let dataplane = self.context.dataplane.clone();
+        Shared {
             counters: self.counters.clone(),
-            waiting: self.waiting.clone(),
+            pending_hosts: self.pending_hosts.clone(),
             mtu: self.mtu(),
-            sent: Arc::new(move |session| Some(dataplane.as_ref()?.counters(session)?.packets_up)),
+            packets_sent: Arc::new(move |session| {
+                Some(dataplane.as_ref()?.counters(session)?.packets_up)
+            }),
         }
     }
 
-    /// Tells the engine what came of something, and of all else that is done by now.
+    /// Passes `first` and all other completed outcomes to the engine.
     fn settle(&self, engine: &mut Engine, first: Outcome, in_flight: &mut InFlight) {
-        let state = self.local.store.state();
+        let state = self.context.store.state();
         let mut next = Some(first);
         while let Some(outcome) = next {
             let now = clock::now();
@@ -419,28 +424,29 @@ impl Access {
                     engine.on_outcome(pending, &outcome, &state, now)
                 }
                 Outcome::Login(id, outcome) => engine.on_login(id, outcome, &state, now),
-                Outcome::Forgotten => {}
+                Outcome::Cancelled => {}
             }
             next = in_flight.next_now();
         }
     }
 
-    fn listen(&self, engine: &mut Engine, heard: &mut Vec<HeardFrame>) {
-        let (state, now, wall) = (self.local.store.state(), clock::now(), self.local.store.now());
-        for HeardFrame { port, frame, .. } in heard.drain(..) {
+    fn on_frames(&self, engine: &mut Engine, received: &mut Vec<ReceivedFrame>) {
+        let (state, now, wall) =
+            (self.context.store.state(), clock::now(), self.context.store.now());
+        for ReceivedFrame { port, frame, .. } in received.drain(..) {
             engine.on_frame(port, &frame, &state, now, wall);
         }
     }
 
     fn take_unknown(&self) -> Vec<UnknownSource> {
-        let Some(dataplane) = &self.local.dataplane else { return Vec::new() };
+        let Some(dataplane) = &self.context.dataplane else { return Vec::new() };
         dataplane.take_unknown(self.group).unwrap_or_else(|error| {
-            warn!(%error, "the kernel did not tell unknown sources");
+            warn!(%error, "cannot read unknown sources from the kernel");
             Vec::new()
         })
     }
 
-    fn carry_out(&self, outputs: Vec<Output>, epoch: Epoch, in_flight: &mut InFlight) {
+    fn execute(&self, outputs: Vec<Output>, epoch: Epoch, in_flight: &mut InFlight) {
         let mut frames = Vec::new();
         for output in outputs {
             match output {
@@ -449,54 +455,54 @@ impl Access {
                     in_flight.change(
                         pending,
                         self.proposer.propose(epoch, op),
-                        self.in_kernel.clone(),
+                        self.kernel_wait.clone(),
                     );
                 }
                 Output::Login { id, request } => in_flight.login(id, *request, self.radius.clone()),
-                Output::ForgetLogin(id) => in_flight.forget_login(id),
+                Output::CancelLogin(id) => in_flight.cancel_login(id),
             }
         }
         self.ports.send_all(frames.into_iter());
     }
 
-    /// Answers for the addresses that the core routes the pools to: by ARP, and by neighbour discovery.
-    fn on_core_frame(&self, group: &Group, octets: &[u8]) {
+    /// Answers ARP and neighbour discovery from the core for the group's next-hop addresses.
+    fn on_core_frame(&self, group: &Group, frame: &[u8]) {
         let Some(core) = &self.ports.core else { return };
-        let reply = engine::arp_reply(group, &[group.core_address], octets)
-            .or_else(|| ipv6::core_reply(group, octets, clock::now()));
+        let reply = engine::arp_reply(group, &[group.core_address], frame)
+            .or_else(|| ipv6::core_reply(group, frame, clock::now()));
         if let Some(reply) = reply
             && let Err(error) = core.send(&reply)
         {
-            debug!(%error, "the core's question for the group's address is not answered");
+            debug!(%error, "cannot send an ARP or ND reply to the core");
         }
     }
 }
 
-/// What an engine reads once, when it is made.
+/// The settings that an engine reads once, at creation.
 #[derive(PartialEq)]
-struct Terms {
+struct EngineSettings {
     pools: Vec<Pool>,
     pppoe: PppoeConfig,
     dhcp: DhcpConfig,
     radius: RadiusConfig,
 }
 
-impl Terms {
+impl EngineSettings {
     fn of(group: GroupId, state: &State) -> Self {
         let Configuration { pppoe, dhcp, radius, .. } = settings(state);
         let pools = state.pools().filter(|pool| pool.group == group).cloned().collect();
         Self { pools, pppoe, dhcp, radius }
     }
 
-    /// Whether the engine must be made anew. Nothing is lost with it but dial-ins that are half done, whose clients try again.
+    /// Returns whether the engine must be recreated. That loses only incomplete session setups, which clients retry.
     fn are_outdated(&self, batch: &ChangeBatch, group: GroupId, state: &State) -> bool {
         let mut changes = batch.changes.iter();
         changes.clone().any(|c| matches!(c, Change::GroupChanged(id) if *id == group))
-            || changes.any(may_be_about_terms) && *self != Self::of(group, state)
+            || changes.any(may_affect_settings) && *self != Self::of(group, state)
     }
 }
 
-fn may_be_about_terms(change: &Change) -> bool {
+fn may_affect_settings(change: &Change) -> bool {
     match change {
         Change::PoolChanged(_) => true,
         Change::DocumentPut { collection, key } | Change::DocumentDeleted { collection, key } => {

@@ -1,5 +1,5 @@
-//! What tells switches and routers that the group lives here now: adverts, gratuitous ARP, an unsolicited neighbour
-//! advertisement, and a frame from the virtual MAC in each VLAN, at once and then repeated.
+//! Failover announcements that point switches and routers at the new active node: VRRP advertisements, gratuitous ARP,
+//! an unsolicited neighbour advertisement, and a frame from the virtual MAC in each VLAN.
 
 use crate::subscribers::access::{ipv6_announcement, serves_ipv6};
 use ether::{Arp, Frame, ethertype};
@@ -18,24 +18,24 @@ pub struct Frames {
     pub core: Vec<Vec<u8>>,
 }
 
-/// The announcing of one group on its owner.
+/// Schedules the announcements of one group on its active node.
 pub struct Announcer {
-    /// To subscribers; none without a gateway.
+    /// Announces to subscribers; `None` if the group has no gateway address.
     access: Option<vrrp::Announcer>,
     core: vrrp::Announcer,
 }
 
-/// The VLANs in which a group has sessions, each with its access port. A switch learns the place of the virtual MAC by VLAN, for PPPoE
-/// too, which has no ARP.
-pub struct Tagged {
+/// The ports and VLANs in which a group has sessions. Switches learn the virtual MAC per VLAN, so PPPoE VLANs need an
+/// announcement too.
+pub struct TaggedVlans {
     vmac: MacAddr,
     address: Option<Ipv4Addr>,
-    /// One of each outer tag first: most switches learn by that alone.
+    /// One entry per outer VLAN comes first, because most switches learn by the outer tag only.
     vlans: Vec<(PortId, Vlans)>,
 }
 
-impl Tagged {
-    /// Looks for them, which takes time that grows with their number.
+impl TaggedVlans {
+    /// Collects the VLANs, in time proportional to their number.
     #[must_use]
     pub fn of(group: &Group, state: &State) -> Self {
         let lines = state.lines_of(group.id).map(|line| (line.port, line.vlans));
@@ -48,7 +48,8 @@ impl Tagged {
         Self { vmac: group.virtual_mac(), address, vlans }
     }
 
-    /// A gratuitous ARP request for each VLAN, with its port. One is enough: hosts know the virtual MAC already.
+    /// Returns one gratuitous ARP request per VLAN, with its port. One address is enough, since hosts already know the
+    /// virtual MAC.
     pub fn frames(&self) -> impl Iterator<Item = (PortId, Vec<u8>)> + '_ {
         self.address.into_iter().flat_map(move |ip| {
             self.vlans.iter().map(move |(port, vlans)| (*port, gratuitous(self.vmac, ip, *vlans)))
@@ -65,9 +66,9 @@ impl Announcer {
         let access = gateways.first().map(|first| {
             let all = gateways.iter().copied().collect();
             let mut cfg = AnnouncerConfig::new(group.vrid, *first, all);
-            let asked = arp_addresses(group, state);
-            let tell = |ip: &Ipv4Addr| gratuitous(group.virtual_mac(), *ip, Vlans::NONE);
-            cfg.greetings = asked.iter().map(tell).collect();
+            let addresses = arp_addresses(group, state);
+            let announce = |ip: &Ipv4Addr| gratuitous(group.virtual_mac(), *ip, Vlans::NONE);
+            cfg.greetings = addresses.iter().map(announce).collect();
             vrrp::Announcer::new(cfg)
         });
         let core = group.core_address;
@@ -76,19 +77,19 @@ impl Announcer {
         Self { access, core: vrrp::Announcer::new(core) }
     }
 
-    /// The first announcement, to be sent the moment the fence is open.
+    /// Returns the first announcement, to send as soon as the fence opens.
     pub fn start(&mut self, now: Tick) -> Frames {
         let access = self.access.as_mut().map(|access| access.start(now));
         Frames { access: access.unwrap_or_default(), core: self.core.start(now) }
     }
 
-    /// What is due.
+    /// Returns the frames that are due.
     pub fn step(&mut self, now: Tick) -> Frames {
         let access = self.access.as_mut().map(|access| access.step(now));
         Frames { access: access.unwrap_or_default(), core: self.core.step(now) }
     }
 
-    /// When [`Announcer::step`] is next due.
+    /// Returns when [`Announcer::step`] is next due.
     #[must_use]
     pub fn deadline(&self) -> Option<Tick> {
         let access = self.access.as_ref().and_then(vrrp::Announcer::deadline);
@@ -96,7 +97,8 @@ impl Announcer {
     }
 }
 
-/// What subscribers ask for by ARP; without any such, the gateways, for the switches.
+/// Returns the IPoE gateway addresses. Without any, returns the PPPoE gateways, so that switches still learn the
+/// virtual MAC.
 fn arp_addresses(group: &Group, state: &State) -> BTreeSet<Ipv4Addr> {
     let dhcp: BTreeSet<Ipv4Addr> =
         state.pools_of(group.id, GroupService::Dhcp).filter_map(Pool::own_gateway).collect();
@@ -128,9 +130,9 @@ mod tests {
         let rows = [(0, 0, false), (100, 0, false), (200, 20, true)];
         for (outer, inner, s_tag) in rows {
             let vlans = Vlans { outer, inner };
-            let octets =
+            let bytes =
                 gratuitous(MacAddr::virtual_router(51), Ipv4Addr::new(100, 65, 0, 1), vlans);
-            let frame = Frame::parse(&octets).expect("our own frame");
+            let frame = Frame::parse(&bytes).expect("our own frame");
             assert_eq!((frame.vlans, frame.s_tag), (vlans, s_tag), "{vlans}");
         }
     }

@@ -1,33 +1,34 @@
-//! How the kernel of the node that serves a session deals with its packets.
+//! Reports how the active node's kernel forwards and shapes a session.
 
-use crate::peer::{NodeContext, Request};
+use crate::context::NodeContext;
+use crate::peer::Request;
 use api::ReadLevel;
 use dataplane::Overhead;
 use model::{Session, SessionId};
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
 
-/// How long the owner may take to say it.
-const WITHIN: Duration = Duration::from_millis(300);
+/// Timeout for the owner's response.
+const REQUEST_TIMEOUT: Duration = Duration::from_millis(300);
 
-/// As the owner's kernel was told.
+/// A session's forwarding state in the kernel.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Serving {
-    /// `cake`, `htb` or `policer`; nothing without a rate.
+pub struct ForwardingStatus {
+    /// `cake`, `htb` or `policer`; `None` without a rate limit.
     pub shaper: Option<String>,
-    /// Name of the overhead profile, when packets count more than their IP length.
+    /// Name of the overhead profile, if packets count as more than their IP length.
     pub overhead: Option<String>,
     /// `fast`, `connections` or `stack`.
     pub forwarding: Option<String>,
-    /// Packets that were dropped because the port block was full.
+    /// Packets dropped because the CGNAT port block was exhausted.
     pub refused: u64,
 }
 
-impl Serving {
-    /// What this node's own kernel does.
+impl ForwardingStatus {
+    /// Reads a session's state from this node's kernel.
     #[must_use]
-    pub fn here(local: &NodeContext, session: SessionId) -> Option<Self> {
-        let plane = local.dataplane.as_ref()?;
+    pub fn here(context: &NodeContext, session: SessionId) -> Option<Self> {
+        let plane = context.dataplane.as_ref()?;
         let forwarding = plane.forwarding(session)?;
         let shaped = plane.shaped(session);
         let overhead = shaped.map(|shaped| shaped.overhead.name);
@@ -39,15 +40,15 @@ impl Serving {
         })
     }
 
-    /// Asks the owner of the session's group. A local read is about this node's own kernel.
-    pub async fn of(local: &NodeContext, session: &Session, level: ReadLevel) -> Option<Self> {
-        let owner = local.store.state().group(session.group)?.owner;
-        match owner.filter(|owner| *owner != local.me && level != ReadLevel::Local) {
-            None => Self::here(local, session.id),
+    /// Queries the owner of the session's group. A local read uses this node's kernel.
+    pub async fn of(context: &NodeContext, session: &Session, level: ReadLevel) -> Option<Self> {
+        let owner = context.store.state().group(session.group)?.owner;
+        match owner.filter(|owner| *owner != context.me && level != ReadLevel::Local) {
+            None => Self::here(context, session.id),
             Some(owner) => {
                 let request = Request::Serving { session: session.id };
-                // A node of another version does not know the question.
-                local.ask::<Option<Self>>(owner, &request, WITHIN).await.ok().flatten()
+                // A node of another version may not support the request.
+                context.ask::<Option<Self>>(owner, &request, REQUEST_TIMEOUT).await.ok().flatten()
             }
         }
     }

@@ -1,7 +1,8 @@
-//! The last 24 hours of each subscriber's line: traffic, the time of echoes, and their loss.
+//! 24-hour history of each subscriber line: traffic, LCP echo latency and echo loss.
 //!
-//! They are not in the log. Every node, the witness too, makes them of the counters and echoes that owners tell, so a takeover loses nothing. A
-//! node that starts copies what the others know, and a reader gets what all know together.
+//! The history bypasses the Raft log. Every node, including the witness, builds it from the owners' counter and echo
+//! reports, so a failover loses nothing. A starting node copies its peers' history, and a read merges that of all
+//! nodes.
 
 mod day;
 mod history;
@@ -9,8 +10,9 @@ mod history;
 pub use day::{Day, STEP_S, Step};
 
 use crate::clock;
-use crate::peer::counts::Echo;
-use crate::peer::{NodeContext, Request};
+use crate::context::NodeContext;
+use crate::peer::Request;
+use crate::peer::counters::Echo;
 use crate::subscribers::counters::INTERVAL;
 use dataplane::Counters;
 use futures::future::join_all;
@@ -20,30 +22,35 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use tracing::debug;
 
-/// Echoes of one message, and days.
-const ECHOES_AT_ONCE: usize = 2000;
-const DAYS_AT_ONCE: usize = 100;
-/// How long another node may take for one message, and for one that a reader waits for.
-const WITHIN: Duration = Duration::from_secs(1);
-const READ_WITHIN: Duration = Duration::from_millis(200);
-/// How long a node that starts leaves the processors to what makes it ready, and its pause between two parts of the copy.
-const COPY_AFTER: Duration = Duration::from_secs(5);
-const COPY_PAUSE: Duration = Duration::from_millis(20);
-/// Time between two looks for days that are over.
-const SWEEP: Duration = Duration::from_secs(3600);
+/// Maximum echoes per message.
+const ECHOES_PER_MESSAGE: usize = 2000;
+/// Maximum histories per message.
+const DAYS_PER_MESSAGE: usize = 100;
+/// Timeout of a background request.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(1);
+/// Timeout of a request that an API reader waits for.
+const READ_TIMEOUT: Duration = Duration::from_millis(200);
+/// Delay of the initial copy, which leaves the CPU to startup work.
+const COPY_DELAY: Duration = Duration::from_secs(5);
+const COPY_PAGE_DELAY: Duration = Duration::from_millis(20);
+/// Interval between sweeps for expired histories.
+const SWEEP_INTERVAL: Duration = Duration::from_secs(3600);
 
-/// What one node knows of all lines.
-pub struct Lines {
-    local: NodeContext,
+/// This node's history of all subscriber lines.
+pub struct LineHistory {
+    context: NodeContext,
     history: Mutex<History>,
 }
 
-impl Lines {
-    /// Begins with nothing. `echoes` gives those that have ended at this node since it was asked last.
-    pub fn start(local: NodeContext, echoes: impl Fn() -> Vec<Echo> + Send + 'static) -> Arc<Self> {
-        let this = Arc::new(Self { local, history: Mutex::default() });
-        tokio::spawn(this.clone().copy());
-        tokio::spawn(this.clone().tell(echoes));
+impl LineHistory {
+    /// Starts with an empty history. `echoes` returns the local echoes completed since its last call.
+    pub fn start(
+        context: NodeContext,
+        echoes: impl Fn() -> Vec<Echo> + Send + 'static,
+    ) -> Arc<Self> {
+        let this = Arc::new(Self { context, history: Mutex::default() });
+        tokio::spawn(this.clone().copy_from_peers());
+        tokio::spawn(this.clone().report_echoes(echoes));
         this
     }
 
@@ -51,117 +58,118 @@ impl Lines {
         self.history.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Takes in what sessions of a group have carried since they began.
+    /// Records the cumulative counters of a group's sessions.
     pub(crate) fn report(
         &self,
         group: GroupId,
         totals: impl IntoIterator<Item = (SessionId, Counters)>,
     ) {
         let mut history = self.history();
-        // The state is read under the lock: a session that ends after that is forgotten after that.
-        let state = self.local.store.state();
+        // Read the state under the lock, so that a session that ends concurrently is removed afterwards.
+        let state = self.context.store.state();
         let totals = totals.into_iter().filter_map(|(id, total)| {
-            let (session, octets) = (state.session(id)?, [total.bytes_down, total.bytes_up]);
-            Some(Total { id, account: session.account(), started_at: session.started_at, octets })
+            let (session, bytes) = (state.session(id)?, [total.bytes_down, total.bytes_up]);
+            Some(Total { id, account: session.account(), started_at: session.started_at, bytes })
         });
-        history.report(group, totals, self.local.store.now());
+        history.report(group, totals, self.context.store.now());
     }
 
     fn others(&self) -> Vec<NodeId> {
-        let state = self.local.store.state();
-        state.nodes().map(|node| node.id).filter(|id| *id != self.local.me).collect()
+        let state = self.context.store.state();
+        state.nodes().map(|node| node.id).filter(|id| *id != self.context.me).collect()
     }
 
-    /// Tells all nodes of echoes, and forgets old days, until the store stops.
-    async fn tell(self: Arc<Self>, echoes: impl Fn() -> Vec<Echo>) {
-        let mut sweep_at = clock::now() + SWEEP;
-        while self.local.store.status().has_changed().is_ok() {
+    /// Sends echoes to all peers and sweeps expired histories until the store stops.
+    async fn report_echoes(self: Arc<Self>, echoes: impl Fn() -> Vec<Echo>) {
+        let mut sweep_at = clock::now() + SWEEP_INTERVAL;
+        while self.context.store.status().has_changed().is_ok() {
             clock::until(Some(clock::now() + INTERVAL)).await;
             let echoes = echoes();
-            for part in echoes.chunks(ECHOES_AT_ONCE) {
-                self.on_echoes(part);
+            for chunk in echoes.chunks(ECHOES_PER_MESSAGE) {
+                self.on_echoes(chunk);
             }
-            join_all(self.others().into_iter().map(|to| self.tell_one(to, &echoes))).await;
+            join_all(self.others().into_iter().map(|to| self.send_echoes(to, &echoes))).await;
             if clock::now() >= sweep_at {
-                sweep_at = clock::now() + SWEEP;
-                self.history().sweep(self.local.store.now());
+                sweep_at = clock::now() + SWEEP_INTERVAL;
+                self.history().sweep(self.context.store.now());
             }
         }
     }
 
-    async fn tell_one(&self, to: NodeId, echoes: &[Echo]) {
-        for part in echoes.chunks(ECHOES_AT_ONCE) {
-            let told = Request::Echoes { echoes: part.to_vec() };
-            if let Err(error) = self.local.ask::<()>(to, &told, WITHIN).await {
-                return debug!(%to, error, "echoes not told");
+    async fn send_echoes(&self, to: NodeId, echoes: &[Echo]) {
+        for chunk in echoes.chunks(ECHOES_PER_MESSAGE) {
+            let request = Request::Echoes { echoes: chunk.to_vec() };
+            if let Err(error) = self.context.ask::<()>(to, &request, REQUEST_TIMEOUT).await {
+                return debug!(%to, %error, "cannot send echoes");
             }
         }
     }
 
-    /// Answers [`Request::Echoes`].
+    /// Records echo results.
     pub fn on_echoes(&self, echoes: &[Echo]) {
-        let (state, now) = (self.local.store.state(), self.local.store.now());
+        let (state, now) = (self.context.store.state(), self.context.store.now());
         let mut history = self.history();
-        for Echo(id, answered_ms) in echoes.iter().take(ECHOES_AT_ONCE) {
+        for Echo(id, answered_ms) in echoes.iter().take(ECHOES_PER_MESSAGE) {
             if let Some(session) = state.session(*id) {
-                history.echoed(session.account(), *answered_ms, now);
+                history.add_echo(session.account(), *answered_ms, now);
             }
         }
     }
 
-    /// Takes in what each of the others knows: nodes that are upgraded one after another would else forget all.
-    async fn copy(self: Arc<Self>) {
-        clock::until(Some(clock::now() + COPY_AFTER)).await;
+    /// Copies each peer's history. Otherwise a rolling upgrade would lose all of it.
+    async fn copy_from_peers(self: Arc<Self>) {
+        clock::until(Some(clock::now() + COPY_DELAY)).await;
         for from in self.others() {
             let mut after = String::new();
-            // A node that is away, or of an earlier build, has nothing to give.
-            while let Ok(days) = self.part_of(from, &after).await
+            // Skip a peer that is down or runs an older build.
+            while let Ok(days) = self.fetch_page(from, &after).await
                 && let Some((last, _)) = days.last().filter(|(last, _)| *last > after)
             {
                 after.clone_from(last);
-                let now = self.local.store.now();
+                let now = self.context.store.now();
                 for (name, day) in days {
                     self.history().merge(&name, day, now);
                 }
-                clock::until(Some(clock::now() + COPY_PAUSE)).await;
+                clock::until(Some(clock::now() + COPY_PAGE_DELAY)).await;
             }
         }
     }
 
-    async fn part_of(&self, node: NodeId, after: &str) -> Result<Vec<(String, Day)>, String> {
-        self.local.ask(node, &Request::Lines { after: after.to_owned() }, WITHIN).await
+    async fn fetch_page(&self, node: NodeId, after: &str) -> Result<Vec<(String, Day)>, String> {
+        self.context.ask(node, &Request::Lines { after: after.to_owned() }, REQUEST_TIMEOUT).await
     }
 
-    /// Answers [`Request::Lines`].
+    /// Returns the next page of histories, by customer name after `name`.
     #[must_use]
     pub fn days_after(&self, name: &str) -> Vec<(String, Day)> {
         let history = self.history();
-        let part = history.days_after(name).take(DAYS_AT_ONCE);
-        part.map(|(name, day)| (name.clone(), day.clone())).collect()
+        let chunk = history.days_after(name).take(DAYS_PER_MESSAGE);
+        chunk.map(|(name, day)| (name.clone(), day.clone())).collect()
     }
 
-    /// Answers [`Request::Line`].
+    /// Returns this node's history of a customer.
     #[must_use]
     pub fn day_here(&self, name: &str) -> Option<Day> {
         self.history().day(name).cloned()
     }
 
-    /// The day of a customer, by what accounting calls it. `alone` asks no other node.
-    pub async fn steps(&self, name: &str, alone: bool) -> Vec<Step> {
+    /// Returns the merged history of a customer, by accounting name. With `local_only`, queries no peers.
+    pub async fn steps(&self, name: &str, local_only: bool) -> Vec<Step> {
         let request = Request::Line { name: name.to_owned() };
-        let others = self.others().into_iter().filter(|_| !alone);
-        let told = others.map(|node| self.local.ask::<Option<Day>>(node, &request, READ_WITHIN));
-        let told = join_all(told).await;
-        let (mut day, now) = (self.day_here(name).unwrap_or_default(), self.local.store.now());
-        for other in told.into_iter().flatten().flatten() {
+        let others = self.others().into_iter().filter(|_| !local_only);
+        let responses =
+            others.map(|node| self.context.ask::<Option<Day>>(node, &request, READ_TIMEOUT));
+        let responses = join_all(responses).await;
+        let (mut day, now) = (self.day_here(name).unwrap_or_default(), self.context.store.now());
+        for other in responses.into_iter().flatten().flatten() {
             day.merge(other, now);
         }
         day.steps(now)
     }
 
-    /// Bits per second of a session within the last seconds, down and up.
+    /// Returns a session's current download and upload rates in bit/s.
     #[must_use]
     pub fn rate(&self, id: SessionId) -> [u64; 2] {
-        self.history().rate(id, self.local.store.now())
+        self.history().rate(id, self.context.store.now())
     }
 }

@@ -1,7 +1,7 @@
-//! Session changes of this node on their way into the log.
+//! Batches this node's session changes into Raft proposals.
 //!
-//! Changes of one group that come within a millisecond share an entry, and entries are pipelined.
-//! Each entry carries a client sequence, so a retry after a timeout or a leader change is applied once.
+//! A group's changes within one millisecond share an entry, and entries are pipelined. Each entry carries a client
+//! sequence number, so a retry after a timeout or a leader change is applied only once.
 
 use crate::clock;
 use crate::supervisor;
@@ -13,19 +13,20 @@ use std::time::Duration;
 use tokio::sync::{Semaphore, mpsc, oneshot};
 use tracing::{debug, warn};
 
-/// Changes waiting to be batched; beyond it the access side sheds new dial-ins.
+/// Queue capacity. The access task sheds new subscribers as the queue fills.
 const QUEUE_MAX: usize = 4096;
-/// Changes in one entry.
+/// Maximum changes per entry.
 const BATCH_MAX: usize = 256;
 /// How long the first change of a batch waits for others.
 const LINGER: Duration = Duration::from_millis(1);
-/// Entries under way at once.
+/// Maximum entries in flight.
 const IN_FLIGHT_MAX: usize = 16;
-/// How long one attempt may take, and all of them together.
-const ATTEMPT: Duration = Duration::from_millis(600);
-const GIVE_UP: Duration = Duration::from_secs(5);
-/// Pause before another attempt: an election is a few of these long.
-const RETRY_PAUSE: Duration = Duration::from_millis(25);
+/// Timeout of one attempt.
+const ATTEMPT_TIMEOUT: Duration = Duration::from_millis(600);
+/// Timeout of all attempts together.
+const TOTAL_TIMEOUT: Duration = Duration::from_secs(5);
+/// Delay between attempts. An election takes a few of these.
+const RETRY_DELAY: Duration = Duration::from_millis(25);
 
 struct Item {
     epoch: Epoch,
@@ -33,17 +34,17 @@ struct Item {
     done: oneshot::Sender<OpOutcome>,
 }
 
-/// What became of one change.
+/// The outcome of one proposed change.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum OpOutcome {
-    /// The log's answer.
+    /// The state machine's reply.
     Committed(OpReply),
-    /// Nobody knows: no answer came in time.
+    /// No reply arrived in time. The change may or may not have been applied.
     Unknown,
 }
 
-/// One who proposes, as the log knows it. It remembers the newest commands of some thousand such clients and applies none of them twice;
-/// a new client for each command would push all others out.
+/// A client identity for deduplicating proposals. The state machine remembers the latest commands of a few thousand
+/// clients, so a new client per command would evict all others.
 #[derive(Debug)]
 pub struct LogClient {
     id: u64,
@@ -57,18 +58,18 @@ impl Default for LogClient {
 }
 
 impl LogClient {
-    /// One whom the log has not heard of.
+    /// Creates a client with a random ID.
     pub fn new() -> Self {
         Self { id: rand::random(), next: AtomicU64::new(1) }
     }
 
-    /// The name of the next command.
+    /// Returns the client ID and sequence number for the next command.
     pub fn name(&self) -> (u64, u64) {
         (self.id, self.next.fetch_add(1, Ordering::Relaxed))
     }
 }
 
-/// Takes the session changes of one group.
+/// The proposal queue of one group.
 #[derive(Clone)]
 pub struct Proposer {
     queue: mpsc::Sender<Item>,
@@ -79,18 +80,18 @@ impl Proposer {
     #[must_use]
     pub fn start(store: Store, me: NodeId, group: GroupId) -> Self {
         let (queue, inbox) = mpsc::channel(QUEUE_MAX);
-        supervisor::keep(batch(store, me, group, inbox));
+        supervisor::spawn_vital(batch(store, me, group, inbox));
         Self { queue }
     }
 
-    /// Queues one change; `None` when the queue is full, and nothing was queued.
+    /// Queues a change. Returns `None` if the queue is full.
     pub fn propose(&self, epoch: Epoch, op: SessionOp) -> Option<oneshot::Receiver<OpOutcome>> {
         let (done, outcome) = oneshot::channel();
         self.queue.try_send(Item { epoch, op, done }).ok()?;
         Some(outcome)
     }
 
-    /// How full the queue is, in percent: the measure for holding back PADO and OFFER.
+    /// Returns the queue level in percent, used to hold back PADOs and OFFERs.
     #[must_use]
     pub fn load_percent(&self) -> usize {
         (QUEUE_MAX - self.queue.capacity()) * 100 / QUEUE_MAX
@@ -131,48 +132,48 @@ async fn batch(store: Store, me: NodeId, group: GroupId, mut inbox: mpsc::Receiv
         let store = store.clone();
         let name = client.name();
         tokio::spawn(async move {
-            let (ops, waiting): (Vec<_>, Vec<_>) =
+            let (ops, waiters): (Vec<_>, Vec<_>) =
                 items.into_iter().map(|i| (i.op, i.done)).unzip();
             let batch = SessionBatch { group, node: me, epoch, ops };
-            deliver(commit(&store, batch, name).await, waiting);
+            deliver(commit(&store, batch, name).await, waiters);
             drop(permit);
         });
     }
 }
 
-/// Proposes until the log answers or time is up.
+/// Proposes a batch, retrying until it is committed or times out.
 async fn commit(store: &Store, batch: SessionBatch, client: (u64, u64)) -> Option<Reply> {
-    let give_up = clock::now() + GIVE_UP;
+    let deadline = clock::now() + TOTAL_TIMEOUT;
     let command = Command::Sessions(batch);
     loop {
-        match store.propose_as(command.clone(), client, None, ATTEMPT).await {
+        match store.propose_as(command.clone(), client, None, ATTEMPT_TIMEOUT).await {
             Ok(committed) => return Some(committed.reply),
             Err(ProposeError::Stopped) => return None,
-            Err(error) if clock::now() >= give_up => {
-                warn!(%error, "session changes got no answer");
+            Err(error) if clock::now() >= deadline => {
+                warn!(%error, "proposal of session changes timed out");
                 return None;
             }
-            Err(error) => debug!(%error, "proposing session changes again"),
+            Err(error) => debug!(%error, "retrying a proposal of session changes"),
         }
-        clock::until(Some(clock::now() + RETRY_PAUSE)).await;
+        clock::until(Some(clock::now() + RETRY_DELAY)).await;
     }
 }
 
-fn deliver(reply: Option<Reply>, waiting: Vec<oneshot::Sender<OpOutcome>>) {
+fn deliver(reply: Option<Reply>, waiters: Vec<oneshot::Sender<OpOutcome>>) {
     match reply {
         Some(Reply::Sessions(replies)) => {
-            for (done, reply) in waiting.into_iter().zip(replies) {
+            for (done, reply) in waiters.into_iter().zip(replies) {
                 let _ = done.send(OpOutcome::Committed(reply));
             }
         }
         Some(Reply::Refused(refusal)) => {
-            for done in waiting {
+            for done in waiters {
                 let _ = done.send(OpOutcome::Committed(OpReply::Refused(refusal.clone())));
             }
         }
         Some(Reply::Done | Reply::Acquired { .. } | Reply::NodeId(_) | Reply::Documents { .. })
         | None => {
-            for done in waiting {
+            for done in waiters {
                 let _ = done.send(OpOutcome::Unknown);
             }
         }

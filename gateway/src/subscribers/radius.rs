@@ -1,25 +1,24 @@
-//! RADIUS servers of subscribers. The engines are in the crate `radius`; here are their sockets, their clock, and the way
-//! into the log.
+//! RADIUS for subscribers: connects the state machines of the `radius` crate to sockets, the clock and the Raft log.
 //!
-//! | what | who does it |
+//! | Task | Runs on |
 //! |---|---|
-//! | logins, interim updates, idle timeouts | the owner of the session's group |
-//! | beginnings and ends of sessions | one node for the whole cluster, see `accounting.rs` |
-//! | session timeouts | the log itself, as for leases |
-//! | changes and ends that others ask for | whichever data node they ask |
+//! | Access-Request, Interim-Update, idle timeout | the owner of the session's group |
+//! | Accounting Start and Stop | one node for the whole cluster, see `accounting.rs` |
+//! | Session-Timeout | the Raft state machine, as for leases |
+//! | CoA and Disconnect-Request | the data node that receives it |
 
 mod accounting;
+mod attributes;
 mod client;
 mod coa;
-mod courier;
-mod days;
+mod daily_usage;
 mod login;
-mod names;
+mod sender;
 mod sessions;
 mod socket;
 mod status;
 
-use crate::peer::NodeContext;
+use crate::context::NodeContext;
 use crate::settings::{RUNNING, settings};
 use crate::subscribers::access::EventCounters;
 use crate::subscribers::counters::Traffic;
@@ -28,32 +27,32 @@ use crate::subscribers::proposer::LogClient;
 use crate::supervisor;
 use ::radius::{AttributeId, Config, Server};
 use api::types::config::{RadiusConfig, RadiusServerConfig};
+pub use attributes::usage;
 use client::{Client, Purpose};
 use model::{Collection, Revision};
-pub use names::usage;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use tokio::sync::watch;
 
-/// Ports of RFC 2865 and RFC 2866.
+/// Default ports, from RFC 2865 and RFC 2866.
 const AUTHENTICATION_PORT: u16 = 1812;
 const ACCOUNTING_PORT: u16 = 1813;
 
-/// RADIUS on one node.
+/// The RADIUS clients and CoA server of one node.
 pub struct Radius {
-    local: NodeContext,
+    context: NodeContext,
     traffic: Arc<Traffic>,
     last: LastCounts,
     counters: Arc<EventCounters>,
     setup: watch::Sender<Arc<Setup>>,
-    /// Attributes that were told of, with their values: each server sends them again and again.
-    told: Mutex<BTreeSet<(AttributeId, String)>>,
-    /// Proposes what became of accounting records.
+    /// Unusable attributes and values that were already logged, since servers repeat them.
+    logged_attributes: Mutex<BTreeSet<(AttributeId, String)>>,
+    /// Client identity for accounting updates in the Raft log.
     client: LogClient,
 }
 
-/// What the configuration of now asks for.
+/// The current RADIUS configuration and its clients.
 #[derive(Default)]
 struct Setup {
     config: RadiusConfig,
@@ -62,19 +61,20 @@ struct Setup {
 }
 
 impl Radius {
-    /// Starts with the configuration, and follows it.
+    /// Starts the RADIUS tasks, which follow the running configuration.
     #[must_use]
     pub fn start(
-        local: NodeContext,
+        context: NodeContext,
         traffic: Arc<Traffic>,
         last: LastCounts,
         counters: Arc<EventCounters>,
     ) -> Arc<Self> {
-        let (setup, told) = (watch::Sender::default(), Mutex::default());
+        let (setup, logged_attributes) = (watch::Sender::default(), Mutex::default());
         let client = LogClient::new();
-        let this = Arc::new(Self { local, traffic, last, counters, setup, told, client });
-        supervisor::keep(this.clone().follow_settings());
-        if this.local.dataplane.is_some() {
+        let this =
+            Arc::new(Self { context, traffic, last, counters, setup, logged_attributes, client });
+        supervisor::spawn_vital(this.clone().follow_settings());
+        if this.context.dataplane.is_some() {
             tokio::spawn(accounting::run(this.clone()));
             tokio::spawn(sessions::run(this.clone()));
             tokio::spawn(coa::run(this.clone()));
@@ -83,7 +83,7 @@ impl Radius {
     }
 
     async fn follow_settings(self: Arc<Self>) {
-        let store = &self.local.store;
+        let store = &self.context.store;
         let mut applied = store.applied();
         let mut seen: Option<Option<Revision>> = None;
         loop {
@@ -92,7 +92,7 @@ impl Radius {
             let document = state.document(Collection::Config, RUNNING).map(|d| d.modified);
             if seen != Some(document) {
                 seen = Some(document);
-                self.set_up(settings(&state).radius);
+                self.reconfigure(settings(&state).radius);
             }
             if applied.changed().await.is_err() {
                 return;
@@ -100,9 +100,8 @@ impl Radius {
         }
     }
 
-    /// Makes the clients anew when something of theirs has changed. What was under way at the old ones is asked again by
-    /// whoever waits for it.
-    fn set_up(&self, config: RadiusConfig) {
+    /// Recreates each client whose settings changed. Callers retry the requests that were outstanding on the old one.
+    fn reconfigure(&self, config: RadiusConfig) {
         let old = self.setup.borrow().clone();
         if old.config == config {
             return;
@@ -161,11 +160,11 @@ mod tests {
                 "accounting": {"servers": {"a": server}, "status_server": records},
             });
             let config: RadiusConfig = serde_json::from_value(radius).unwrap();
-            let asks = |config: Option<Config>| config.unwrap().status_server;
-            assert_eq!(asks(authentication(&config)), logins);
-            assert_eq!(asks(accounting(&config)), records);
+            let sends_status = |config: Option<Config>| config.unwrap().status_server;
+            assert_eq!(sends_status(authentication(&config)), logins);
+            assert_eq!(sends_status(accounting(&config)), records);
         }
-        let usual = RadiusConfig::default();
-        assert!(!usual.authentication.status_server && !usual.accounting.status_server);
+        let defaults = RadiusConfig::default();
+        assert!(!defaults.authentication.status_server && !defaults.accounting.status_server);
     }
 }

@@ -1,6 +1,7 @@
-//! Tunnels of IPsec in the strongSwan of this node, through its interface for programs (VICI): so their keys are in no file.
+//! IPsec tunnels, loaded into this node's strongSwan over VICI so that their keys are never written to a file.
 //!
-//! A new owner begins anew with each peer, and says that it is the first contact: the peer then drops the former keys (RFC 7296 §2.4).
+//! After a failover the new owner renegotiates with INITIAL_CONTACT, which makes each peer drop its old SAs (RFC 7296
+//! §2.4).
 
 use crate::services::charon_socket;
 use api::types::config::IpsecTunnelConfig;
@@ -15,36 +16,36 @@ use std::time::Duration;
 use tokio::sync::Mutex;
 use tracing::{info, warn};
 
-/// How long strongSwan may take for all that it is asked at a time.
-const PATIENCE: Duration = Duration::from_secs(2);
+/// Timeout for one round of VICI requests.
+const VICI_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Tunnels by id, each with the address at this end.
-pub(crate) type Wanted = BTreeMap<String, (Ipv4Addr, IpsecTunnelConfig)>;
+/// Tunnels by ID, each with its local address.
+pub(crate) type TunnelMap = BTreeMap<String, (Ipv4Addr, IpsecTunnelConfig)>;
 
 #[derive(Debug, Default)]
-struct Told {
-    /// What strongSwan has taken.
-    tunnels: Wanted,
-    /// Those that it is to have, with why it has not.
-    wanted: BTreeMap<String, Option<String>>,
-    /// Whether it is known to have none.
+struct LoadedState {
+    /// The tunnels loaded into strongSwan.
+    tunnels: TunnelMap,
+    /// The desired tunnels, each with its last error.
+    desired: BTreeMap<String, Option<String>>,
+    /// Whether strongSwan is known to have no tunnels.
     is_empty: bool,
 }
 
-/// The tunnels of one node.
+/// The IPsec tunnels of this node.
 #[derive(Debug, Default)]
-pub(crate) struct Ipsec(Mutex<Told>);
+pub(crate) struct Ipsec(Mutex<LoadedState>);
 
 struct Charon(rsvici::Client);
 
 #[derive(Deserialize)]
-struct Answer {
+struct CommandResponse {
     success: bool,
     errmsg: Option<String>,
 }
 
 #[derive(Deserialize)]
-struct Names {
+struct ConnectionNames {
     conns: Vec<String>,
 }
 
@@ -65,7 +66,7 @@ struct ChildSa {
     bytes_out: u64,
 }
 
-/// The settings of a tunnel, as swanctl.conf(5) names them.
+/// Returns a tunnel's connection settings, named as in swanctl.conf(5).
 fn connection(id: &str, own: Ipv4Addr, tunnel: &IpsecTunnelConfig) -> Value {
     let [ours, theirs] =
         tunnel.networks(own).map(|all| Vec::from_iter(all.iter().map(ToString::to_string)));
@@ -82,45 +83,49 @@ fn connection(id: &str, own: Ipv4Addr, tunnel: &IpsecTunnelConfig) -> Value {
 }
 
 impl Charon {
-    async fn of(node: &str) -> Result<Self, String> {
+    async fn connect(node: &str) -> Result<Self, String> {
         let client = rsvici::unix::connect(charon_socket(node)).await;
         client.map(Self).map_err(|error| {
-            format!("strongSwan does not answer ({error}): `bngctl service list` says how it is")
+            format!("strongSwan does not answer ({error}); check `bngctl service list`")
         })
     }
 
-    async fn ask<T: DeserializeOwned>(&mut self, what: &str, about: Value) -> Result<T, String> {
-        self.0.request(what, about).await.map_err(|error| format!("{what}: {error}"))
+    async fn request<T: DeserializeOwned>(
+        &mut self,
+        name: &str,
+        arguments: Value,
+    ) -> Result<T, String> {
+        self.0.request(name, arguments).await.map_err(|error| format!("{name}: {error}"))
     }
 
-    async fn order(&mut self, what: &str, about: Value) -> Result<(), String> {
-        let Answer { success, errmsg } = self.ask(what, about).await?;
-        if success { Ok(()) } else { Err(format!("{what}: {}", errmsg.unwrap_or_default())) }
+    async fn command(&mut self, name: &str, arguments: Value) -> Result<(), String> {
+        let CommandResponse { success, errmsg } = self.request(name, arguments).await?;
+        if success { Ok(()) } else { Err(format!("{name}: {}", errmsg.unwrap_or_default())) }
     }
 
-    /// Makes it have just these; `told` is what it was told before, which it forgets when it ends.
-    async fn set(&mut self, wanted: &Wanted, told: &mut Wanted) -> Result<(), String> {
-        let Names { conns } = self.ask("get-conns", json!({})).await?;
-        told.retain(|id, tunnel| conns.contains(id) && wanted.get(id) == Some(tunnel));
-        for id in conns.iter().filter(|id| !told.contains_key(*id)) {
-            self.order("unload-conn", json!({ "name": id })).await?;
-            // There may be no session, and no key.
+    /// Loads exactly the `desired` tunnels. `loaded` tracks what was loaded, which strongSwan loses when it restarts.
+    async fn set(&mut self, desired: &TunnelMap, loaded: &mut TunnelMap) -> Result<(), String> {
+        let ConnectionNames { conns } = self.request("get-conns", json!({})).await?;
+        loaded.retain(|id, tunnel| conns.contains(id) && desired.get(id) == Some(tunnel));
+        for id in conns.iter().filter(|id| !loaded.contains_key(*id)) {
+            self.command("unload-conn", json!({ "name": id })).await?;
+            // The SA or the key may not exist.
             let _ = self
-                .order("terminate", json!({ "ike": id, "force": "yes", "timeout": "-1" }))
+                .command("terminate", json!({ "ike": id, "force": "yes", "timeout": "-1" }))
                 .await;
-            let _ = self.order("unload-shared", json!({ "id": id })).await;
+            let _ = self.command("unload-shared", json!({ "id": id })).await;
         }
-        for (id, (own, tunnel)) in wanted {
-            if told.contains_key(id) {
+        for (id, (own, tunnel)) in desired {
+            if loaded.contains_key(id) {
                 continue;
             }
             let key = tunnel.preshared_key.as_ref().map(|key| key.expose());
             let key =
                 json!({ "id": id, "type": "IKE", "data": key, "owners": [tunnel.remote_addr] });
-            self.order("load-shared", key).await?;
-            self.order("load-conn", connection(id, *own, tunnel)).await?;
-            told.insert(id.clone(), (*own, tunnel.clone()));
-            info!(tunnel = id, "a tunnel is set up");
+            self.command("load-shared", key).await?;
+            self.command("load-conn", connection(id, *own, tunnel)).await?;
+            loaded.insert(id.clone(), (*own, tunnel.clone()));
+            info!(tunnel = id, "tunnel configured");
         }
         Ok(())
     }
@@ -130,62 +135,62 @@ impl Charon {
         all.try_collect().await.map_err(|error| error.to_string())
     }
 
-    /// Begins anew with peers that have refused: strongSwan tries again by itself only where nobody answers.
-    async fn insist(&mut self, wanted: &Wanted) -> Result<(), String> {
+    /// Initiates the tunnels that have no SA. strongSwan retries after timeouts, but not after a rejection.
+    async fn initiate_missing(&mut self, desired: &TunnelMap) -> Result<(), String> {
         let sessions = self.sessions().await?;
-        for id in wanted.keys().filter(|id| !sessions.iter().any(|one| one.contains_key(*id))) {
-            self.order("initiate", json!({ "ike": id, "child": id, "timeout": "-1" })).await?;
+        for id in desired.keys().filter(|id| !sessions.iter().any(|one| one.contains_key(*id))) {
+            self.command("initiate", json!({ "ike": id, "child": id, "timeout": "-1" })).await?;
         }
         Ok(())
     }
 }
 
-async fn in_time<T>(work: impl Future<Output = Result<T, String>>) -> Result<T, String> {
-    let late = |_| Err("strongSwan does not answer in time".to_owned());
-    tokio::time::timeout(PATIENCE, work).await.unwrap_or_else(late)
+async fn with_timeout<T>(work: impl Future<Output = Result<T, String>>) -> Result<T, String> {
+    let timed_out = |_| Err("strongSwan does not answer in time".to_owned());
+    tokio::time::timeout(VICI_TIMEOUT, work).await.unwrap_or_else(timed_out)
 }
 
 impl Ipsec {
-    /// Makes the machine have just these, also after a former process.
-    pub(crate) async fn set(&self, node: &str, wanted: &Wanted) {
-        let told = &mut *self.0.lock().await;
-        if wanted.is_empty() && told.is_empty {
+    /// Reconciles strongSwan with `desired`, including tunnels left by an earlier process.
+    pub(crate) async fn set(&self, node: &str, desired: &TunnelMap) {
+        let loaded = &mut *self.0.lock().await;
+        if desired.is_empty() && loaded.is_empty {
             return;
         }
-        let own = wanted.values().next().map(|(own, _)| *own);
-        let done = in_time(async {
+        let own = desired.values().next().map(|(own, _)| *own);
+        let result = with_timeout(async {
             dataplane::wireguard::answer_at(own).await.map_err(|error| error.to_string())?;
-            let is_as_before = told.tunnels == *wanted;
-            let mut charon = match Charon::of(node).await {
-                // One that does not run has none.
-                Err(_) if wanted.is_empty() => return Ok(()),
+            let is_unchanged = loaded.tunnels == *desired;
+            let mut charon = match Charon::connect(node).await {
+                // A stopped strongSwan has no tunnels.
+                Err(_) if desired.is_empty() => return Ok(()),
                 charon => charon?,
             };
-            charon.set(wanted, &mut told.tunnels).await?;
-            if is_as_before { charon.insist(wanted).await } else { Ok(()) }
+            charon.set(desired, &mut loaded.tunnels).await?;
+            if is_unchanged { charon.initiate_missing(desired).await } else { Ok(()) }
         });
-        let problem = done.await.err();
+        let problem = result.await.err();
         if let Some(why) = &problem
-            && told.wanted.values().any(|before| *before != problem)
+            && loaded.desired.values().any(|before| *before != problem)
         {
             warn!(
                 event = "TANDEM-TUNNEL-FAILED",
                 device = "ipsec",
                 why,
-                "a tunnel is not set up; trying again"
+                "cannot configure a tunnel; retrying"
             );
         }
-        told.is_empty = wanted.is_empty() && problem.is_none();
-        told.wanted = wanted.keys().map(|id| (id.clone(), problem.clone())).collect();
+        loaded.is_empty = desired.is_empty() && problem.is_none();
+        loaded.desired = desired.keys().map(|id| (id.clone(), problem.clone())).collect();
     }
 
-    /// How those are that this node is to have, by id.
+    /// Returns the state of this node's tunnels, by ID.
     pub(crate) async fn states(&self, node: &str) -> BTreeMap<String, IpsecState> {
-        let wanted = self.0.lock().await.wanted.clone();
-        if wanted.is_empty() {
+        let desired = self.0.lock().await.desired.clone();
+        if desired.is_empty() {
             return BTreeMap::new();
         }
-        let sessions = in_time(async { Charon::of(node).await?.sessions().await }).await;
+        let sessions = with_timeout(async { Charon::connect(node).await?.sessions().await }).await;
         let state = |(id, problem): (String, Option<String>)| {
             let problem = problem.or_else(|| sessions.as_ref().err().cloned());
             let mut state =
@@ -200,6 +205,6 @@ impl Ipsec {
             }
             (id, state)
         };
-        wanted.into_iter().map(state).collect()
+        desired.into_iter().map(state).collect()
     }
 }

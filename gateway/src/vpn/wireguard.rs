@@ -1,9 +1,11 @@
-//! Tunnels, on the owner of their group alone: two nodes with one key would take peers away from each other.
+//! Runs WireGuard and IPsec tunnels on their group's active node only, because two nodes with the same key would steal
+//! each other's peers.
 //!
-//! Keys of sessions stay behind in a takeover. A peer of WireGuard that gets no answer makes new ones after 15 s.
+//! Session keys are not replicated. After a failover, a WireGuard peer starts a new handshake after 15 s without a
+//! response.
 
 use crate::clock;
-use crate::peer::NodeContext;
+use crate::context::NodeContext;
 use crate::settings::{replaced, running, version};
 use crate::vpn::ipsec::Ipsec;
 use api::types::config::{TunnelConfig, VpnConfig};
@@ -19,15 +21,15 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use tracing::{debug, info, warn};
 
-/// Time between two looks at the devices. A fence that is shut for less does not end the sessions.
-const LOOK: Duration = Duration::from_secs(3);
-/// What fits into 1500 octets over IPv6, as WireGuard has it.
+/// How often the devices are reconciled. Tunnels survive a fence that closes for less than this.
+const RECONCILE_INTERVAL: Duration = Duration::from_secs(3);
+/// WireGuard's default MTU, which fits in 1500 bytes over IPv6.
 const MTU: u16 = 1420;
 /// RFC 7296 §2, §2.23.
 const IKE_PORTS: [u16; 2] = [500, 4500];
 
-/// Where peers come in; `None` without tunnels.
-pub(crate) fn door(vpn: &VpnConfig, state: &State) -> Option<Door> {
+/// Returns the VPN endpoint that peers connect to, or `None` if there are no tunnels.
+pub(crate) fn endpoint(vpn: &VpnConfig, state: &State) -> Option<Door> {
     let mut ports: BTreeSet<_> = vpn.enabled().map(|(_, tunnel)| tunnel.listen_port).collect();
     let mut protected = BTreeSet::new();
     for (_, tunnel) in vpn.ipsec.in_force() {
@@ -39,8 +41,8 @@ pub(crate) fn door(vpn: &VpnConfig, state: &State) -> Option<Door> {
     Some(Door { group: group_of(vpn, state)?, address, ports, protected })
 }
 
-/// The device of a tunnel that was checked.
-fn device(name: &str, tunnel: &TunnelConfig, dialled: Ipv4Addr) -> Option<Device> {
+/// Builds the device of a validated tunnel.
+fn device(name: &str, tunnel: &TunnelConfig, endpoint_address: Ipv4Addr) -> Option<Device> {
     let (key, port) = (tunnel.private_key.as_ref()?.expose().trim(), tunnel.listen_port);
     let mut text =
         format!("[Interface]\nPrivateKey = {key}\nListenPort = {port}\nFwMark = {MARK}\n");
@@ -59,7 +61,7 @@ fn device(name: &str, tunnel: &TunnelConfig, dialled: Ipv4Addr) -> Option<Device
     Some(Device {
         name: name.to_owned(),
         mtu: tunnel.mtu.unwrap_or(MTU),
-        addresses: vec![tunnel.own()?, IpAddr::from(dialled).into()],
+        addresses: vec![tunnel.own()?, IpAddr::from(endpoint_address).into()],
         routes: tunnel.routes(),
         settings: Secret::new(text),
     })
@@ -72,8 +74,9 @@ fn group_of(vpn: &VpnConfig, state: &State) -> Option<GroupId> {
         .map(|group| group.id)
 }
 
-/// Reads a line of a peer in a dump: key, preshared key, endpoint, networks, handshake, octets in and out, keepalive. See wg(8).
-fn peer(line: &str, now_s: u64) -> Option<PeerState> {
+/// Parses a peer line of `wg show dump`: key, preshared key, endpoint, allowed IPs, handshake, bytes in, bytes out,
+/// keepalive. See wg(8).
+fn parse_peer(line: &str, now_s: u64) -> Option<PeerState> {
     let fields: Vec<_> = line.split('\t').collect();
     let [key, _, endpoint, networks, handshake, bytes_in, bytes_out, keepalive] = fields[..] else {
         return None;
@@ -90,29 +93,33 @@ fn peer(line: &str, now_s: u64) -> Option<PeerState> {
     })
 }
 
-/// Each device that this node is to have, by name: as it was put, or why it was not.
-type Put = BTreeMap<String, Result<Device, String>>;
+/// This node's devices by name: the applied settings, or the error.
+type Devices = BTreeMap<String, Result<Device, String>>;
 
-/// The tunnels of one node.
+/// The VPN tunnels of this node.
 #[derive(Clone, Debug, Default)]
-pub struct Tunnels(Arc<Mutex<Put>>, Arc<Ipsec>);
+pub struct Tunnels {
+    devices: Arc<Mutex<Devices>>,
+    ipsec: Arc<Ipsec>,
+}
 
 impl Tunnels {
-    fn lock(&self) -> MutexGuard<'_, Put> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    fn lock(&self) -> MutexGuard<'_, Devices> {
+        self.devices.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// How a tunnel is here; `None` when it is not this node's.
-    pub async fn status(&self, name: &str, local: &NodeContext) -> Option<TunnelStatus> {
-        let put = self.lock().get(name)?.as_ref().map(drop).map_err(Clone::clone);
-        let dump = match put {
+    /// Returns a WireGuard tunnel's status, or `None` if it does not run on this node.
+    pub async fn status(&self, name: &str, context: &NodeContext) -> Option<TunnelStatus> {
+        let applied = self.lock().get(name)?.as_ref().map(drop).map_err(Clone::clone);
+        let dump = match applied {
             Ok(()) => wireguard::dump(name).await.map_err(|error| error.to_string()),
             Err(why) => Err(why),
         };
-        let (node, now_s) = (&local.config.name, clock::wall().as_secs());
+        let (node, now_s) = (&context.config.name, clock::wall().as_secs());
         Some(match dump {
             Ok(dump) => {
-                let peers = dump.expose().lines().filter_map(|line| peer(line, now_s)).collect();
+                let peers =
+                    dump.expose().lines().filter_map(|line| parse_peer(line, now_s)).collect();
                 TunnelStatus { node: Some(node.clone()), problem: None, peers }
             }
             Err(why) => {
@@ -121,52 +128,52 @@ impl Tunnels {
         })
     }
 
-    /// How the tunnels of IPsec are that are this node's, by id.
-    pub async fn ipsec(&self, local: &NodeContext) -> BTreeMap<String, IpsecState> {
-        self.1.states(&local.config.name).await
+    /// Returns the state of this node's IPsec tunnels, by ID.
+    pub async fn ipsec(&self, context: &NodeContext) -> BTreeMap<String, IpsecState> {
+        self.ipsec.states(&context.config.name).await
     }
 
-    /// Makes the machine have just these. `is_first` also looks for those of a former process.
-    async fn set(&self, wanted: Vec<Device>, is_first: bool) {
+    /// Reconciles the devices with `desired`. With `is_first`, also removes devices left by an earlier process.
+    async fn set(&self, desired: Vec<Device>, is_first: bool) {
         let mut before = self.lock().clone();
-        let names: Vec<_> = wanted.iter().map(|device| device.name.as_str()).collect();
+        let names: Vec<_> = desired.iter().map(|device| device.name.as_str()).collect();
         if (is_first || before.keys().any(|name| !names.contains(&name.as_str())))
             && let Err(error) = wireguard::keep_only(&names).await
         {
-            debug!(%error, "former tunnels are not removed");
+            debug!(%error, "cannot remove stale tunnels");
         }
-        let mut now = Put::new();
-        for device in wanted {
+        let mut now = Devices::new();
+        for device in desired {
             let (name, before) = (device.name.clone(), before.remove(&device.name));
-            let is_there =
+            let is_current =
                 before.as_ref().is_some_and(|was| was.as_ref() == Ok(&device)) && device.exists();
-            let put = if is_there {
+            let applied = if is_current {
                 Ok(())
             } else {
                 device.put().await.map_err(|error| error.to_string())
             };
-            match &put {
-                Ok(()) if !is_there => info!(device = name, "a tunnel is set up"),
+            match &applied {
+                Ok(()) if !is_current => info!(device = name, "tunnel configured"),
                 Err(why) if before != Some(Err(why.clone())) => {
                     warn!(
                         event = "TANDEM-TUNNEL-FAILED",
                         device = name,
                         why,
-                        "a tunnel is not set up; trying again"
+                        "cannot configure a tunnel; retrying"
                     );
                 }
                 Ok(()) | Err(_) => {}
             }
-            now.insert(name, put.map(|()| device));
+            now.insert(name, applied.map(|()| device));
         }
         *self.lock() = now;
     }
 
     /// Follows configuration and ownership until the store stops.
-    pub(crate) async fn run(self, local: NodeContext) {
-        let (mut lease, mut open_at, mut is_first) = (local.lease.status(), None, true);
-        while local.has_kernel() {
-            let state = local.store.state();
+    pub(crate) async fn run(self, context: NodeContext) {
+        let (mut lease, mut open_at, mut is_first) = (context.lease.status(), None, true);
+        while context.has_kernel() {
+            let state = context.store.state();
             let (running, seen) = (running(&state), version(&state));
             let vpn = &running.config.vpn;
             let group = group_of(vpn, &state);
@@ -178,23 +185,23 @@ impl Tunnels {
             if was_open {
                 open_at = Some(clock::now());
             }
-            let is_mine =
-                owner == Some(local.me) && open_at.is_some_and(|at| clock::now() < at + LOOK * 2);
+            let is_mine = owner == Some(context.me)
+                && open_at.is_some_and(|at| clock::now() < at + RECONCILE_INTERVAL * 2);
             let sites = vpn.ipsec.in_force().filter(|_| was_open || is_mine);
             let sites =
                 sites.filter_map(|(id, tunnel)| Some((id.clone(), (vpn.address?, tunnel.clone()))));
-            self.1.set(&local.config.name, &sites.collect()).await;
-            let wanted = vpn.enabled().filter(|_| was_open || is_mine);
-            let wanted = wanted.filter_map(|(name, tunnel)| device(name, tunnel, vpn.address?));
-            self.set(wanted.collect(), std::mem::take(&mut is_first)).await;
+            self.ipsec.set(&context.config.name, &sites.collect()).await;
+            let desired = vpn.enabled().filter(|_| was_open || is_mine);
+            let desired = desired.filter_map(|(name, tunnel)| device(name, tunnel, vpn.address?));
+            self.set(desired.collect(), std::mem::take(&mut is_first)).await;
             tokio::select! {
-                committed = replaced(&local.store, seen) => if committed.is_err() { return },
-                is_told = async { lease.wait_for(|now| is_open(&now.open) != was_open).await.is_ok() } => {
-                    if !is_told {
+                committed = replaced(&context.store, seen) => if committed.is_err() { return },
+                is_alive = async { lease.wait_for(|now| is_open(&now.open) != was_open).await.is_ok() } => {
+                    if !is_alive {
                         return;
                     }
                 }
-                () = clock::until(Some(clock::now() + LOOK)) => {}
+                () = clock::until(Some(clock::now() + RECONCILE_INTERVAL)) => {}
             }
         }
     }

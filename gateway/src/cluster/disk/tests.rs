@@ -4,7 +4,7 @@ const fn ms(ms: u64) -> Duration {
     Duration::from_millis(ms)
 }
 
-const QUIET: DiskHealth = DiskHealth { unfinished: None, recent: None, last_ended: None };
+const IDLE: DiskHealth = DiskHealth { unfinished: None, recent: None, last_ended: None };
 
 fn took(recent: u64, ago: u64) -> DiskHealth {
     DiskHealth { unfinished: None, recent: Some(ms(recent)), last_ended: Some(ms(ago)) }
@@ -14,8 +14,8 @@ fn hangs(age: u64) -> DiskHealth {
     DiskHealth { unfinished: Some(ms(age)), ..took(2, age) }
 }
 
-/// Rows of a script: when, what the disk shows, and what is made of it. The bound is 500 ms.
-type Row = (u64, DiskHealth, Option<Turn>, &'static str);
+/// A script row: time in ms, disk health, expected transition, description. The threshold is 500 ms.
+type Row = (u64, DiskHealth, Option<Transition>, &'static str);
 
 fn run(rows: &[Row]) -> Monitor {
     let mut monitor = Monitor::new(ms(500));
@@ -27,26 +27,31 @@ fn run(rows: &[Row]) -> Monitor {
 }
 
 #[test]
-fn a_disk_that_stays_above_the_bound_is_slow_until_it_was_fast_for_long() {
+fn disk_above_threshold_stays_slow_until_recovery_period_ends() {
     run(&[
-        (0, QUIET, None, "nothing written yet"),
+        (0, IDLE, None, "nothing written yet"),
         (100, took(3, 10), None, "fast"),
-        (1_000, hangs(490), None, "within the bound"),
+        (1_000, hangs(490), None, "within the threshold"),
         (1_020, hangs(510), None, "above it, not for long"),
         (1_519, hangs(1_009), None, "a moment before"),
-        (1_520, hangs(1_010), Some(Turn::Slow { took: ms(1_010) }), "above it for a whole bound"),
+        (
+            1_520,
+            hangs(1_010),
+            Some(Transition::Slow { took: ms(1_010) }),
+            "above it for a whole period",
+        ),
         (9_000, hangs(8_490), None, "still"),
         (9_100, took(900, 5), None, "it finished, but the recent ones were slow"),
-        (9_600, took(400, 5), None, "below the bound is not yet fast"),
+        (9_600, took(400, 5), None, "below the threshold is not yet fast"),
         (10_000, took(200, 5), None, "fast"),
         (11_999, took(3, 5), None, "a moment before"),
-        (12_000, took(3, 5), Some(Turn::Recovered), "fast for four bounds"),
-        (12_010, took(3, 5), None, "no news"),
+        (12_000, took(3, 5), Some(Transition::Recovered), "fast for four threshold periods"),
+        (12_010, took(3, 5), None, "no change"),
     ]);
 }
 
 #[test]
-fn one_slow_write_among_fast_ones_is_no_slow_disk() {
+fn single_slow_write_does_not_mark_disk_slow() {
     run(&[
         (0, hangs(600), None, "a single long flush"),
         (200, took(3, 5), None, "over"),
@@ -57,37 +62,37 @@ fn one_slow_write_among_fast_ones_is_no_slow_disk() {
 }
 
 #[test]
-fn a_relapse_begins_the_calm_anew() {
+fn relapse_restarts_recovery_period() {
     run(&[
         (0, took(700, 5), None, "above"),
-        (500, took(700, 5), Some(Turn::Slow { took: ms(700) }), "slow"),
-        (1_000, took(3, 5), None, "calm begins"),
-        (2_000, hangs(490), None, "a single write within the bound is none"),
+        (500, took(700, 5), Some(Transition::Slow { took: ms(700) }), "slow"),
+        (1_000, took(3, 5), None, "recovery begins"),
+        (2_000, hangs(490), None, "one write within the threshold is not a relapse"),
         (2_500, hangs(510), None, "a relapse"),
-        (3_000, took(3, 5), None, "calm begins again"),
+        (3_000, took(3, 5), None, "recovery begins again"),
         (3_500, took(3, 5), None, "too early"),
-        (5_000, took(3, 5), Some(Turn::Recovered), "calm for four bounds"),
+        (5_000, took(3, 5), Some(Transition::Recovered), "fast for four threshold periods"),
     ]);
 }
 
 #[test]
-fn old_slow_writes_say_nothing_about_now_unless_the_disk_is_slow_already() {
+fn stale_samples_are_ignored_unless_disk_is_already_slow() {
     run(&[
-        (0, took(700, 5_001), None, "idle since: nobody knows"),
+        (0, took(700, 5_001), None, "idle, samples are stale"),
         (600, took(700, 5_601), None, "still idle"),
         (1_000, took(700, 5), None, "written just now"),
-        (1_500, took(700, 505), Some(Turn::Slow { took: ms(700) }), "slow"),
-        (9_000, took(700, 8_005), None, "idle, and not forgiven"),
+        (1_500, took(700, 505), Some(Transition::Slow { took: ms(700) }), "slow"),
+        (9_000, took(700, 8_005), None, "idle, still slow"),
     ]);
 }
 
 #[test]
-fn an_idle_slow_disk_is_probed_once_per_bound_and_a_fast_one_never() {
+fn only_idle_slow_disk_is_probed_once_per_period() {
     let mut fast = run(&[(0, took(3, 5), None, "fast")]);
     assert!(!fast.wants_probe(took(3, 60_000), Tick::from_ms(1)));
     let mut slow = run(&[
         (0, took(700, 5), None, "above"),
-        (500, took(700, 5), Some(Turn::Slow { took: ms(700) }), "slow"),
+        (500, took(700, 5), Some(Transition::Slow { took: ms(700) }), "slow"),
     ]);
     assert!(!slow.wants_probe(hangs(10), Tick::from_ms(510)), "something is being written");
     assert!(!slow.wants_probe(took(700, 499), Tick::from_ms(990)), "written lately");
@@ -97,16 +102,16 @@ fn an_idle_slow_disk_is_probed_once_per_bound_and_a_fast_one_never() {
 }
 
 #[test]
-fn profile_fast_is_refused_with_what_failed_the_figure_and_what_to_do() {
+fn fast_profile_error_names_cause_measurement_and_remedy() {
     // real-time, p99 in microseconds, words that must and must not stand there
     let rows: &[(bool, u64, &[&str], &[&str])] = &[
         (true, 4_999, &[], &[]),
         (false, 900, &["SCHED_FIFO", "CAP_SYS_NICE", "\"default\""], &["flushes"]),
-        (true, 5_000, &["5.0 ms", "the bound is 5 ms", "\"default\""], &["SCHED_FIFO"]),
+        (true, 5_000, &["5.0 ms", "the limit is 5 ms", "\"default\""], &["SCHED_FIFO"]),
         (false, 21_340, &["SCHED_FIFO", "21.3 ms"], &[]),
     ];
     for (realtime, p99_us, must, must_not) in rows {
-        let text = match verdict(*realtime, Duration::from_micros(*p99_us)) {
+        let text = match evaluate(*realtime, Duration::from_micros(*p99_us)) {
             Ok(()) => String::new(),
             Err(refused) => refused.to_string(),
         };
@@ -130,10 +135,10 @@ fn flushes_are_measured_in_the_data_directory_and_leave_nothing_behind() {
 }
 
 #[test]
-fn a_full_disk_counts_as_one_until_it_has_had_room_for_a_while() {
+fn full_disk_fault_clears_after_hold_down() {
     let (full, read_only) = (Some(DiskLack::Room), Some(DiskLack::Writing));
-    let mut room = Room::default();
-    // ms, found, whether the node is to think otherwise, whether the disk lacks something
+    let mut space = SpaceMonitor::default();
+    // time in ms, sample, whether the state changes, whether the fault is set
     let rows = [
         (0, None, false, false),
         (100, full, true, true),
@@ -144,8 +149,8 @@ fn a_full_disk_counts_as_one_until_it_has_had_room_for_a_while() {
         (4_000, None, true, false),
         (4_100, None, false, false),
     ];
-    for row @ (ms, found, is_news, lacks) in rows {
-        assert_eq!(room.step(found, Tick::from_ms(ms)), is_news, "{row:?}");
-        assert_eq!(room.lack.is_some(), lacks, "{row:?}");
+    for row @ (ms, found, changed, lacks) in rows {
+        assert_eq!(space.step(found, Tick::from_ms(ms)), changed, "{row:?}");
+        assert_eq!(space.lack.is_some(), lacks, "{row:?}");
     }
 }

@@ -1,4 +1,4 @@
-//! Asking nodes whether they would take a group, and choosing among them.
+//! Candidate selection: collects eligibility responses and picks a group's next owner.
 
 use super::SwitchError;
 use crate::clock;
@@ -9,38 +9,38 @@ use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// Why a node would rather not take a group.
+/// The reason why a node is not eligible for a group.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Unwilling {
+pub(super) struct Ineligible {
     pub why: String,
-    /// How far its kernel is, if it would serve when nobody is better.
+    /// The revision programmed in its kernel, if it can serve as a last resort.
     pub(super) last_resort: Option<Revision>,
 }
 
-pub(super) type Answer = Result<(), Unwilling>;
-pub(super) type Answers = BTreeMap<NodeId, Answer>;
+pub(super) type Verdict = Result<(), Ineligible>;
+pub(super) type Verdicts = BTreeMap<NodeId, Verdict>;
 
-pub(super) fn answer_of(asked: Result<peer::Candidate, String>) -> Answer {
-    match asked {
+pub(super) fn verdict_of(response: Result<peer::Candidate, String>) -> Verdict {
+    match response {
         Ok(peer::Candidate { refusal: None, .. }) => Ok(()),
         Ok(peer::Candidate { refusal: Some(why), last_resort, programmed, .. }) => {
-            Err(Unwilling { why, last_resort: last_resort.then_some(programmed) })
+            Err(Ineligible { why, last_resort: last_resort.then_some(programmed) })
         }
-        Err(why) => Err(Unwilling { why, last_resort: None }),
+        Err(why) => Err(Ineligible { why, last_resort: None }),
     }
 }
 
-/// Collects answers; once one node has said yes, the silent ones get only a moment more.
+/// Collects responses. After the first eligible one, the remaining nodes get only a short grace period.
 ///
-/// A dead owner does not answer, and waiting for its time-out would be most of the takeover.
-pub(super) async fn first_answers<F>(asked: Vec<F>) -> Answers
+/// A dead owner never responds, and its timeout would dominate the failover time.
+pub(super) async fn collect_verdicts<F>(requests: Vec<F>) -> Verdicts
 where
-    F: Future<Output = (NodeId, Answer)>,
+    F: Future<Output = (NodeId, Verdict)>,
 {
     use futures::StreamExt as _;
     const GRACE: Duration = Duration::from_millis(3);
-    let mut answers = Answers::new();
-    let mut pending: futures::stream::FuturesUnordered<F> = asked.into_iter().collect();
+    let mut answers = Verdicts::new();
+    let mut pending: futures::stream::FuturesUnordered<F> = requests.into_iter().collect();
     let mut stop_at = None;
     loop {
         let next = tokio::select! {
@@ -55,41 +55,41 @@ where
     }
 }
 
-/// The best of those that said yes: not the failed one if there is another, then by configured
-/// preference, then the one with the fewest groups, then the lowest id.
+/// Picks the best eligible node. Avoids the failed node if possible, then orders by configured preference, fewest
+/// groups and lowest ID.
 pub(super) fn pick(
     state: &State,
     group: GroupId,
-    answers: &Answers,
+    answers: &Verdicts,
     failed: Option<NodeId>,
 ) -> Option<NodeId> {
     let record = state.group(group)?;
-    let willing = answers.iter().filter(|(_, answer)| answer.is_ok()).map(|(node, _)| *node);
-    willing.min_by_key(|node| rank(state, record, failed, *node))
+    let eligible = answers.iter().filter(|(_, answer)| answer.is_ok()).map(|(node, _)| *node);
+    eligible.min_by_key(|node| rank(state, record, failed, *node))
 }
 
-/// When nobody said yes: the one among those that could still serve whose kernel has the most.
+/// Picks the last-resort candidate with the most up-to-date kernel, for when no node is eligible.
 ///
-/// Sessions that are in a kernel go on there, whatever its disk does or the next session meets;
-/// without an owner they would all end.
+/// Sessions already in a kernel keep working despite a slow disk or rejected updates. Without an owner they would all
+/// drop.
 pub(super) fn last_resort(
     state: &State,
     group: GroupId,
-    answers: &Answers,
+    answers: &Verdicts,
     failed: Option<NodeId>,
 ) -> Option<NodeId> {
     let record = state.group(group)?;
-    let could = |(node, answer): (&NodeId, &Answer)| {
+    let fallback = |(node, answer): (&NodeId, &Verdict)| {
         let programmed = answer.as_ref().err()?.last_resort?;
         Some((programmed, *node))
     };
     let key = |(programmed, node): &(Revision, NodeId)| {
         (Reverse(*programmed), rank(state, record, failed, *node))
     };
-    answers.iter().filter_map(could).min_by_key(key).map(|(_, node)| node)
+    answers.iter().filter_map(fallback).min_by_key(key).map(|(_, node)| node)
 }
 
-/// Lower is better.
+/// Returns a node's sort key; lower is better.
 fn rank(
     state: &State,
     record: &Group,
@@ -101,17 +101,17 @@ fn rank(
     (Some(node) == failed, preference, load, node)
 }
 
-pub(super) fn no_candidate(answers: &Answers) -> SwitchError {
-    let words: Vec<String> = answers
+pub(super) fn no_candidate(answers: &Verdicts) -> SwitchError {
+    let reasons: Vec<String> = answers
         .iter()
         .filter_map(|(node, answer)| {
-            answer.as_ref().err().map(|unwilling| format!("node {node}: {}", unwilling.why))
+            answer.as_ref().err().map(|ineligible| format!("node {node}: {}", ineligible.why))
         })
         .collect();
-    SwitchError::NoCandidate(if words.is_empty() {
-        "nobody answered".into()
+    SwitchError::NoCandidate(if reasons.is_empty() {
+        "no node responded".into()
     } else {
-        words.join("; ")
+        reasons.join("; ")
     })
 }
 
@@ -122,7 +122,7 @@ mod tests {
     use model::{ClusterId, Epoch, Secret, UnixMs};
     use raft_store::{Bootstrap, Command, Entry};
 
-    /// Three data nodes; group 1 prefers node 2, group 2 is owned by node 1.
+    /// Three data nodes. Group 1 prefers node 2, and node 1 owns group 2.
     fn state() -> State {
         let group = |id, preferred| Group { preferred, ..group(id) };
         let bootstrap = Command::Bootstrap(Box::new(Bootstrap {
@@ -147,13 +147,13 @@ mod tests {
     }
 
     #[test]
-    fn the_fit_come_first_and_the_unfit_only_when_nobody_is() {
-        let yes: Answer = Ok(());
-        let no = |last_resort: Option<u64>| -> Answer {
-            Err(Unwilling { why: "slow".into(), last_resort: last_resort.map(Revision) })
+    fn ineligible_node_is_picked_only_as_last_resort() {
+        let yes: Verdict = Ok(());
+        let no = |last_resort: Option<u64>| -> Verdict {
+            Err(Ineligible { why: "slow".into(), last_resort: last_resort.map(Revision) })
         };
-        // answers of nodes 1 to 3, the failed one, who is picked, who is the last resort
-        type Row = ([Answer; 3], Option<u64>, Option<u64>, Option<u64>, &'static str);
+        // responses of nodes 1 to 3, failed node, expected pick, expected last resort
+        type Row = ([Verdict; 3], Option<u64>, Option<u64>, Option<u64>, &'static str);
         let rows: &[Row] = &[
             ([yes.clone(), yes.clone(), yes.clone()], None, Some(2), None, "preferred"),
             ([yes.clone(), yes.clone(), yes.clone()], Some(2), Some(3), None, "fewest groups"),
@@ -162,15 +162,15 @@ mod tests {
                 Some(1),
                 Some(1),
                 Some(2),
-                "fit, though it failed",
+                "eligible, although it failed",
             ),
             ([no(Some(8)), no(Some(9)), no(None)], Some(2), None, Some(2), "the most programmed"),
             ([no(Some(9)), no(Some(9)), no(None)], Some(2), None, Some(1), "not the failed one"),
-            ([no(None), no(None), no(None)], None, None, None, "nobody could serve"),
+            ([no(None), no(None), no(None)], None, None, None, "no node can serve"),
         ];
         let state = state();
         for (answers, failed, want, resort, what) in rows {
-            let answers: Answers = (1..).map(NodeId).zip(answers.iter().cloned()).collect();
+            let answers: Verdicts = (1..).map(NodeId).zip(answers.iter().cloned()).collect();
             let failed = failed.map(NodeId);
             let got = pick(&state, GroupId(1), &answers, failed);
             assert_eq!(got, want.map(NodeId), "{what}");

@@ -1,40 +1,40 @@
-//! Tells the log for how long nobody served the groups that this node has taken. Its record of the takeover is there already.
+//! Records the outage duration of each takeover in the Raft log, completing the existing takeover record.
 
 use crate::clock;
-use crate::peer::NodeContext;
+use crate::context::NodeContext;
 use model::{Epoch, FenceGap, GroupId};
 use raft_store::{Command, GapNote};
 use std::collections::BTreeMap;
 use std::time::Duration;
 use tracing::debug;
 
-/// What a takeover has to do is done by then, and this is not in its way. Also the pause before another try.
-const PAUSE: Duration = Duration::from_secs(1);
+/// Delay before reporting, to stay out of the takeover's way. Also the retry delay.
+const REPORT_DELAY: Duration = Duration::from_secs(1);
 
 /// Runs until the store stops.
-pub async fn tell_gaps(local: NodeContext) {
-    let mut lease = local.lease.status();
-    let mut told: BTreeMap<GroupId, (Epoch, FenceGap)> = BTreeMap::new();
-    while local.store.status().has_changed().is_ok() {
-        let mut news = lease.borrow_and_update().gaps.clone();
-        news.retain(|group, gap| told.get(group) != Some(&*gap));
-        if news.is_empty() {
+pub async fn report_gaps(context: NodeContext) {
+    let mut lease = context.lease.status();
+    let mut reported: BTreeMap<GroupId, (Epoch, FenceGap)> = BTreeMap::new();
+    while context.store.status().has_changed().is_ok() {
+        let mut unreported = lease.borrow_and_update().gaps.clone();
+        unreported.retain(|group, gap| reported.get(group) != Some(&*gap));
+        if unreported.is_empty() {
             if lease.changed().await.is_err() {
                 return;
             }
             continue;
         }
-        clock::until(Some(clock::now() + PAUSE)).await;
-        for (group, (epoch, gap)) in news {
+        clock::until(Some(clock::now() + REPORT_DELAY)).await;
+        for (group, (epoch, gap)) in unreported {
             let note = Command::NoteGap(GapNote { group, epoch, gap });
-            // Below its level there is no record either.
-            if local.store.state().level() >= note.level()
-                && let Err(error) = local.store.propose(note).await
+            // Below this feature level there is no takeover record to complete.
+            if context.store.state().level() >= note.level()
+                && let Err(error) = context.store.propose(note).await
             {
-                debug!(%group, %epoch, %error, "the length of a takeover is told later");
+                debug!(%group, %epoch, %error, "cannot record the takeover duration; retrying");
                 continue;
             }
-            told.insert(group, (epoch, gap));
+            reported.insert(group, (epoch, gap));
         }
     }
 }

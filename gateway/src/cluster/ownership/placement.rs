@@ -1,24 +1,24 @@
-//! Where the Raft leadership should be: on a node that owns nothing and whose disk is fast.
+//! Leader placement: keeps Raft leadership on a node that owns no group and has a healthy disk.
 //!
-//! The death of an owner that also leads costs an election on top of the change of owner.
+//! If the owner is also the leader, its failure adds an election to the failover time.
 
 use model::{NodeId, NodeRole, Tick};
 use raft_store::{RaftStatus, State};
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-/// Pause before the same move is tried again.
-const RETRY: Duration = Duration::from_secs(2);
-/// A member that lags more entries than this is no target for the leadership.
+/// Delay before the same transfer is retried.
+const RETRY_DELAY: Duration = Duration::from_secs(2);
+/// Maximum replication lag of a transfer target, in log entries.
 const LAG_MAX: u64 = 100;
 
-/// All owners of groups.
+/// Returns all nodes that own a group.
 pub(super) fn owners(state: &State) -> BTreeSet<NodeId> {
     state.groups().filter_map(|g| g.owner).collect()
 }
 
-/// The voter to lead instead of this node: none of `owners`, not drained, close to the end of the log, better a
-/// witness than a data node, which may be the next owner.
+/// Picks the voter to transfer leadership to: not in `owners`, not drained and nearly caught up. Prefers a witness,
+/// because a data node may become the next owner.
 pub(super) fn target(
     status: &RaftStatus,
     state: &State,
@@ -39,21 +39,22 @@ pub(super) fn target(
         .min_by_key(|n| state.node(*n).map(|r| r.role == NodeRole::Data))
 }
 
-/// Paces the attempts: a new situation is acted on at once, a failed attempt is repeated later.
+/// Rate limiter for transfers: allows a new attempt immediately and delays a repeated one.
 #[derive(Debug, Default)]
-pub(super) struct Pace {
-    tried: Option<(Situation, Tick)>,
+pub(super) struct TransferLimiter {
+    tried: Option<(Attempt, Tick)>,
 }
 
-/// What an attempt was made in: term, target, and owners.
-pub(super) type Situation = (u64, NodeId, BTreeSet<NodeId>);
+/// Identifies a transfer attempt by term, target and owners.
+pub(super) type Attempt = (u64, NodeId, BTreeSet<NodeId>);
 
-impl Pace {
-    /// Whether to try now; notes the attempt.
-    pub(super) fn due(&mut self, situation: Situation, now: Tick) -> bool {
-        let waits = self.tried.as_ref().is_some_and(|(s, at)| *s == situation && now < *at + RETRY);
+impl TransferLimiter {
+    /// Returns whether to try now, and records the attempt if so.
+    pub(super) fn due(&mut self, attempt: Attempt, now: Tick) -> bool {
+        let waits =
+            self.tried.as_ref().is_some_and(|(s, at)| *s == attempt && now < *at + RETRY_DELAY);
         if !waits {
-            self.tried = Some((situation, now));
+            self.tried = Some((attempt, now));
         }
         !waits
     }
@@ -94,7 +95,7 @@ mod tests {
 
     #[test]
     fn leadership_goes_to_the_witness_then_to_a_standby_never_to_an_owner_or_a_laggard() {
-        // owners, matched of nodes 2 and 3, target
+        // owners, matched index of nodes 2 and 3, expected target
         type Row<'a> = (&'a [u64], [Option<u64>; 2], Option<u64>);
         let rows: &[Row<'_>] = &[
             (&[1], [Some(1_000), Some(1_000)], Some(3)),
@@ -122,15 +123,15 @@ mod tests {
     }
 
     #[test]
-    fn a_new_situation_is_acted_on_at_once_and_a_failed_attempt_later() {
-        let situation = |term, owner| (term, NodeId(3), BTreeSet::from([NodeId(owner)]));
-        let mut pace = Pace::default();
+    fn new_attempt_is_immediate_and_retry_is_delayed() {
+        let attempt = |term, owner| (term, NodeId(3), BTreeSet::from([NodeId(owner)]));
+        let mut limiter = TransferLimiter::default();
         let at = Tick::from_ms;
-        assert!(pace.due(situation(1, 1), at(0)));
-        assert!(!pace.due(situation(1, 1), at(1_999)), "the attempt is young");
-        assert!(pace.due(situation(1, 1), at(2_000)), "once more");
-        assert!(pace.due(situation(2, 1), at(2_001)), "leader again, in a new term");
-        assert!(pace.due(situation(2, 2), at(2_002)), "another owner");
-        assert!(!pace.due(situation(2, 2), at(2_003)));
+        assert!(limiter.due(attempt(1, 1), at(0)));
+        assert!(!limiter.due(attempt(1, 1), at(1_999)), "too soon to retry");
+        assert!(limiter.due(attempt(1, 1), at(2_000)), "once more");
+        assert!(limiter.due(attempt(2, 1), at(2_001)), "leader again, in a new term");
+        assert!(limiter.due(attempt(2, 2), at(2_002)), "another owner");
+        assert!(!limiter.due(attempt(2, 2), at(2_003)));
     }
 }

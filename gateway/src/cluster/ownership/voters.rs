@@ -1,11 +1,11 @@
-//! When the voters last changed: for a while after that, no group is taken from its owner.
+//! Tracks changes of the voter set. Takeovers are suspended for a quarantine period after each change.
 
 use model::{NodeId, Tick};
 use raft_store::Membership;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-/// Remembers the newest committed change of voters.
+/// The most recent committed change of voters.
 #[derive(Debug, Default)]
 pub(super) struct VoterWatch {
     voters: Vec<BTreeSet<NodeId>>,
@@ -13,9 +13,9 @@ pub(super) struct VoterWatch {
 }
 
 impl VoterWatch {
-    /// Looks at the newest membership in the log; `committed` is the index up to which it holds.
+    /// Observes the newest membership in the Raft log. `committed` is the commit index.
     ///
-    /// What this process sees first counts as a change: it may have been committed just now.
+    /// The first membership that this process sees counts as a change, since it may have just been committed.
     pub(super) fn observe(&mut self, newest: &Membership, committed: u64, now: Tick) {
         if newest.log_index <= committed && newest.voters != self.voters {
             self.voters.clone_from(&newest.voters);
@@ -23,14 +23,15 @@ impl VoterWatch {
         }
     }
 
-    /// When the voters last changed; equal values mean no change in between.
+    /// Returns when the voters last changed. Equal values mean no change in between.
     pub(super) fn changed_at(&self) -> Option<Tick> {
         self.changed_at
     }
 
-    /// Whether a group may be sealed: promises to owners that count in former memberships are over.
+    /// Returns whether groups may be sealed, which requires all promises made under earlier memberships to have
+    /// expired.
     ///
-    /// `quarantine` is the longest that one promise can matter to anyone.
+    /// `quarantine` is the longest time that a promise can have any effect.
     pub(super) fn may_seal(&self, now: Tick, quarantine: Duration) -> bool {
         self.changed_at.is_some_and(|at| now >= at + quarantine)
     }
@@ -65,7 +66,7 @@ mod tests {
             let newest = Membership { log_index: *log_index, voters, ..Membership::default() };
             let now = Tick::from_ms(*at_ms);
             watch.observe(&newest, *committed, now);
-            // An empty list of voters is no membership.
+            // An empty voter list is not a membership.
             assert_eq!(watch.may_seal(now, Q), *want, "{what} at {at_ms} ms");
         }
     }

@@ -1,18 +1,18 @@
-//! Says whose port block is full: that subscriber's new connections fail, and nobody else's.
+//! Logs subscribers whose CGNAT port block is exhausted. Only their own new connections fail.
 
 use crate::clock;
-use crate::peer::NodeContext;
+use crate::context::NodeContext;
 use model::SessionId;
 use std::collections::BTreeMap;
 use std::time::Duration;
 use tracing::warn;
 
-const EVERY: Duration = Duration::from_secs(10);
-/// Subscribers named after one look.
-const NAMED: usize = 10;
+const POLL_INTERVAL: Duration = Duration::from_secs(10);
+/// Maximum number of subscribers logged per poll.
+const LOGGED_MAX: usize = 10;
 
-/// What was refused since the last look, the most first.
-fn more(before: &BTreeMap<SessionId, u64>, now: &[(SessionId, u64)]) -> Vec<(SessionId, u64)> {
+/// Returns the packets dropped per session since the last poll, highest first.
+fn new_drops(before: &BTreeMap<SessionId, u64>, now: &[(SessionId, u64)]) -> Vec<(SessionId, u64)> {
     let of = |(id, packets): &(SessionId, u64)| {
         let more = packets.saturating_sub(before.get(id).copied().unwrap_or(0));
         (more > 0).then_some((*id, more))
@@ -22,30 +22,30 @@ fn more(before: &BTreeMap<SessionId, u64>, now: &[(SessionId, u64)]) -> Vec<(Ses
     all
 }
 
-/// Looks for them, for the life of the daemon.
-pub async fn watch(local: NodeContext) {
-    let Some(plane) = local.dataplane.clone() else { return };
+/// Polls for exhausted port blocks for the life of the daemon.
+pub async fn watch(context: NodeContext) {
+    let Some(plane) = context.dataplane.clone() else { return };
     let mut before = BTreeMap::new();
     loop {
-        clock::until(Some(clock::now() + EVERY)).await;
+        clock::until(Some(clock::now() + POLL_INTERVAL)).await;
         let plane = plane.clone();
         let Ok(now) = tokio::task::spawn_blocking(move || plane.refused_ports()).await else {
             return;
         };
-        let state = local.store.state();
-        let all = more(&before, &now);
-        for (id, packets) in all.iter().take(NAMED) {
+        let state = context.store.state();
+        let all = new_drops(&before, &now);
+        for (id, packets) in all.iter().take(LOGGED_MAX) {
             let Some(session) = state.session(*id) else { continue };
             warn!(
                 event = "TANDEM-NAT-PORTS-FULL", session = %id, address = %session.address, packets,
-                "all ports of a subscriber behind NAT are taken; more of its connections fail"
+                "the subscriber's CGNAT port block is exhausted; new connections fail"
             );
         }
-        if all.len() > NAMED {
+        if all.len() > LOGGED_MAX {
             warn!(
                 event = "TANDEM-NAT-PORTS-FULL",
-                more = all.len() - NAMED,
-                "so it is with more subscribers"
+                more = all.len() - LOGGED_MAX,
+                "more subscribers have exhausted their port blocks"
             );
         }
         before = now.into_iter().collect();
@@ -57,11 +57,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn those_with_news_are_named_once_the_worst_first() {
+    fn new_drops_are_reported_once_highest_first() {
         let id = SessionId;
         let before = BTreeMap::from([(id(1), 5), (id(2), 5), (id(3), 900)]);
         let now = [(id(1), 5), (id(2), 7), (id(3), 4), (id(4), 40)];
-        assert_eq!(more(&before, &now), [(id(4), 40), (id(2), 2)]);
-        assert_eq!(more(&now.into_iter().collect(), &now), []);
+        assert_eq!(new_drops(&before, &now), [(id(4), 40), (id(2), 2)]);
+        assert_eq!(new_drops(&now.into_iter().collect(), &now), []);
     }
 }

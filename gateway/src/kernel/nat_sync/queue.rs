@@ -1,82 +1,82 @@
-//! What one other node still has to hear of, in order. It has a bound: who is far behind gets everything instead.
+//! Bounded queue of NAT mapping updates for one peer. On overflow the peer gets a full sync instead.
 
 use dataplane::Mapping;
 use model::Tick;
 use std::collections::VecDeque;
 use std::time::Duration;
 
-/// Mappings in one message: some 40 kB.
-pub const PART: usize = 1000;
-/// Mappings that may wait.
-const MOST: usize = 64 * PART;
+/// Mappings per message, about 40 kB.
+pub const BATCH_MAX: usize = 1000;
+/// Queue capacity in mappings.
+const CAPACITY: usize = 64 * BATCH_MAX;
 
-/// What to send next.
+/// The next thing to send.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Load {
-    /// There are no news.
+pub enum Pending {
+    /// The queue is empty.
     Nothing,
-    /// News.
-    Part(Vec<Mapping>),
-    /// More than could be kept: all that there is.
-    Everything,
+    /// A batch of updates.
+    Batch(Vec<Mapping>),
+    /// The queue overflowed, so all mappings must be sent.
+    FullSync,
 }
 
-/// The news for one node.
+/// Pending updates for one peer.
 #[derive(Debug, Default)]
 pub struct Queue {
     waiting: VecDeque<Mapping>,
-    /// Since when something waits.
+    /// Since when the queue has been non-empty.
     since: Option<Tick>,
-    /// Some were not kept.
-    lost: bool,
+    /// Updates were dropped.
+    needs_full_sync: bool,
 }
 
 impl Queue {
-    /// Adds news.
+    /// Appends updates.
     pub fn push(&mut self, mappings: &[Mapping], now: Tick) {
-        if self.lost {
+        if self.needs_full_sync {
             return;
         }
-        if self.waiting.len() + mappings.len() > MOST {
-            self.lost();
+        if self.waiting.len() + mappings.len() > CAPACITY {
+            self.schedule_full_sync();
             return;
         }
         self.since.get_or_insert(now);
         self.waiting.extend(mappings);
     }
 
-    /// Notes that the node needs a whole copy.
-    pub fn lost(&mut self) {
-        self.lost = true;
+    /// Discards the queue and schedules a full sync.
+    pub fn schedule_full_sync(&mut self) {
+        self.needs_full_sync = true;
         self.waiting.clear();
     }
 
-    /// Takes what is sent next. What comes after it is news again.
-    pub fn take(&mut self) -> Load {
-        if std::mem::take(&mut self.lost) {
-            return Load::Everything;
+    /// Removes and returns the next thing to send.
+    pub fn take(&mut self) -> Pending {
+        if std::mem::take(&mut self.needs_full_sync) {
+            return Pending::FullSync;
         }
-        let part: Vec<Mapping> = self.waiting.drain(..self.waiting.len().min(PART)).collect();
+        let part: Vec<Mapping> = self.waiting.drain(..self.waiting.len().min(BATCH_MAX)).collect();
         if part.is_empty() {
             self.since = None;
-            return Load::Nothing;
+            return Pending::Nothing;
         }
-        Load::Part(part)
+        Pending::Batch(part)
     }
 
-    /// Takes back what did not arrive.
-    pub fn put_back(&mut self, load: Load) {
-        match load {
-            Load::Nothing => {}
-            Load::Everything => self.lost(),
-            Load::Part(_) if self.lost => {}
-            Load::Part(part) => part.into_iter().rev().for_each(|m| self.waiting.push_front(m)),
+    /// Requeues an undelivered item at the front.
+    pub fn requeue(&mut self, pending: Pending) {
+        match pending {
+            Pending::Nothing => {}
+            Pending::FullSync => self.schedule_full_sync(),
+            Pending::Batch(_) if self.needs_full_sync => {}
+            Pending::Batch(part) => part.into_iter().rev().for_each(|m| self.waiting.push_front(m)),
         }
     }
 
-    /// Returns how many wait, and for how long the first has.
+    /// Returns the queue length and how long the queue has been non-empty.
     #[must_use]
-    pub fn behind(&self, now: Tick) -> (usize, Duration) {
+    pub fn backlog(&self, now: Tick) -> (usize, Duration) {
         (self.waiting.len(), self.since.map(|since| now.since(since)).unwrap_or_default())
     }
 }
@@ -86,36 +86,36 @@ mod tests {
     use super::*;
 
     fn some(count: usize) -> Vec<Mapping> {
-        let octets = |n: usize| [u8::try_from(n % 251).unwrap(); Mapping::OCTETS];
-        (0..count).map(|n| Mapping::from_octets(&octets(n))).collect()
+        let bytes = |n: usize| [u8::try_from(n % 251).unwrap(); Mapping::OCTETS];
+        (0..count).map(|n| Mapping::from_octets(&bytes(n))).collect()
     }
 
     #[test]
-    fn news_go_out_in_order_and_come_back_to_their_place() {
+    fn updates_are_sent_and_requeued_in_order() {
         let (mut queue, now) = (Queue::default(), Tick::from_ns(7));
-        assert_eq!(queue.take(), Load::Nothing);
-        queue.push(&some(PART + 5), now);
-        assert_eq!(queue.behind(Tick::from_ns(9)), (PART + 5, Duration::from_nanos(2)));
+        assert_eq!(queue.take(), Pending::Nothing);
+        queue.push(&some(BATCH_MAX + 5), now);
+        assert_eq!(queue.backlog(Tick::from_ns(9)), (BATCH_MAX + 5, Duration::from_nanos(2)));
         let first = queue.take();
-        assert_eq!(first, Load::Part(some(PART)));
-        queue.put_back(first.clone());
+        assert_eq!(first, Pending::Batch(some(BATCH_MAX)));
+        queue.requeue(first.clone());
         assert_eq!(queue.take(), first);
-        assert_eq!(queue.take(), Load::Part(some(PART + 5)[PART..].to_vec()));
-        assert_eq!((queue.take(), queue.behind(now)), (Load::Nothing, (0, Duration::ZERO)));
+        assert_eq!(queue.take(), Pending::Batch(some(BATCH_MAX + 5)[BATCH_MAX..].to_vec()));
+        assert_eq!((queue.take(), queue.backlog(now)), (Pending::Nothing, (0, Duration::ZERO)));
     }
 
     #[test]
-    fn a_node_that_is_far_behind_gets_everything_once() {
+    fn overflow_triggers_one_full_sync() {
         let (mut queue, now) = (Queue::default(), Tick::ZERO);
-        for _ in 0..=MOST / PART {
-            queue.push(&some(PART), now);
+        for _ in 0..=CAPACITY / BATCH_MAX {
+            queue.push(&some(BATCH_MAX), now);
         }
         let everything = queue.take();
-        assert_eq!(everything, Load::Everything);
-        queue.put_back(everything);
+        assert_eq!(everything, Pending::FullSync);
+        queue.requeue(everything);
         queue.push(&some(1), now);
-        assert_eq!(queue.take(), Load::Everything);
+        assert_eq!(queue.take(), Pending::FullSync);
         queue.push(&some(1), now);
-        assert_eq!((queue.take(), queue.take()), (Load::Part(some(1)), Load::Nothing));
+        assert_eq!((queue.take(), queue.take()), (Pending::Batch(some(1)), Pending::Nothing));
     }
 }

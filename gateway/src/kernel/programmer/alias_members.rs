@@ -1,23 +1,23 @@
-//! Subscribers in the firewall's aliases, as the kernel was told.
+//! Tracks which subscribers are members of the installed firewall aliases.
 
 use model::{Session, SessionId};
 use raft_store::{Change, State};
 use std::collections::BTreeMap;
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 
-/// Subscribers with filters, with a digest of what the aliases have of each: many changes of sessions, such as renewals of
-/// leases, are no reason to write all rules anew.
+/// A digest of the alias-relevant fields of each subscriber with filters. It avoids rewriting all rules for unrelated
+/// session changes such as lease renewals.
 #[derive(Debug, Default)]
 pub(super) struct AliasMembers(BTreeMap<SessionId, u64>);
 
 impl AliasMembers {
-    /// Those of a state.
+    /// Collects the members from `state`.
     pub(super) fn of(state: &State) -> Self {
         Self(state.sessions().filter_map(|session| Some((session.id, digest(session)?))).collect())
     }
 
-    /// Whether a change makes them others.
-    pub(super) fn differ_by(&self, change: &Change) -> bool {
+    /// Returns whether `change` alters the alias membership.
+    pub(super) fn changed_by(&self, change: &Change) -> bool {
         if let Change::SessionUp(session) | Change::SessionChanged(session) = change {
             self.0.get(&session.id).copied() != digest(session)
         } else if let Change::SessionDown { session, .. } = change {
@@ -28,7 +28,7 @@ impl AliasMembers {
     }
 }
 
-/// `None` for a subscriber without filters.
+/// Returns `None` for a subscriber without filters.
 fn digest(session: &Session) -> Option<u64> {
     let filters = &session.authorisation.as_ref()?.terms.filters;
     let mut hasher = DefaultHasher::new();
@@ -69,7 +69,7 @@ mod tests {
     }
 
     #[test]
-    fn only_what_changes_an_alias_is_news() {
+    fn only_alias_changes_are_detected() {
         let known = session(1, &["kids"], 1);
         let members = AliasMembers(BTreeMap::from([(known.id, digest(&known).unwrap())]));
         let down = |session| Change::SessionDown { session, reason: DownReason::Expired };
@@ -79,12 +79,12 @@ mod tests {
             (Change::SessionChanged(session(1, &[], 2)), true, "none any more"),
             (Change::SessionUp(session(2, &[], 1)), false, "without filters"),
             (Change::SessionUp(session(2, &["kids"], 1)), true, "one more"),
-            (down(session(2, &[], 1)), false, "a stranger's end"),
-            (down(known), true, "its end"),
+            (down(session(2, &[], 1)), false, "a non-member ends"),
+            (down(known), true, "a member ends"),
             (Change::ClusterChanged, false, "something else"),
         ];
         for (change, want, what) in rows {
-            assert_eq!(members.differ_by(&change), want, "{what}");
+            assert_eq!(members.changed_by(&change), want, "{what}");
         }
     }
 }

@@ -6,16 +6,16 @@ use raft_store::{
 };
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 
-/// A kernel that cannot be compared while `refuses`.
+/// A mock data plane whose reconciliation fails while `refuses` is set.
 #[derive(Default)]
-struct Stubborn {
+struct MockPlane {
     refuses: AtomicBool,
-    asked: AtomicU32,
-    /// As of when it was told firewall rules last.
-    ruled: watch::Sender<UnixMs>,
+    reconciles: AtomicU32,
+    /// The time passed with the last firewall update.
+    firewall_time: watch::Sender<UnixMs>,
 }
 
-impl Plane for Stubborn {
+impl Plane for MockPlane {
     async fn set_groups(&self, _: &[GroupConfig], _: Strangers) -> Result<(), DataplaneError> {
         Ok(())
     }
@@ -25,7 +25,7 @@ impl Plane for Stubborn {
     }
 
     async fn reconcile(&self, _: &[SessionEntry]) -> Result<Drift, DataplaneError> {
-        self.asked.fetch_add(1, Ordering::AcqRel);
+        self.reconciles.fetch_add(1, Ordering::AcqRel);
         if self.refuses.load(Ordering::Acquire) {
             let detail = "planted".to_owned();
             return Err(DataplaneError::Map { map: "sessions", detail });
@@ -52,7 +52,7 @@ impl Plane for Stubborn {
         at: UnixMs,
     ) -> Result<(), DataplaneError> {
         if !firewall.is_empty() {
-            self.ruled.send_replace(at);
+            self.firewall_time.send_replace(at);
         }
         Ok(())
     }
@@ -84,46 +84,50 @@ async fn store(dir: &std::path::Path, now: UnixMs) -> Store {
     .unwrap()
 }
 
-/// A condition that does not hold by then fails the test.
-const PATIENCE: Duration = Duration::from_secs(30);
+/// Timeout for each awaited condition.
+const TIMEOUT: Duration = Duration::from_secs(30);
 
-fn programmer(store: &Store, kernel: &Arc<Stubborn>, fitness: &Fitness) -> Programmer<Stubborn> {
+fn programmer(
+    store: &Store,
+    kernel: &Arc<MockPlane>,
+    eligibility: &Eligibility,
+) -> Programmer<MockPlane> {
     Programmer {
         store: store.clone(),
         dataplane: kernel.clone(),
         ports: BTreeMap::new(),
         programmed: watch::Sender::new(Revision(0)),
         drift: watch::Sender::new(0),
-        fitness: fitness.clone(),
-        recheck: Recheck::default(),
+        eligibility: eligibility.clone(),
+        resync: Resync::default(),
         last: LastCounts::default(),
     }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_kernel_that_refuses_again_and_again_makes_the_node_unfit_until_it_accepts() {
+async fn repeated_kernel_errors_make_node_ineligible_until_success() {
     let dir = tempfile::tempdir().unwrap();
     let store = store(dir.path(), UnixMs(1)).await;
-    let kernel = Arc::new(Stubborn::default());
+    let kernel = Arc::new(MockPlane::default());
     kernel.refuses.store(true, Ordering::Release);
-    let fitness = Fitness::default();
-    let mut faults = fitness.subscribe();
-    let running = tokio::spawn(programmer(&store, &kernel, &fitness).run());
+    let eligibility = Eligibility::default();
+    let mut faults = eligibility.subscribe();
+    let running = tokio::spawn(programmer(&store, &kernel, &eligibility).run());
     let refused = faults.wait_for(|f| f.contains_key(&Fault::Kernel));
-    tokio::time::timeout(PATIENCE, refused).await.expect("unfit").unwrap();
-    assert!(kernel.asked.load(Ordering::Acquire) >= REFUSALS_MAX, "one refusal is not enough");
-    let words = fitness.refusal().unwrap();
-    assert!(words.contains("planted"), "{words}");
-    assert!(fitness.last_resort(), "what is programmed goes on");
+    tokio::time::timeout(TIMEOUT, refused).await.expect("ineligible").unwrap();
+    assert!(kernel.reconciles.load(Ordering::Acquire) >= REFUSALS_MAX, "one refusal is not enough");
+    let reason = eligibility.refusal().unwrap();
+    assert!(reason.contains("planted"), "{reason}");
+    assert!(eligibility.last_resort(), "programmed sessions keep working");
     kernel.refuses.store(false, Ordering::Release);
     let accepted = faults.wait_for(|f| !f.contains_key(&Fault::Kernel));
-    tokio::time::timeout(PATIENCE, accepted).await.expect("fit again").unwrap();
+    tokio::time::timeout(TIMEOUT, accepted).await.expect("eligible again").unwrap();
     running.abort();
     store.shutdown().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_kernel_is_told_the_rules_again_when_their_hour_begins() {
+async fn firewall_is_reinstalled_when_a_schedule_starts() {
     const HOUR: UnixMs = UnixMs(60_000);
     let dir = tempfile::tempdir().unwrap();
     let store = store(dir.path(), UnixMs(HOUR.0 - 2_000)).await;
@@ -147,11 +151,11 @@ async fn the_kernel_is_told_the_rules_again_when_their_hour_begins() {
         let reply = store.propose(command).await.unwrap().reply;
         assert!(!matches!(reply, Reply::Refused(_)), "{reply:?}");
     }
-    let kernel = Arc::new(Stubborn::default());
-    let mut ruled = kernel.ruled.subscribe();
-    let running = tokio::spawn(programmer(&store, &kernel, &Fitness::default()).run());
-    let told = ruled.wait_for(|at| *at >= HOUR);
-    tokio::time::timeout(PATIENCE, told).await.expect("told again").unwrap();
+    let kernel = Arc::new(MockPlane::default());
+    let mut firewall_time = kernel.firewall_time.subscribe();
+    let running = tokio::spawn(programmer(&store, &kernel, &Eligibility::default()).run());
+    let reinstalled = firewall_time.wait_for(|at| *at >= HOUR);
+    tokio::time::timeout(TIMEOUT, reinstalled).await.expect("firewall reinstalled").unwrap();
     running.abort();
     store.shutdown().await;
 }

@@ -1,4 +1,5 @@
-//! Other members of the cluster, and settings that would lead packets for them elsewhere: it takes a majority to take such settings back.
+//! Rejects routes and addresses that would divert traffic to other cluster members. Undoing such a change would need
+//! the quorum that it breaks.
 
 use super::Refusal;
 use dataplane::{Link, host};
@@ -8,75 +9,81 @@ use raft_store::State;
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 
-/// Another member, as this machine reaches it.
+/// Another member and this machine's route to it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct OtherMember {
     name: String,
     address: IpAddr,
-    /// Prefix length of the network or route that leads to it; `None` when none is known.
-    near: Option<u8>,
-    /// That network is the machine's own, not one that was set here.
-    is_machines: bool,
+    /// Prefix length of the connected network or route that reaches it, if any.
+    route_len: Option<u8>,
+    /// Whether the host configured that network, rather than this daemon.
+    is_host_network: bool,
 }
 
-/// The members besides this node. Only networks that the machine is connected to count as ways: a route may be there
-/// because it was set here.
-pub(super) fn others(state: &State, own: &str, links: &[Link]) -> Vec<OtherMember> {
+/// Returns the other members, considering only connected networks. A route does not count, since this daemon may have
+/// installed it.
+pub(super) fn others(state: &State, node_name: &str, links: &[Link]) -> Vec<OtherMember> {
     let member = |node: &Node| {
         let address = node.raft_addr.ip();
-        let way = |by_us: bool| {
+        let connected_len = |by_us: bool| {
             let nets = links.iter().flat_map(|link| &link.addresses);
             let nets = nets.filter(|(net, ours)| **ours == by_us && net.contains(&address));
             nets.map(|(net, _)| net.prefix_len()).max()
         };
-        let machines = way(false);
-        let (near, is_machines) = (machines.or_else(|| way(true)), machines.is_some());
-        OtherMember { name: node.name.clone(), address, near, is_machines }
+        let host_len = connected_len(false);
+        let (route_len, is_host_network) =
+            (host_len.or_else(|| connected_len(true)), host_len.is_some());
+        OtherMember { name: node.name.clone(), address, route_len, is_host_network }
     };
-    state.nodes().filter(|node| node.name != own).map(member).collect()
+    state.nodes().filter(|node| node.name != node_name).map(member).collect()
 }
 
-/// The same, with the present ways over routers too.
-pub async fn others_with_routes(state: &State, own: &str, links: &[Link]) -> Vec<OtherMember> {
-    let mut members = others(state, own, links);
+/// Like `others`, but also considers the current routes through gateways.
+pub async fn others_with_routes(
+    state: &State,
+    node_name: &str,
+    links: &[Link],
+) -> Vec<OtherMember> {
+    let mut members = others(state, node_name, links);
     for member in &mut members {
-        if member.near.is_none() {
-            // When nobody can tell, it may be the default route.
-            member.near = host::way_to(member.address).await.unwrap_or(Some(0));
+        if member.route_len.is_none() {
+            // If the lookup fails, assume the default route.
+            member.route_len = host::way_to(member.address).await.unwrap_or(Some(0));
         }
     }
     members
 }
 
-/// Why a static route must not be there, if so.
+/// Returns the reason if `route` would divert traffic to a member.
 pub fn diverts(route: &StaticRoute, members: &[OtherMember]) -> Option<String> {
     if route.table != StaticRoute::MAIN {
         return None;
     }
     let len = route.destination.prefix_len();
-    // Of two equal routes the older one counts, and the kernel makes that of a network anew when its interface comes up.
-    let is_first = |near: u8| len > near || (len == near && len > 0 && route.metric == 0);
+    // The older of two equal routes wins, and the kernel recreates a connected route when its interface comes up.
+    let takes_precedence =
+        |route_len: u8| len > route_len || (len == route_len && len > 0 && route.metric == 0);
     let is_diverted = |member: &&OtherMember| match member.address {
         IpAddr::V4(address) => {
-            route.destination.contains(address) && member.near.is_some_and(is_first)
+            route.destination.contains(address) && member.route_len.is_some_and(takes_precedence)
         }
         IpAddr::V6(_) => false,
     };
-    members.iter().find(is_diverted).map(OtherMember::elsewhere)
+    members.iter().find(is_diverted).map(OtherMember::diversion_message)
 }
 
-/// Takes addresses out of `wanted` that would lead packets for other members elsewhere, and tells it.
-pub fn spare(
-    wanted: &mut [LinkSettings],
+/// Removes addresses that would divert traffic to other members from `desired`, and returns them.
+pub fn remove_diverting_addresses(
+    desired: &mut [LinkSettings],
     links: &[Link],
     members: &[OtherMember],
 ) -> BTreeSet<Refusal> {
     let mut refused = BTreeSet::new();
-    for settings in wanted {
+    for settings in desired {
         let interface = &settings.name;
         let link = links.iter().find(|link| link.name == *interface);
         settings.addresses.retain(|net| {
-            let why = members.iter().find_map(|member| member.lost_by(*net, link));
+            let why = members.iter().find_map(|member| member.diverted_by(*net, link));
             if let Some(why) = &why {
                 let why = format!("{net} {why}");
                 refused.insert(Refusal { interface: interface.clone(), setting: "addresses", why });
@@ -88,24 +95,28 @@ pub fn spare(
 }
 
 impl OtherMember {
-    /// Why an address must not be on that interface, if so.
-    fn lost_by(&self, net: IpNet, link: Option<&Link>) -> Option<String> {
+    /// Returns the reason if address `net` on `link` would divert traffic to this member.
+    fn diverted_by(&self, net: IpNet, link: Option<&Link>) -> Option<String> {
         if net.addr() == self.address {
             return Some(format!("is the address of member {:?}", self.name));
         }
         let len = net.prefix_len();
-        let is_way = |net: &IpNet| net.prefix_len() == len && net.contains(&self.address);
-        // What was set here while the machine's own interface was down is no way once that is back.
-        let counts = |(net, ours): (&IpNet, &bool)| is_way(net) && !(*ours && self.is_machines);
-        let leads_there = link.is_some_and(|link| link.addresses.iter().any(counts));
-        // A second interface in the same network is asked first once the other one was down.
-        let is_first = |near: u8| len > near || (len == near && !leads_there);
-        let is_lost = net.contains(&self.address) && self.near.is_some_and(is_first);
-        is_lost.then(|| self.elsewhere())
+        let is_same_route = |net: &IpNet| net.prefix_len() == len && net.contains(&self.address);
+        // A managed address that was added while the host's own interface was down does not count once that interface
+        // is back.
+        let counts =
+            |(net, ours): (&IpNet, &bool)| is_same_route(net) && !(*ours && self.is_host_network);
+        let is_current_link = link.is_some_and(|link| link.addresses.iter().any(counts));
+        // A second interface in the same subnet takes precedence after the first one flaps.
+        let takes_precedence =
+            |route_len: u8| len > route_len || (len == route_len && !is_current_link);
+        let is_diverted =
+            net.contains(&self.address) && self.route_len.is_some_and(takes_precedence);
+        is_diverted.then(|| self.diversion_message())
     }
 
-    fn elsewhere(&self) -> String {
-        format!("would lead packets for member {:?} at {} elsewhere", self.name, self.address)
+    fn diversion_message(&self) -> String {
+        format!("would divert traffic to member {:?} at {}", self.name, self.address)
     }
 }
 
@@ -114,13 +125,13 @@ mod tests {
     use super::*;
     use std::net::Ipv4Addr;
 
-    fn member(name: &str, address: &str, near: Option<u8>) -> OtherMember {
+    fn member(name: &str, address: &str, route_len: Option<u8>) -> OtherMember {
         let (name, address) = (name.into(), address.parse().unwrap());
-        OtherMember { name, address, near, is_machines: near.is_some() }
+        OtherMember { name, address, route_len, is_host_network: route_len.is_some() }
     }
 
     #[test]
-    fn no_static_route_comes_before_the_way_to_another_member() {
+    fn static_route_cannot_override_the_route_to_a_member() {
         let members = [
             member("bng2", "10.255.0.2", Some(24)),
             member("witness", "192.0.2.77", Some(0)),
@@ -151,9 +162,9 @@ mod tests {
     }
 
     #[test]
-    fn no_address_takes_the_place_of_another_member_or_of_the_way_to_it() {
-        let own: IpNet = "10.255.0.1/24".parse().unwrap();
-        let addresses = [(own, false)].into();
+    fn address_cannot_duplicate_or_divert_a_member() {
+        let address: IpNet = "10.255.0.1/24".parse().unwrap();
+        let addresses = [(address, false)].into();
         let eth0 = Link { name: "eth0".into(), addresses, ..Link::default() };
         let members =
             [member("bng2", "10.255.0.2", Some(24)), member("away", "198.51.100.7", None)];
@@ -170,10 +181,11 @@ mod tests {
             let addresses = vec![address.parse().unwrap()];
             let settings =
                 LinkSettings { name: interface.into(), addresses, ..LinkSettings::default() };
-            let mut wanted = [settings];
-            let refused = spare(&mut wanted, std::slice::from_ref(&eth0), &members);
+            let mut desired = [settings];
+            let refused =
+                remove_diverting_addresses(&mut desired, std::slice::from_ref(&eth0), &members);
             assert_eq!(refused.len(), usize::from(is_refused), "{interface} {address}");
-            assert_eq!(wanted[0].addresses.is_empty(), is_refused, "{interface} {address}");
+            assert_eq!(desired[0].addresses.is_empty(), is_refused, "{interface} {address}");
         }
     }
 }

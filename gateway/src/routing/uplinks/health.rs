@@ -1,4 +1,4 @@
-//! What probes say of one gateway. No clock, no network.
+//! Health state of one gateway, derived from probe results. No I/O and no clock.
 
 use api::types::config::UplinkGatewayConfig;
 use api::types::uplinks::{GatewayEvent, GatewayHealth, GatewaySample, GatewayState, SlaWindow};
@@ -6,25 +6,25 @@ use model::{Tick, UnixMs};
 use std::collections::VecDeque;
 use std::time::Duration;
 
-/// Probes by which loss and time are judged.
+/// Number of recent probes from which loss and latency are computed.
 const RECENT: usize = 20;
 const EVENTS_MAX: usize = 100;
 const MINUTE_S: u64 = 60;
 const HOUR_S: u64 = 3600;
 
-/// The time to the answer, or why there was none.
+/// A probe's round-trip time, or why it failed.
 pub(super) type Outcome = Result<Duration, String>;
 
-/// Times of probes in milliseconds; `None` for one that failed.
+/// Round-trip times in milliseconds; `None` for a failed probe.
 #[derive(Clone, Debug, Default)]
-struct Times(VecDeque<Option<f64>>);
+struct RttSamples(VecDeque<Option<f64>>);
 
 fn mean(values: impl Iterator<Item = f64>) -> Option<f64> {
     let (sum, count) = values.fold((0.0, 0_u32), |(sum, count), value| (sum + value, count + 1));
     (count > 0).then(|| sum / f64::from(count))
 }
 
-impl Times {
+impl RttSamples {
     fn answered(&self) -> impl Iterator<Item = f64> {
         self.0.iter().flatten().copied()
     }
@@ -37,75 +37,75 @@ impl Times {
         mean(self.0.iter().map(|time| if time.is_some() { 0.0 } else { 100.0 }))
     }
 
-    /// Why they are worse than these bounds.
-    fn beyond(&self, loss_pct: u32, latency_ms: Option<u32>) -> Option<String> {
+    /// Returns a description if loss or latency exceeds these limits.
+    fn exceeds(&self, loss_pct: u32, latency_ms: Option<u32>) -> Option<String> {
         let loss = self.loss_pct().filter(|loss| *loss > f64::from(loss_pct));
-        let slow =
-            mean(self.answered()).filter(|ms| latency_ms.is_some_and(|most| *ms > f64::from(most)));
+        let slow = mean(self.answered())
+            .filter(|ms| latency_ms.is_some_and(|limit| *ms > f64::from(limit)));
         let loss = loss.map(|loss| format!("{loss:.0} % of the probes are lost"));
         loss.or_else(|| slow.map(|ms| format!("probes take {ms:.0} ms")))
     }
 }
 
-/// Probes summed up by spans of one length.
+/// Probe statistics in buckets of a fixed length.
 #[derive(Debug)]
-struct Spans {
+struct Buckets {
     length_s: u64,
-    most: usize,
+    capacity: usize,
     past: VecDeque<GatewaySample>,
-    /// The present one: when it began, its probes, and for how many milliseconds the gateway was used.
-    now: (u64, Times, u64),
+    /// The current bucket: start time, round-trip times, and milliseconds of uptime.
+    current: (u64, RttSamples, u64),
 }
 
-impl Spans {
-    fn new(length_s: u64, most: usize) -> Self {
-        Self { length_s, most, past: VecDeque::new(), now: Default::default() }
+impl Buckets {
+    fn new(length_s: u64, capacity: usize) -> Self {
+        Self { length_s, capacity, past: VecDeque::new(), current: Default::default() }
     }
 
-    fn present(&self) -> Option<GatewaySample> {
-        let (at, times, up_ms) = &self.now;
+    fn current_sample(&self) -> Option<GatewaySample> {
+        let (at, times, up_ms) = &self.current;
         let mut sorted: Vec<_> = times.answered().collect();
         sorted.sort_by(f64::total_cmp);
-        let at_most = |percent: usize| {
+        let percentile = |percent: usize| {
             sorted.get((sorted.len() * percent).div_ceil(100).checked_sub(1)?).copied()
         };
         Some(GatewaySample {
             at: *at,
             samples: u32::try_from(times.0.len()).unwrap_or(u32::MAX),
             rtt_avg: mean(times.answered()),
-            rtt_p95: at_most(95),
-            rtt_p99: at_most(99),
+            rtt_p95: percentile(95),
+            rtt_p99: percentile(99),
             jitter_avg: times.jitter(),
             loss_pct: times.loss_pct()?,
             up_seconds: (up_ms / 1000).min(self.length_s),
         })
     }
 
-    fn note(&mut self, now_s: u64, time: Option<f64>, up_ms: u32) {
+    fn record(&mut self, now_s: u64, time: Option<f64>, up_ms: u32) {
         let at = now_s - now_s % self.length_s;
-        if at != self.now.0 {
-            self.past.extend(self.present());
-            self.past.drain(..self.past.len().saturating_sub(self.most));
-            self.now = (at, Times::default(), 0);
+        if at != self.current.0 {
+            self.past.extend(self.current_sample());
+            self.past.drain(..self.past.len().saturating_sub(self.capacity));
+            self.current = (at, RttSamples::default(), 0);
         }
-        self.now.1.0.push_back(time);
-        self.now.2 += u64::from(up_ms);
+        self.current.1.0.push_back(time);
+        self.current.2 += u64::from(up_ms);
     }
 }
 
-/// One gateway as one node finds it.
+/// One gateway's health as seen from this node.
 #[derive(Debug)]
 pub(super) struct Health {
     pub(super) state: GatewayState,
-    /// Since when it has been down, or not down.
+    /// When it last entered or left the down state.
     pub(super) since: Tick,
-    recent: Times,
-    /// How many probes in a row have ended as the last one.
-    in_a_row: u32,
+    recent: RttSamples,
+    /// Number of consecutive probes with the same result as the last one.
+    consecutive: u32,
     last: Option<(u64, Option<String>)>,
     pub(super) events: VecDeque<GatewayEvent>,
-    minutes: Spans,
-    hours: Spans,
+    minutes: Buckets,
+    hours: Buckets,
 }
 
 impl Health {
@@ -113,37 +113,39 @@ impl Health {
         Self {
             state: GatewayState::Unknown,
             since: now,
-            recent: Times::default(),
-            in_a_row: 0,
+            recent: RttSamples::default(),
+            consecutive: 0,
             last: None,
             events: VecDeque::new(),
-            minutes: Spans::new(MINUTE_S, 24 * 60),
-            hours: Spans::new(HOUR_S, 30 * 24),
+            minutes: Buckets::new(MINUTE_S, 24 * 60),
+            hours: Buckets::new(HOUR_S, 30 * 24),
         }
     }
 
-    /// Takes in a probe; returns the change of state that it brings.
-    pub(super) fn note(
+    /// Records a probe result. Returns the state change that it causes, if any.
+    pub(super) fn record(
         &mut self,
         config: &UplinkGatewayConfig,
         outcome: Outcome,
-        (now, wall): (Tick, UnixMs),
+        now: Tick,
+        wall: UnixMs,
     ) -> Option<&GatewayEvent> {
         let time = outcome.as_ref().ok().map(|time| time.as_secs_f64() * 1000.0);
-        let is_as_last = self.recent.0.back().is_some_and(|last| last.is_some() == time.is_some());
-        self.in_a_row = if is_as_last { self.in_a_row.saturating_add(1) } else { 1 };
+        let same_as_last =
+            self.recent.0.back().is_some_and(|last| last.is_some() == time.is_some());
+        self.consecutive = if same_as_last { self.consecutive.saturating_add(1) } else { 1 };
         if self.state == GatewayState::Down && time.is_some() && self.is_silent(config) {
-            // The loss of an outage says nothing of the time after it.
+            // Losses during an outage must not count against the recovered gateway.
             self.recent.0.clear();
         }
         self.recent.0.push_back(time);
         self.recent.0.drain(..self.recent.0.len().saturating_sub(RECENT));
         self.last = Some((wall.as_secs(), outcome.err()));
-        let (from, (to, reason)) = (self.state, self.judge(config, now));
+        let (from, (to, reason)) = (self.state, self.evaluate(config, now));
         self.state = to;
         let up_ms = if to == GatewayState::Down { 0 } else { config.interval_ms };
-        self.minutes.note(wall.as_secs(), time, up_ms);
-        self.hours.note(wall.as_secs(), time, up_ms);
+        self.minutes.record(wall.as_secs(), time, up_ms);
+        self.hours.record(wall.as_secs(), time, up_ms);
         if to == from {
             return None;
         }
@@ -155,28 +157,31 @@ impl Health {
         self.events.front()
     }
 
-    /// Whether so many of the newest probes have failed that it is down by that alone.
+    /// Returns whether enough consecutive probes have failed to mark the gateway down.
     fn is_silent(&self, config: &UplinkGatewayConfig) -> bool {
         let failed = self.recent.0.iter().rev().take_while(|time| time.is_none()).count();
         failed >= usize::try_from(config.consec_fail_down).unwrap_or(RECENT).min(RECENT)
     }
 
-    fn judge(&self, config: &UplinkGatewayConfig, now: Tick) -> (GatewayState, String) {
+    fn evaluate(&self, config: &UplinkGatewayConfig, now: Tick) -> (GatewayState, String) {
         let problem = self.last.as_ref().and_then(|(_, problem)| problem.as_ref());
-        let flaw =
-            self.recent.beyond(config.loss_pct_up, config.latency_ms_up.or(config.latency_ms_down));
+        let degraded = self
+            .recent
+            .exceeds(config.loss_pct_up, config.latency_ms_up.or(config.latency_ms_down));
         if self.state == GatewayState::Down {
-            let has_rested = now.since(self.since).as_secs() >= u64::from(config.dampening_secs);
+            let dampening_over =
+                now.since(self.since).as_secs() >= u64::from(config.dampening_secs);
             let is_good =
-                problem.is_none() && self.in_a_row >= config.consec_ok_up && flaw.is_none();
-            let state = if has_rested && is_good { GatewayState::Up } else { GatewayState::Down };
-            return (state, format!("{} answers in a row", self.in_a_row));
+                problem.is_none() && self.consecutive >= config.consec_ok_up && degraded.is_none();
+            let state =
+                if dampening_over && is_good { GatewayState::Up } else { GatewayState::Down };
+            return (state, format!("{} answers in a row", self.consecutive));
         }
-        let bad = self.recent.beyond(config.loss_pct_down, config.latency_ms_down);
-        match (problem, bad.filter(|_| self.recent.0.len() == RECENT), flaw) {
-            (Some(why), _, _) if self.in_a_row >= config.consec_fail_down => (
+        let bad = self.recent.exceeds(config.loss_pct_down, config.latency_ms_down);
+        match (problem, bad.filter(|_| self.recent.0.len() == RECENT), degraded) {
+            (Some(why), _, _) if self.consecutive >= config.consec_fail_down => (
                 GatewayState::Down,
-                format!("{} probes in a row have failed: {why}", self.in_a_row),
+                format!("{} probes in a row have failed: {why}", self.consecutive),
             ),
             (_, Some(why), _) => (GatewayState::Down, why),
             (_, None, Some(why)) => (GatewayState::Warning, why),
@@ -184,7 +189,7 @@ impl Health {
         }
     }
 
-    pub(super) fn shown(&self) -> GatewayHealth {
+    pub(super) fn to_info(&self) -> GatewayHealth {
         let (probed_at, problem) = self.last.clone().unzip();
         GatewayHealth {
             state: self.state,
@@ -197,17 +202,17 @@ impl Health {
     }
 
     pub(super) fn samples(&self, window: SlaWindow, wall: UnixMs) -> Vec<GatewaySample> {
-        let (spans, days) = match window {
+        let (buckets, days) = match window {
             SlaWindow::Day => (&self.minutes, 1),
             SlaWindow::Week => (&self.hours, 7),
             SlaWindow::Month => (&self.hours, 30),
         };
         let from = wall.as_secs().saturating_sub(days * 24 * HOUR_S);
-        spans
+        buckets
             .past
             .iter()
             .copied()
-            .chain(spans.present())
+            .chain(buckets.current_sample())
             .filter(|sample| sample.at >= from)
             .collect()
     }
@@ -217,31 +222,33 @@ impl Health {
 mod tests {
     use super::*;
 
-    /// A probe each half second: `.` takes 10 ms, `s` 300 ms, `x` fails. Returns the first letter of the state after each.
+    /// Runs one probe every 500 ms: `.` takes 10 ms, `s` takes 300 ms, `x` fails. Returns the first letter of the state
+    /// after each.
     fn states(config: &UplinkGatewayConfig, probes: &str) -> (String, Health) {
         let mut health = Health::new(Tick::ZERO);
         let state = |(n, probe): (u64, char)| {
             let time = Duration::from_millis(if probe == 's' { 300 } else { 10 });
             let outcome = if probe == 'x' { Err("no answer".to_owned()) } else { Ok(time) };
-            health.note(config, outcome, (Tick::from_ms(n * 500), UnixMs(n * 500)));
+            health.record(config, outcome, Tick::from_ms(n * 500), UnixMs(n * 500));
             health.state.label().chars().next().unwrap()
         };
         ((0..).zip(probes.chars()).map(state).collect(), health)
     }
 
     #[test]
-    fn a_gateway_goes_down_at_once_and_comes_back_when_it_has_been_good_for_a_while() {
+    fn gateway_goes_down_quickly_and_recovers_after_dampening() {
         let quick = UplinkGatewayConfig {
             dampening_secs: 0,
             latency_ms_down: Some(100),
             ..Default::default()
         };
-        let rested = UplinkGatewayConfig { dampening_secs: 5, ..quick.clone() };
+        let dampened = UplinkGatewayConfig { dampening_secs: 5, ..quick.clone() };
         for (config, probes, want) in [
             (&quick, "..xxx......", "uuwwddddduu"),
             (&quick, "xxx...x.....", "wwdddddddddd"),
-            (&rested, "xxx...........", "wwdddddddddduu"),
-            // One loss in twenty is none, and every other one is too many without three in a row.
+            (&dampened, "xxx...........", "wwdddddddddduu"),
+            // One loss in twenty is tolerated. Losing every other probe takes the gateway down without three
+            // consecutive failures.
             (&quick, "...................x.", "uuuuuuuuuuuuuuuuuuuuu"),
             (&quick, ".x.x.x.x.x.x.x.x.x.x.", "uwwwwwwwwwwwwwwwwwwdd"),
             (&quick, "ssssssssssssssssssss", "wwwwwwwwwwwwwwwwwwwd"),
@@ -251,7 +258,7 @@ mod tests {
     }
 
     #[test]
-    fn a_minute_has_its_loss_its_slowest_probes_and_its_time_in_use() {
+    fn minute_bucket_reports_loss_percentiles_and_uptime() {
         let probes = [".".repeat(110), "s".repeat(4), "x".repeat(7)].concat();
         let (_, health) = states(&UplinkGatewayConfig::default(), &probes);
         let [first, second] = health.samples(SlaWindow::Day, UnixMs(60_000))[..] else { panic!() };

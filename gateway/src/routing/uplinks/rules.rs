@@ -1,4 +1,5 @@
-//! From policies, instances and leaks to rules in the kernel's order. The kernel gets them, and a preview asks the same ones.
+//! Compiles policies, instances and route leaks into ordered policy routing rules, used by both the kernel and the
+//! preview.
 
 use api::types::config::{DEFAULT_INSTANCE, LeakDirection, Packets, UplinkProtocol, UplinksConfig};
 use api::types::firewall::IpVersion;
@@ -8,21 +9,30 @@ use model::firewall::PortRange;
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
 
-/// Ranks before those of policies: for probes, and for our own networks.
+/// Rank of the first policy. Lower ranks are for probes and exempt networks.
 const FIRST_RANK: u32 = 2;
-/// Ranks of one policy: leaks, its target, and its fallback.
+/// Ranks per policy: leaks, target and fallback.
 const RANKS: u32 = 3;
 
-/// A rule whose table is still to be named.
+/// A policy routing rule whose table number is not resolved yet.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Way {
+pub(super) struct PolicyRule {
     pub(super) rule: Rule,
-    /// What it comes from, and the gateway, group or instance that it leads to; `None` leaves packets to the machine.
-    pub(super) to: Option<(String, String)>,
+    /// Where matching packets go. `None` leaves them to the host's own routing.
+    pub(super) to: Option<RuleTarget>,
 }
 
-/// What two conditions have in common; `None` when nothing fits both.
-fn both<T: Copy>(
+/// The destination of a [`PolicyRule`].
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct RuleTarget {
+    /// Configuration path of the policy, instance or leak that produced the rule.
+    pub(super) origin: String,
+    /// ID of the gateway, group or instance.
+    pub(super) target: String,
+}
+
+/// Intersects two optional conditions. Returns `None` if nothing matches both.
+fn intersect<T: Copy>(
     a: Option<T>,
     b: Option<T>,
     common: impl Fn(T, T) -> Option<T>,
@@ -40,12 +50,12 @@ fn common(a: &Packets, b: &Packets) -> Option<Packets> {
     };
     let named =
         |of: &Packets| Some(of.protocol).filter(|protocol| *protocol != UplinkProtocol::Any);
-    let network = |at: usize| both(a.networks[at], b.networks[at], narrower);
-    let ports = |at: usize| both(a.ports[at], b.ports[at], overlap);
+    let network = |at: usize| intersect(a.networks[at], b.networks[at], narrower);
+    let ports = |at: usize| intersect(a.ports[at], b.ports[at], overlap);
     Some(Packets {
-        // A leak names none.
+        // Leaks have no IP version.
         version: a.version,
-        protocol: both(named(a), named(b), |a, b| (a == b).then_some(a))?.unwrap_or_default(),
+        protocol: intersect(named(a), named(b), |a, b| (a == b).then_some(a))?.unwrap_or_default(),
         networks: [network(0)?, network(1)?],
         ports: [ports(0)?, ports(1)?],
     })
@@ -60,13 +70,13 @@ fn number(protocol: UplinkProtocol, is_v6: bool) -> Option<u8> {
     }
 }
 
-struct Maker<'a> {
+struct Compiler<'a> {
     config: &'a UplinksConfig,
-    ways: Vec<Way>,
+    rules: Vec<PolicyRule>,
 }
 
-impl Maker<'_> {
-    fn add(&mut self, rank: u32, from: &[String], packets: &Packets, (by, target): (&str, &str)) {
+impl Compiler<'_> {
+    fn add(&mut self, rank: u32, from: &[String], packets: &Packets, origin: &str, target: &str) {
         if self.config.instances.get(target).is_some_and(|instance| !instance.enabled) {
             return;
         }
@@ -74,49 +84,54 @@ impl Maker<'_> {
         for is_v6 in [false, true].into_iter().filter(|is_v6| packets.has_version(*is_v6)) {
             let protocol = number(packets.protocol, is_v6);
             let rule = Rule { rank, is_v6, protocol, networks, ports, ..Rule::default() };
-            self.ways.extend(from.iter().map(|name| Way {
+            self.rules.extend(from.iter().map(|name| PolicyRule {
                 rule: Rule { interface: Some(name.clone()), ..rule.clone() },
-                to: Some((by.to_owned(), target.to_owned())),
+                to: Some(RuleTarget { origin: origin.to_owned(), target: target.to_owned() }),
             }));
         }
     }
 
-    /// What leaks take away from the packets that are about to ask an instance.
+    /// Adds the rules that leak part of `packets` out of `instance`.
     fn leaks(&mut self, rank: u32, from: &[String], packets: &Packets, instance: &str) {
         let leaks = self.config.leaks.iter().filter(|(_, leak)| leak.enabled);
         let each = leaks.flat_map(|(id, leak)| {
-            leak.packets().into_iter().flatten().map(move |there| (id, leak, there))
+            leak.packets().into_iter().flatten().map(move |forward| (id, leak, forward))
         });
-        for (id, leak, there) in each {
-            let ([_, network], [_, ports]) = (there.networks, there.ports);
-            let back = Packets { networks: [network, None], ports: [ports, None], ..there };
+        for (id, leak, forward) in each {
+            let ([_, network], [_, ports]) = (forward.networks, forward.ports);
+            let reverse = Packets { networks: [network, None], ports: [ports, None], ..forward };
             let (leaked, target) = if leak.src_instance_id == instance {
-                (there, &leak.dst_instance_id)
+                (forward, &leak.dst_instance_id)
             } else if leak.dst_instance_id == instance
                 && leak.direction == LeakDirection::Bidirectional
             {
-                (back, &leak.src_instance_id)
+                (reverse, &leak.src_instance_id)
             } else {
                 continue;
             };
             if let Some(leaked) = common(packets, &leaked) {
-                self.add(rank, from, &leaked, (&format!("leaks.{id}"), target));
+                self.add(rank, from, &leaked, &format!("leaks.{id}"), target);
             }
         }
     }
 }
 
-/// The ways of packets from `access` ports and from interfaces that are named. What is for our `own` networks takes none of them.
-pub(super) fn ways(config: &UplinksConfig, access: &[String], own: &BTreeSet<IpNet>) -> Vec<Way> {
-    let (mut maker, mut rank) = (Maker { config, ways: Vec::new() }, FIRST_RANK);
+/// Compiles the rules for packets from `access` ports and explicitly named interfaces. Traffic to `exempt` networks
+/// bypasses them.
+pub(super) fn compile(
+    config: &UplinksConfig,
+    access: &[String],
+    exempt: &BTreeSet<IpNet>,
+) -> Vec<PolicyRule> {
+    let (mut compiler, mut rank) = (Compiler { config, rules: Vec::new() }, FIRST_RANK);
     for (id, policy) in config.ordered_policies().into_iter().filter(|(_, policy)| policy.enabled) {
         let from = policy.iface_in.as_ref().map_or(access, std::slice::from_ref);
-        let by = format!("policies.{id}");
+        let origin = format!("policies.{id}");
         for packets in policy.packets().unwrap_or_default() {
-            maker.leaks(rank, from, &packets, &policy.target_id);
+            compiler.leaks(rank, from, &packets, &policy.target_id);
             let targets = [&policy.target_id].into_iter().chain(&policy.fallback_target_id);
             for (rank, target) in (rank + 1..).zip(targets) {
-                maker.add(rank, from, &packets, (&by, target));
+                compiler.add(rank, from, &packets, &origin, target);
             }
         }
         rank += RANKS;
@@ -124,32 +139,32 @@ pub(super) fn ways(config: &UplinksConfig, access: &[String], own: &BTreeSet<IpN
     let all = Packets { version: IpVersion::Both, ..Packets::default() };
     for (id, instance) in config.instances.iter().filter(|(_, instance)| instance.enabled) {
         let from = Vec::from_iter(instance.interfaces.iter().cloned());
-        maker.leaks(rank, &from, &all, id);
-        maker.add(rank + 1, &from, &all, (&format!("instances.{id}"), id));
+        compiler.leaks(rank, &from, &all, id);
+        compiler.add(rank + 1, &from, &all, &format!("instances.{id}"), id);
     }
-    maker.leaks(rank + 2, access, &all, DEFAULT_INSTANCE);
-    let stays = |net: &IpNet| {
+    compiler.leaks(rank + 2, access, &all, DEFAULT_INSTANCE);
+    let bypass = |net: &IpNet| {
         let rule = Rule {
             rank: 1,
             is_v6: net.addr().is_ipv6(),
             networks: [None, Some(*net)],
             ..Rule::default()
         };
-        Way { rule, to: None }
+        PolicyRule { rule, to: None }
     };
-    let mut ways = maker.ways;
-    if !ways.is_empty() {
-        ways.extend(own.iter().map(stays));
+    let mut rules = compiler.rules;
+    if !rules.is_empty() {
+        rules.extend(exempt.iter().map(bypass));
     }
-    ways.sort_by_key(|way| way.rule.rank);
-    ways
+    rules.sort_by_key(|entry| entry.rule.rank);
+    rules
 }
 
-impl Way {
-    /// Whether a packet that comes in by an interface is asked about.
+impl PolicyRule {
+    /// Returns whether the rule matches a packet that arrives on `interface`.
     pub(super) fn matches(&self, interface: &str, protocol: u8, ends: [SocketAddr; 2]) -> bool {
         let rule = &self.rule;
-        let fits = |at: usize| {
+        let end_matches = |at: usize| {
             rule.networks[at].is_none_or(|net| net.contains(&ends[at].ip()))
                 && rule.ports[at]
                     .is_none_or(|ports| (ports.first..=ports.last).contains(&ends[at].port()))
@@ -157,8 +172,8 @@ impl Way {
         rule.is_v6 == ends[0].is_ipv6()
             && rule.interface.as_ref().is_none_or(|name| name == interface)
             && rule.protocol.is_none_or(|number| number == protocol)
-            && fits(0)
-            && fits(1)
+            && end_matches(0)
+            && end_matches(1)
     }
 }
 
@@ -168,7 +183,7 @@ mod tests {
     use serde_json::json;
 
     #[test]
-    fn a_packet_is_asked_about_by_priority_after_our_own_networks_and_the_leaks_of_its_instance() {
+    fn exempt_networks_and_leaks_precede_policies_in_priority_order() {
         let config = json!({
             "instances": { "blue": { "fib_number": 7, "interfaces": ["eth9"] } },
             "policies": {
@@ -178,8 +193,8 @@ mod tests {
             },
             "leaks": { "l": { "src_instance_id": "blue", "dst_instance_id": "default", "prefix": "192.0.2.0/24", "direction": "one_way" } },
         });
-        let own = ["100.64.0.0/15".parse().unwrap()].into();
-        let ways = ways(&serde_json::from_value(config).unwrap(), &["acc".to_owned()], &own);
+        let exempt = ["100.64.0.0/15".parse().unwrap()].into();
+        let rules = compile(&serde_json::from_value(config).unwrap(), &["acc".to_owned()], &exempt);
         for (interface, protocol, from, to, want) in [
             ("acc", 17, "100.64.0.9:1", "198.51.100.1:5100", "fast blue slow"),
             ("acc", 6, "100.64.0.9:1", "198.51.100.1:5100", "blue slow"),
@@ -191,10 +206,10 @@ mod tests {
             ("acc", 17, "[2001:db8::1]:1", "[2001:db8::2]:5000", "fast"),
         ] {
             let ends = [from, to].map(|end| end.parse().unwrap());
-            let asked = ways.iter().filter(|way| way.matches(interface, protocol, ends));
-            let asked: Vec<_> =
-                asked.map(|way| way.to.as_ref().map_or("-", |(_, target)| target)).collect();
-            assert_eq!(asked.join(" "), want, "{interface} {from} {to}");
+            let matching = rules.iter().filter(|rule| rule.matches(interface, protocol, ends));
+            let matching: Vec<_> =
+                matching.map(|rule| rule.to.as_ref().map_or("-", |to| &to.target)).collect();
+            assert_eq!(matching.join(" "), want, "{interface} {from} {to}");
         }
     }
 }

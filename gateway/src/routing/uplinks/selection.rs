@@ -1,62 +1,73 @@
-//! Which gateways of a group carry its packets. No clock, no network.
+//! Gateway selection within an uplink group. No I/O and no clock.
 
 use api::types::config::{Sharing, UplinkGroupConfig};
 use api::types::uplinks::GatewayState;
 use std::time::Duration;
 
-/// A member that is not down.
+/// A group member that is not down.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Candidate<'a> {
     pub(super) id: &'a str,
     pub(super) tier: u32,
     pub(super) weight: u32,
     pub(super) state: GatewayState,
-    /// For how long it has not been down.
+    /// Time since it was last down.
     pub(super) good_for: Duration,
-    /// Whether it carries them now.
+    /// Whether it currently carries traffic.
     pub(super) is_active: bool,
 }
 
-/// Chooses among members of one IP version; returns each with its share.
-pub(super) fn choose<'a>(
+/// Selects among members of one IP version. Returns each selected member with its weight.
+pub(super) fn select<'a>(
     group: &UplinkGroupConfig,
-    mut all: Vec<Candidate<'a>>,
+    mut candidates: Vec<Candidate<'a>>,
 ) -> Vec<(&'a str, u32)> {
-    // Each wish gives way when it would leave nobody.
-    let mut prefer = |is_wanted: &dyn Fn(&Candidate<'_>, &[Candidate<'_>]) -> bool| {
-        let wanted: Vec<_> = all.iter().copied().filter(|one| is_wanted(one, &all)).collect();
-        if !wanted.is_empty() {
-            all = wanted;
+    // A preference is skipped if no candidate satisfies it.
+    let mut prefer = |is_preferred: &dyn Fn(&Candidate<'_>, &[Candidate<'_>]) -> bool| {
+        let preferred: Vec<_> = candidates
+            .iter()
+            .copied()
+            .filter(|candidate| is_preferred(candidate, &candidates))
+            .collect();
+        if !preferred.is_empty() {
+            candidates = preferred;
         }
     };
-    prefer(&|one, _| {
-        one.is_active || one.good_for >= Duration::from_millis(group.hysteresis_ms.into())
+    prefer(&|candidate, _| {
+        candidate.is_active
+            || candidate.good_for >= Duration::from_millis(group.hysteresis_ms.into())
     });
     if !group.preempt {
-        prefer(&|one, all| all.iter().any(|other| other.is_active && other.tier == one.tier));
+        prefer(&|candidate, candidates| {
+            candidates.iter().any(|other| other.is_active && other.tier == candidate.tier)
+        });
     }
-    prefer(&|one, all| all.iter().all(|other| one.tier <= other.tier));
+    prefer(&|candidate, candidates| candidates.iter().all(|other| candidate.tier <= other.tier));
     match group.policy {
         Sharing::Failover => {
-            prefer(&|one, _| one.is_active && !group.preempt);
-            prefer(&|one, all| all.iter().all(|other| one.weight >= other.weight));
-            prefer(&|one, _| one.is_active);
-            all.truncate(1);
+            prefer(&|candidate, _| candidate.is_active && !group.preempt);
+            prefer(&|candidate, candidates| {
+                candidates.iter().all(|other| candidate.weight >= other.weight)
+            });
+            prefer(&|candidate, _| candidate.is_active);
+            candidates.truncate(1);
         }
-        Sharing::Adaptive => prefer(&|one, _| one.state != GatewayState::Warning),
+        Sharing::Adaptive => prefer(&|candidate, _| candidate.state != GatewayState::Warning),
         Sharing::WeightedLb | Sharing::LoadBalance => {}
     }
-    let share =
-        |one: &Candidate<'_>| if group.policy == Sharing::LoadBalance { 1 } else { one.weight };
-    all.iter().map(|one| (one.id, share(one))).collect()
+    let share = |candidate: &Candidate<'_>| {
+        if group.policy == Sharing::LoadBalance { 1 } else { candidate.weight }
+    };
+    candidates.iter().map(|candidate| (candidate.id, share(candidate))).collect()
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    /// Members such as `a12*`: id, tier, weight; `*` for one that is active, `!` for one that has just come back, `?` for a warning.
-    fn chosen(policy: Sharing, preempt: bool, members: &str) -> String {
+    /// Members are written like `a12*`: ID, tier, weight, then `*` if active, `!` if just recovered, `?` if in warning
+    /// state.
+    fn selected(policy: Sharing, preempt: bool, members: &str) -> String {
         let group = UplinkGroupConfig { policy, preempt, ..UplinkGroupConfig::default() };
         let candidates = members.split_whitespace().map(|text| Candidate {
             id: &text[..1],
@@ -66,14 +77,14 @@ mod tests {
             good_for: Duration::from_secs(if text.contains('!') { 1 } else { 2 }),
             is_active: text.contains('*'),
         });
-        choose(&group, candidates.collect())
+        select(&group, candidates.collect())
             .iter()
             .map(|(id, share)| format!("{id}{share}"))
             .collect()
     }
 
     #[test]
-    fn packets_leave_a_dead_gateway_at_once_and_return_to_one_that_has_lasted() {
+    fn failover_is_immediate_and_failback_waits_for_hysteresis() {
         use Sharing::{Adaptive, Failover, LoadBalance, WeightedLb};
         for (policy, preempt, members, want) in [
             (Failover, true, "a11! b21!", "a1"),
@@ -88,7 +99,7 @@ mod tests {
             (Adaptive, true, "a13*? b11*", "b1"),
             (Adaptive, true, "a13*? b21", "a3"),
         ] {
-            assert_eq!(chosen(policy, preempt, members), want, "{policy:?} {members}");
+            assert_eq!(selected(policy, preempt, members), want, "{policy:?} {members}");
         }
     }
 }

@@ -1,16 +1,20 @@
-mod newcomer;
+//! DHCPv4 for IPoE subscribers: pool selection, RADIUS authorisation and committing leases to the Raft log.
+
+mod forcerenew;
+mod ipv6_only;
 mod pool_choice;
-mod returning;
-mod waking;
+mod reconnect;
 
-pub(super) use returning::Returning;
-pub(super) use waking::Waking;
+pub(super) use forcerenew::ForceRenew;
+pub(super) use reconnect::Reconnects;
 
-use super::engine::{EventCounters, Pending, Wire};
-use super::exhausted::Exhausted;
-use super::host_logins::{Admission, HostLogins, PendingLogin, Said, lease_of};
-use super::ipv6::ask;
-use super::login::{Grant, LoginChecker, LoginId, LoginOutcome, SUSPENDED, tell_unfit};
+use super::engine::{EventCounters, Ingress, Pending, Wire};
+use super::exhausted::ExhaustedPools;
+use super::host_logins::{Admission, HostLogins, PendingLogin, Trigger, lease_of};
+use super::ipv6::probe_host;
+use super::login::{
+    Grant, HostLine, LoginChecker, LoginId, LoginOutcome, SUSPENDED, log_ipv6_mismatch,
+};
 use super::renewal_requests::waker;
 use crate::settings::settings;
 use crate::subscribers::proposer::OpOutcome;
@@ -31,49 +35,49 @@ use std::sync::Arc;
 use tracing::{debug, warn};
 
 const TTL: u8 = 64;
-const MTU_OCTETS: u16 = 1500;
-/// Shortest lease that a RADIUS server can give, in seconds.
+const MTU_BYTES: u16 = 1500;
+/// Minimum lease time that a RADIUS server can set, in seconds.
 const LEASE_S_MIN: u32 = 60;
 
-/// DHCPv4 of one group: one server engine for each pool.
+/// DHCPv4 of one group, with one server state machine per pool.
 pub(super) struct DhcpAccess {
     servers: BTreeMap<String, Server>,
-    /// Where relay agents behind routers reach the group.
+    /// The group's addresses that relay agents may send to.
     addresses: Vec<Ipv4Addr>,
-    /// What operators have clients told, by pool.
+    /// Configured DHCP options, by pool.
     extras: BTreeMap<String, Arc<Extras>>,
-    /// Lease time of new clients that cannot be asked to renew.
+    /// Lease time for new clients that do not support FORCERENEW.
     first_lease_s: Option<u32>,
     is_stopped: bool,
     host_logins: HostLogins,
-    exhausted: Exhausted,
-    /// Hosts that have come by IPv6 and whose sessions are on their way through the log.
-    coming: BTreeSet<Attachment>,
-    pub(super) returning: Returning,
-    pub(super) waking: Waking,
+    exhausted: ExhaustedPools,
+    /// IPv6-only hosts whose sessions are being committed.
+    pending_ipv6: BTreeSet<Attachment>,
+    pub(super) reconnects: Reconnects,
+    pub(super) renewals: ForceRenew,
     counters: Arc<EventCounters>,
 }
 
-/// What the engine may know of one pool's leases.
-struct View<'a> {
+/// One pool's leases, as presented to its DHCP server.
+struct LeaseView<'a> {
     state: &'a State,
     group: GroupId,
     pool: &'a str,
-    /// The address that a RADIUS server gives to the client.
-    given: Option<Ipv4Addr>,
-    /// The one that an operator has fixed for its user.
+    /// The address that RADIUS assigned to the client.
+    assigned: Option<Ipv4Addr>,
+    /// The static address of the client's customer record.
     fixed: Option<Ipv4Addr>,
-    /// A session that is being ended.
-    gone: Option<SessionId>,
+    /// A session that is being ended and must be ignored.
+    ending: Option<SessionId>,
 }
 
-impl View<'_> {
+impl LeaseView<'_> {
     fn lease(&self, session: &Session) -> Option<Lease> {
-        Some(session).filter(|session| self.gone != Some(session.id)).and_then(as_lease)
+        Some(session).filter(|session| self.ending != Some(session.id)).and_then(as_lease)
     }
 }
 
-impl Leases for View<'_> {
+impl Leases for LeaseView<'_> {
     fn by_client(&self, key: &ClientKey) -> Option<Lease> {
         let found = self.state.lease_by_client(self.group, &key.client_id, &key.attachment);
         found.and_then(|s| self.lease(s))
@@ -93,7 +97,7 @@ impl Leases for View<'_> {
 
     fn reserved(&self, client: &DhcpClient<'_>) -> Option<Ipv4Addr> {
         let reserved = || self.state.reserved_address(self.group, Some(self.pool), client);
-        self.given.or_else(reserved).or(self.fixed)
+        self.assigned.or_else(reserved).or(self.fixed)
     }
 
     fn is_for_another(&self, address: Ipv4Addr, client: &DhcpClient<'_>) -> bool {
@@ -117,9 +121,9 @@ impl DhcpAccess {
     pub(super) fn new(group: &Group, state: &State, counters: Arc<EventCounters>) -> Self {
         let pools = || state.pools_of(group.id, GroupService::Dhcp);
         let settings = settings(state);
-        let set = settings.dhcp;
+        let dhcp_config = settings.dhcp;
         let extras = pools().map(|pool| {
-            let (all, of) = set.of_pool(pool);
+            let (all, of) = dhcp_config.of_pool(pool);
             (pool.name.clone(), Arc::new(Extras { all, of }))
         });
         let host_logins = HostLogins::new(
@@ -131,18 +135,18 @@ impl DhcpAccess {
             servers: BTreeMap::new(),
             addresses: addresses.collect(),
             extras: extras.collect(),
-            first_lease_s: set.first_lease_s,
-            is_stopped: set.stopped,
+            first_lease_s: dhcp_config.first_lease_s,
+            is_stopped: dhcp_config.stopped,
             host_logins,
-            exhausted: Exhausted::default(),
-            coming: BTreeSet::new(),
-            returning: Returning::default(),
-            waking: Waking::default(),
+            exhausted: ExhaustedPools::default(),
+            pending_ipv6: BTreeSet::new(),
+            reconnects: Reconnects::default(),
+            renewals: ForceRenew::default(),
             counters,
         }
     }
 
-    /// The settings of a pool for a client to whom a RADIUS server gives `authorisation`.
+    /// Returns a pool's settings for a client with the given RADIUS `authorisation`.
     fn config(
         &self,
         pool: &Pool,
@@ -150,15 +154,15 @@ impl DhcpAccess {
         state: &State,
     ) -> PoolConfig {
         let extras = self.extras.get(&pool.name).cloned().unwrap_or_default();
-        let usual = config(pool);
-        let dns = authorisation.map(|given| &given.dns).filter(|dns| !dns.is_empty());
+        let defaults = config(pool);
+        let dns = authorisation.map(|auth| &auth.dns).filter(|dns| !dns.is_empty());
         PoolConfig {
             extras,
             lease_s: lease_s(pool, authorisation),
             first_lease_s: self.first_lease_s,
-            dns: dns.unwrap_or(&usual.dns).clone(),
+            dns: dns.unwrap_or(&defaults.dns).clone(),
             waker: Some(waker(state)),
-            ..usual
+            ..defaults
         }
     }
 
@@ -175,24 +179,24 @@ impl DhcpAccess {
             return self.counters.add("dhcp_drop", "stopped");
         }
         let host = Attachment { mac: Origin::of(udp.payload).chaddr, ..from };
-        let from_host = (&host, &AgentIds::default());
-        if self.host_logins.checker.keeps_out(&host.mac.to_string(), from_host, state) {
+        let from_host = HostLine { host: &host, agent: &AgentIds::default() };
+        if self.host_logins.checker.check_suspended(&host.mac.to_string(), from_host, state) {
             return self.counters.add("dhcp_drop", SUSPENDED);
         }
-        match self.host_logins.knock(wire, (from, s_tag), udp, state, now) {
-            Admission::In(grant) => {
-                self.serve(wire, (from, s_tag), udp, grant.as_deref(), state, now);
+        match self.host_logins.on_dhcp(wire, Ingress { from, s_tag }, udp, state, now) {
+            Admission::Admit(grant) => {
+                self.serve(wire, Ingress { from, s_tag }, udp, grant.as_deref(), state, now);
             }
-            Admission::Out(None) => {}
-            Admission::Out(Some(reason)) => self.counters.add("dhcp_drop", reason),
+            Admission::Deny(None) => {}
+            Admission::Deny(Some(reason)) => self.counters.add("dhcp_drop", reason),
         }
     }
 
-    /// Lets the server of a pool answer a message of somebody who may come in.
+    /// Passes an admitted client's message to its pool's server.
     fn serve(
         &mut self,
         wire: &mut Wire,
-        (from, s_tag): (Attachment, bool),
+        Ingress { from, s_tag }: Ingress,
         udp: &Udp4<'_>,
         grant: Option<&Grant>,
         state: &State,
@@ -200,62 +204,75 @@ impl DhcpAccess {
     ) {
         let origin = Origin::of(udp.payload);
         let host = Attachment { mac: origin.chaddr, ..from };
-        let mut own = state.sessions_by_attachment(wire.group, &host);
-        let session = own.find(|session| matches!(session.kind, SessionKind::Dhcp(_)));
-        // A client that was let in on another line than before begins anew there.
-        let left = session.filter(|session| grant.is_some() && has_moved(session, udp.payload));
-        if let Some(left) = left {
-            let (session, reason) = (left.id, DownReason::Replaced);
+        let mut sessions = state.sessions_by_attachment(wire.group, &host);
+        let session = sessions.find(|session| matches!(session.kind, SessionKind::Dhcp(_)));
+        // A client that was authorised on a different access line gets a new session.
+        let moved = session.filter(|session| grant.is_some() && has_moved(session, udp.payload));
+        if let Some(moved) = moved {
+            let (session, reason) = (moved.id, DownReason::Replaced);
             wire.propose(Pending::Nothing, SessionOp::Down { session, reason });
         }
-        let session = session.filter(|_| left.is_none());
-        // What an operator has fixed for the client, unless it goes on with what it has.
+        let session = session.filter(|_| moved.is_none());
+        // The customer record applies only to clients without an existing session.
         let user = session.is_none().then(|| state.user_called(&host.mac.to_string())).flatten();
-        let named = grant.and_then(|grant| state.pool(grant.pool.as_ref()?));
-        let named = named
+        let preferred = grant.and_then(|grant| state.pool(grant.pool.as_ref()?));
+        let preferred = preferred
             .or_else(|| pool_choice::reserved(state, wire.group, host, udp.payload))
             .or_else(|| state.pool(&session?.pool))
             .or_else(|| state.pool(user?.pool.as_ref()?))
             .or_else(|| state.ipoe_pool_of(user?.address?));
-        let fits = |pool: &&Pool| is_from(&origin, &from, pool);
+        let fits = |pool: &&Pool| is_in_pool_network(&origin, &from, pool);
         let choose = || pool_choice::choose(state, wire.group, udp.payload, fits);
-        let named = named.filter(|p| p.group == wire.group && p.service == GroupService::Dhcp);
-        let Some(pool) = named.filter(fits).or_else(choose) else {
+        let preferred =
+            preferred.filter(|p| p.group == wire.group && p.service == GroupService::Dhcp);
+        let Some(pool) = preferred.filter(fits).or_else(choose) else {
             return self.counters.add("dhcp_drop", "no_pool");
         };
         if pool.is_routed() && !self.addresses.contains(&udp.dst) {
             return self.counters.add("dhcp_drop", "other_server");
         }
-        let given = grant.and_then(|grant| grant.address);
-        if let (Some(address), Some(grant)) = (given, grant)
-            && let Some(holder) = holder_beside(address, grant, &host, state)
+        let assigned = grant.and_then(|grant| grant.address);
+        if let (Some(address), Some(grant)) = (assigned, grant)
+            && let Some(holder) = conflicting_holder(address, grant, &host, state)
         {
-            return self.tell_taken(holder, grant, &host, state);
+            return self.log_address_conflict(holder, grant, &host, state);
         }
         let fixed = user.and_then(|user| state.fixed_address(pool, user));
-        let gone = left.map(|session| session.id);
-        let view = View { state, group: wire.group, pool: &pool.name, given, fixed, gone };
+        let ending = moved.map(|session| session.id);
+        let view =
+            LeaseView { state, group: wire.group, pool: &pool.name, assigned, fixed, ending };
         let authorisation = grant.map(|grant| &grant.authorisation);
         let authorisation = authorisation.or_else(|| session?.authorisation.as_deref());
         let cfg = self.config(pool, authorisation, state);
-        self.waking.hear(host, udp.payload);
+        self.renewals.on_message(host, udp.payload);
         let server = self.servers.entry(pool.name.clone()).or_default();
         let actions = server.on_message(&view, udp.payload, from, udp.dst, now, &cfg);
         self.act(wire, pool, s_tag, actions, state);
     }
 
-    /// Says that a server gives a client the address of another one. An OFFER of it would come to nothing again and again.
-    fn tell_taken(&self, holder: &Session, grant: &Grant, host: &Attachment, state: &State) {
+    /// Logs that RADIUS assigned an address that another subscriber holds. Offering it would fail repeatedly.
+    fn log_address_conflict(
+        &self,
+        holder: &Session,
+        grant: &Grant,
+        host: &Attachment,
+        state: &State,
+    ) {
         self.counters.add("session_refused", "address_taken");
         let (user, address) = (&grant.authorisation.username, holder.address);
         let reason = format!("{address}, which RADIUS gives, is that of {}", holder.username);
-        if self.host_logins.checker.refuse(user, (host, &AgentIds::default()), &reason, state) {
+        if self.host_logins.checker.refuse(
+            user,
+            HostLine { host, agent: &AgentIds::default() },
+            &reason,
+            state,
+        ) {
             let (mac, line) = (host.mac, host.line());
             warn!(event = "TANDEM-SESSION-REFUSED", user, %mac, %line, %address, refusal = reason, "no session for an authenticated subscriber");
         }
     }
 
-    /// Consumes what a RADIUS server said of a client.
+    /// Handles the RADIUS outcome for an IPoE client.
     pub(super) fn on_login(
         &mut self,
         wire: &mut Wire,
@@ -264,11 +281,11 @@ impl DhcpAccess {
         state: &State,
         now: Tick,
     ) {
-        if let Some((waiting, label)) = self.host_logins.answer(id, outcome, state, now) {
+        if let Some((pending_login, label)) = self.host_logins.answer(id, outcome, state, now) {
             self.counters.add("auth", label);
-            let PendingLogin { from, s_tag, said } = *waiting;
-            match said {
-                Said::Dhcp { src, dst, payload } => {
+            let PendingLogin { from, s_tag, trigger } = *pending_login;
+            match trigger {
+                Trigger::Dhcp { src, dst, payload } => {
                     let (src_port, dst_port, payload) = (CLIENT_PORT, SERVER_PORT, &payload);
                     let udp = Udp4 { src, dst, src_port, dst_port, ttl: TTL, payload };
                     let host = Attachment { mac: Origin::of(payload).chaddr, ..from };
@@ -277,25 +294,25 @@ impl DhcpAccess {
                     } else if label == "radius_silent"
                         && lease_of(state, wire.group, &host).is_some()
                     {
-                        // No server is no reason to end what one has let in.
-                        self.serve(wire, (from, s_tag), &udp, None, state, now);
+                        // A RADIUS outage must not end an authorised lease.
+                        self.serve(wire, Ingress { from, s_tag }, &udp, None, state, now);
                     }
                 }
-                Said::Ipv6(address) if label == "radius_accepted" => {
-                    ask(wire, from, s_tag, address)
+                Trigger::Ipv6(address) if label == "radius_accepted" => {
+                    probe_host(wire, from, s_tag, address)
                 }
-                Said::Ended(former) if label != "radius_rejected" => {
-                    let grant = self.host_logins.grant(&former.attachment);
-                    self.bring_back(wire, &former, grant.as_deref(), state);
+                Trigger::Ended(previous) if label != "radius_rejected" => {
+                    let grant = self.host_logins.grant(&previous.attachment);
+                    self.propose_reconnect(wire, &previous, grant.as_deref(), state);
                 }
-                Said::Ipv6(_) | Said::Ended(_) => {}
+                Trigger::Ipv6(_) | Trigger::Ended(_) => {}
             }
         }
     }
 
     #[expect(
         clippy::too_many_arguments,
-        reason = "one call site; the driver's view of one outcome"
+        reason = "single call site that passes the fields of one outcome"
     )]
     pub(super) fn on_outcome(
         &mut self,
@@ -316,13 +333,13 @@ impl DhcpAccess {
         let outcome = match outcome {
             OpOutcome::Committed(OpReply::Session(s)) => {
                 let grant = self.host_logins.grant(&s.attachment);
-                tell_unfit(grant.as_ref().and_then(|grant| grant.ipv6.as_ref()), s);
+                log_ipv6_mismatch(grant.as_ref().and_then(|grant| grant.ipv6.as_ref()), s);
                 let has_free = || state.free_address(&pool.name, None, &|_| false).is_some();
                 self.exhausted.granted(&pool.name, has_free);
                 Outcome::Granted { session: s.id, address: s.address }
             }
             OpOutcome::Committed(OpReply::Done) => Outcome::Done,
-            // Not the owner any more: another node answers, this one stays silent.
+            // This node is not the owner, or the outcome is unknown. Send no reply.
             OpOutcome::Committed(OpReply::Refused(Refusal::StaleEpoch { .. }))
             | OpOutcome::Unknown => Outcome::Unknown,
             OpOutcome::Committed(OpReply::Refused(refusal)) => {
@@ -359,10 +376,14 @@ impl DhcpAccess {
                         }
                     };
                     if let Commit::Grant { key, address, .. } = &request
-                        && let Some(former) = former_line(grant.as_deref(), key, *address, state)
+                        && let Some(previous) =
+                            replaced_session(grant.as_deref(), key, *address, state)
                     {
                         let reason = DownReason::Replaced;
-                        wire.propose(Pending::Nothing, SessionOp::Down { session: former, reason });
+                        wire.propose(
+                            Pending::Nothing,
+                            SessionOp::Down { session: previous, reason },
+                        );
                     }
                     for op in ops(request, pool, grant.as_deref(), state) {
                         wire.propose(pending.clone(), op);
@@ -382,13 +403,13 @@ impl DhcpAccess {
         for server in self.servers.values_mut() {
             server.step(now);
         }
-        self.let_return(wire, state, now);
-        self.wake_next(wire, state, now);
+        self.reconnect_due(wire, state, now);
+        self.send_due_renewals(wire, state, now);
     }
 
     pub(super) fn deadline(&self) -> Option<Tick> {
         let servers = self.servers.values().filter_map(Server::deadline);
-        servers.chain(self.returning.deadline()).chain(self.waking.deadline()).min()
+        servers.chain(self.reconnects.deadline()).chain(self.renewals.deadline()).min()
     }
 }
 
@@ -409,7 +430,7 @@ fn ops(request: Commit, pool: &Pool, grant: Option<&Grant>, state: &State) -> Ve
     match request {
         Commit::Grant { key, router, address, hostname, relay_info, lease_s } => {
             let grant = grant.filter(|_| state.level() >= LEVEL_ACCESS);
-            // A host that goes on under another address is not asked about again: what its login gave goes on, too.
+            // A host that only changes its address is not reauthorised and keeps its RADIUS attributes.
             let login = lease_of(state, pool.group, &key.attachment)
                 .filter(|session| grant.is_none() && session.authorisation.is_some());
             vec![SessionOp::LeaseGrant(LeaseGrant {
@@ -426,7 +447,7 @@ fn ops(request: Commit, pool: &Pool, grant: Option<&Grant>, state: &State) -> Ve
                 authorisation: grant
                     .map(|grant| Box::new(grant.authorisation.clone()))
                     .or_else(|| login?.authorisation.clone()),
-                // A pool behind routers has none, whatever a RADIUS server gives.
+                // Relayed pools have no IPv6, even if RADIUS assigns it.
                 ipv6: grant
                     .filter(|_| router.is_none())
                     .and_then(|grant| grant.ipv6.clone())
@@ -435,21 +456,23 @@ fn ops(request: Commit, pool: &Pool, grant: Option<&Grant>, state: &State) -> Ve
             })]
         }
         Commit::Renew { session, lease_s } => vec![SessionOp::LeaseRenew { session, lease_s }],
-        // IPv6 has a lease of its own, often by another program: the session stays for it, and keeps the address.
+        // The DHCPv6 lease is independent and often held by another client program, so keep the session and its
+        // address.
         Commit::Release { session } if stays_for_ipv6(session, state) => {
             vec![SessionOp::LeaseRenew { session, lease_s: LEASE_S_MIN }]
         }
         Commit::Release { session } => {
             vec![SessionOp::Down { session, reason: DownReason::UserRequest }]
         }
-        // The state machine takes down the session on the address, if there is one.
+        // The state machine ends any session on the address.
         Commit::Decline { address, .. } => {
             vec![SessionOp::Decline { address, pool: pool.name.clone() }]
         }
     }
 }
 
-/// Whether a session goes on without its DHCPv4 client: unless its address is meant for another one by now.
+/// Returns whether a session outlives its DHCPv4 release: it has a DHCPv6 lease, and its address is not reserved for
+/// another client.
 fn stays_for_ipv6(session: SessionId, state: &State) -> bool {
     state.session(session).is_some_and(|session| {
         let client = DhcpClient::at(session.attachment, &session.kind);
@@ -458,15 +481,15 @@ fn stays_for_ipv6(session: SessionId, state: &State) -> bool {
     })
 }
 
-/// Whether a message comes from another line than the session of its client.
+/// Returns whether a message comes from a different access line than the client's session.
 fn has_moved(session: &Session, payload: &[u8]) -> bool {
     let message = Message::decode(payload).ok();
     let relay_info = message.as_ref().and_then(|message| message.options.get(code::RELAY_INFO));
     session.agent_ids().is_other_line(&AgentIds::of_relay_info(relay_info.unwrap_or_default()))
 }
 
-/// The session that holds the address which a server gives to a line: that of the device that was there before.
-fn former_line(
+/// Returns the session of the line's previous device, if it still holds the address that RADIUS assigns to the line.
+fn replaced_session(
     grant: Option<&Grant>,
     key: &ClientKey,
     address: Ipv4Addr,
@@ -475,38 +498,38 @@ fn former_line(
     let grant = grant.filter(|grant| grant.address == Some(address))?;
     let holder = state.session_by_address(address)?;
     let name = &holder.authorisation.as_ref()?.username;
-    let is_former = matches!(holder.kind, SessionKind::Dhcp(_))
+    let is_previous = matches!(holder.kind, SessionKind::Dhcp(_))
         && holder.attachment != key.attachment
         && *name == grant.authorisation.username;
-    is_former.then_some(holder.id)
+    is_previous.then_some(holder.id)
 }
 
-/// Who has the address that a server gives to a client, and does not give way to it.
-fn holder_beside<'a>(
+/// Returns the session of another user that holds the address which RADIUS assigns to this client.
+fn conflicting_holder<'a>(
     address: Ipv4Addr,
     grant: &Grant,
     host: &Attachment,
     state: &'a State,
 ) -> Option<&'a Session> {
     let holder = state.session_by_address(address).filter(|holder| holder.attachment != *host)?;
-    let name = holder.authorisation.as_ref().map(|given| &given.username);
+    let name = holder.authorisation.as_ref().map(|auth| &auth.username);
     (name != Some(&grant.authorisation.username)).then_some(&**holder)
 }
 
-/// Whether a message can be one of a pool's network: the relay agent names it, or a client that renews past its relay
-/// agent has an address there; all others are on the access ports themselves.
-fn is_from(origin: &Origin, from: &Attachment, pool: &Pool) -> bool {
-    let is_past_relay = origin.chaddr != from.mac && !origin.ciaddr.is_unspecified();
-    match origin.link.or(is_past_relay.then_some(origin.ciaddr)) {
+/// Returns whether a message belongs to a pool's network. Relayed messages match by the relay's link address and
+/// unicast renewals by `ciaddr`. All others match directly attached pools.
+fn is_in_pool_network(origin: &Origin, from: &Attachment, pool: &Pool) -> bool {
+    let bypasses_relay = origin.chaddr != from.mac && !origin.ciaddr.is_unspecified();
+    match origin.link.or(bypasses_relay.then_some(origin.ciaddr)) {
         Some(address) => pool.network().is_some_and(|network| network.contains(address)),
         None => !pool.is_routed(),
     }
 }
 
-/// How long a lease lasts, in seconds: as the login of its session says, else its pool.
+/// Returns the lease time in seconds: the RADIUS Session-Timeout if set, otherwise the pool's.
 pub(super) fn lease_s(pool: &Pool, authorisation: Option<&Authorisation>) -> u32 {
-    let given = authorisation.and_then(|given| given.terms.session_timeout_s);
-    given.map_or(pool.lease_s, |lease_s| lease_s.max(LEASE_S_MIN))
+    let timeout_s = authorisation.and_then(|auth| auth.terms.session_timeout_s);
+    timeout_s.map_or(pool.lease_s, |lease_s| lease_s.max(LEASE_S_MIN))
 }
 
 fn config(pool: &Pool) -> PoolConfig {
@@ -517,7 +540,7 @@ fn config(pool: &Pool) -> PoolConfig {
         dns: pool.dns.clone(),
         lease_s: pool.lease_s,
         first_lease_s: None,
-        mtu: MTU_OCTETS,
+        mtu: MTU_BYTES,
         domain: String::new(),
         extras: Default::default(),
         relays: pool.relays.clone(),

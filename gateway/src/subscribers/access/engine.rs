@@ -1,11 +1,13 @@
-use super::dhcp::{DhcpAccess, Returning, Waking};
-use super::ipv6::{self, Ipv6Access, SubscriberPacket, Waking6};
+//! The sans-I/O access engine of one group: dispatches frames to PPPoE, DHCP, IPv6 and static access.
+
+use super::dhcp::{DhcpAccess, ForceRenew, Reconnects};
+use super::ipv6::{self, Ipv6Access, Reconfigure, SubscriberPacket};
 use super::login::{LoginId, LoginOutcome, LoginRequest};
 use super::pppoe::PppoeAccess;
 use super::refused::RefusedList;
 use super::statics::StaticAccess;
-use crate::peer::counts::Echo;
-use crate::subscribers::pending_hosts::WaitingList;
+use crate::peer::counters::Echo;
+use crate::subscribers::pending_hosts::PendingHosts;
 use crate::subscribers::proposer::OpOutcome;
 use dataplane::UnknownSource;
 use ether::{Arp, ArpOperation, Frame, Udp4, ethertype};
@@ -18,7 +20,7 @@ use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
 use std::sync::{Arc, Mutex, PoisonError};
 
-/// What the driver is to do.
+/// An action for the driver.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Output {
     /// Send a frame on an access port.
@@ -28,60 +30,60 @@ pub enum Output {
         /// Whole Ethernet frame.
         frame: Vec<u8>,
     },
-    /// Propose a session change; its outcome comes back with `pending`.
+    /// Propose a session change. Its outcome is returned with `pending`.
     Propose {
-        /// Names what waits for it.
+        /// Identifies the waiting operation.
         pending: Pending,
         /// The change.
         op: SessionOp,
     },
-    /// Ask a RADIUS server; its answer comes back with `id`.
+    /// Send a RADIUS Access-Request. Its outcome is returned with `id`.
     Login {
-        /// Names the question.
+        /// Identifies the request.
         id: LoginId,
-        /// The question.
+        /// The request.
         request: Box<LoginRequest>,
     },
-    /// Nobody waits for this answer any more.
-    ForgetLogin(LoginId),
+    /// Cancel a RADIUS request.
+    CancelLogin(LoginId),
 }
 
-/// What waits for the outcome of a session change.
+/// The operation that waits for a session change to commit.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Pending {
-    /// A PPPoE link that wants its address.
+    /// A PPPoE link that needs its address.
     PppoeUp {
         /// Its SESSION_ID.
         sid: u16,
     },
     /// A DHCP request.
     Dhcp {
-        /// The pool whose server asked.
+        /// The pool whose server made the request.
         pool: String,
         /// Its token.
         token: ::dhcp::Token,
-        /// Outer TPID of the client's frames.
+        /// Whether the client's outer tag is an S-tag.
         s_tag: bool,
     },
     /// A DHCPv6 request.
     Dhcpv6 {
-        /// The session that asked.
+        /// The requesting session.
         session: SessionId,
         /// Its IPv6 pool.
         pool: String,
         /// Its token.
         token: ::dhcp::Token,
-        /// Outer TPID of the client's frames.
+        /// Whether the client's outer tag is an S-tag.
         s_tag: bool,
     },
-    /// The place of a static subscriber.
+    /// A learned attachment of a static subscriber.
     StaticSeen {
         /// Its address.
         address: Ipv4Addr,
     },
-    /// A host that has come by IPv6; its session shows in the log.
+    /// The session of an IPv6-only host.
     Host {
-        /// Where it is.
+        /// The host's attachment.
         at: Attachment,
     },
     /// The end of a PPPoE session whose link is gone.
@@ -89,22 +91,22 @@ pub enum Pending {
         /// The session.
         session: SessionId,
     },
-    /// The successor of an IPoE session that an operator or a server has ended: its client knows of nothing.
-    Return {
-        /// What was ended.
-        former: Arc<Session>,
+    /// The successor of an IPoE session that an operator or a RADIUS server disconnected.
+    Reconnect {
+        /// The disconnected session.
+        previous: Arc<Session>,
     },
-    /// Nobody; the change matters by itself.
+    /// Nothing waits for the outcome.
     Nothing,
 }
 
-/// Events and drops, counted by reason, and who was refused last; shared with `/metrics` and the API.
+/// Event and drop counters and recent refusals, shared with `/metrics` and the API.
 #[derive(Debug, Default)]
 pub struct EventCounters {
     counts: Mutex<BTreeMap<(&'static str, &'static str), u64>>,
-    /// Subscribers that got no session.
+    /// Subscribers that were refused a session.
     pub refused: RefusedList,
-    /// Echoes that have ended, until they are told.
+    /// Completed LCP echoes that have not been reported yet.
     echoes: Mutex<Vec<Echo>>,
 }
 
@@ -115,8 +117,8 @@ impl EventCounters {
         *counts.entry((name, label)).or_default() += 1;
     }
 
-    pub(super) fn echoed(&self, echo: Echo) {
-        /// More than all sessions send between two reports.
+    pub(super) fn record_echo(&self, echo: Echo) {
+        /// More than all sessions produce between two reports.
         const ECHOES_MAX: usize = 200_000;
         let mut echoes = self.echoes.lock().unwrap_or_else(PoisonError::into_inner);
         if echoes.len() < ECHOES_MAX {
@@ -124,13 +126,13 @@ impl EventCounters {
         }
     }
 
-    /// The echoes that have ended since the last call.
+    /// Takes the echoes completed since the last call.
     #[must_use]
     pub fn take_echoes(&self) -> Vec<Echo> {
         std::mem::take(&mut self.echoes.lock().unwrap_or_else(PoisonError::into_inner))
     }
 
-    /// All counts.
+    /// Returns all counters as name, label and value.
     #[must_use]
     pub fn all(&self) -> Vec<(&'static str, &'static str, u64)> {
         let map = self.counts.lock().unwrap_or_else(PoisonError::into_inner);
@@ -138,32 +140,50 @@ impl EventCounters {
     }
 }
 
-/// What the engine shares with its driver.
+/// The state that the engine shares with its driver.
 #[derive(Clone)]
-pub struct Outside {
+pub struct Shared {
     /// Drop reasons and events.
     pub counters: Arc<EventCounters>,
-    /// Sources that wait to be let in.
-    pub waiting: Arc<WaitingList>,
-    /// What every access port carries, in octets, without Ethernet header and outer tag.
+    /// Unknown hosts awaiting admission.
+    pub pending_hosts: Arc<PendingHosts>,
+    /// The MTU of the access ports in bytes, excluding the Ethernet header and outer tag.
     pub mtu: u16,
-    /// How many packets a session has sent, as the kernel counts them.
-    pub sent: Arc<dyn Fn(SessionId) -> Option<u64> + Send + Sync>,
+    /// Returns a session's upstream packet count from the kernel.
+    pub packets_sent: Arc<dyn Fn(SessionId) -> Option<u64> + Send + Sync>,
 }
 
-/// What one engine leaves to the next of the same owner: what is known of DHCP clients.
+/// DHCP client state that one engine passes to its successor on the same node.
 #[derive(Default)]
-pub(super) struct Clients {
-    returning: Returning,
-    waking: Waking,
-    waking6: Waking6,
+pub(super) struct ClientState {
+    reconnects: Reconnects,
+    renewals: ForceRenew,
+    renewals6: Reconfigure,
 }
 
-/// Where frames go out: the group's virtual MAC, and the list of what the driver is to do.
+/// The engine's output queue, with the group's ID and virtual MAC.
 pub(super) struct Wire {
     pub(super) group: GroupId,
     pub(super) vmac: MacAddr,
     pub(super) output: Vec<Output>,
+}
+
+/// The origin of a received frame.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Ingress {
+    /// The sender's port, VLANs and MAC address.
+    pub(super) from: Attachment,
+    /// Whether the outer tag was an S-tag.
+    pub(super) s_tag: bool,
+}
+
+/// The current time on both clocks.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Timestamps {
+    /// This node's monotonic time.
+    pub(super) now: Tick,
+    /// Cluster time.
+    pub(super) wall: UnixMs,
 }
 
 impl Wire {
@@ -185,38 +205,38 @@ impl Wire {
     }
 }
 
-/// The protocol side of one group while this node owns it. No I/O, no clock.
+/// The protocol state of one group while this node is active. No I/O and no clock.
 pub struct Engine {
     wire: Wire,
     pppoe: Option<PppoeAccess>,
     dhcp: Option<DhcpAccess>,
     ipv6: Option<Ipv6Access>,
     statics: StaticAccess,
-    waiting: Arc<WaitingList>,
+    pending_hosts: Arc<PendingHosts>,
     gateways: Vec<Ipv4Addr>,
     group: Group,
     counters: Arc<EventCounters>,
 }
 
 impl Engine {
-    /// An engine that goes on with the sessions of `state`. The work does not grow with their
-    /// number: links are resumed when they are heard from, and in small steps from `on_time`.
+    /// Creates an engine that resumes the sessions in `state`. Takes constant time: links are resumed on their next
+    /// frame, or in small batches by `on_time`.
     #[must_use]
-    pub fn new(group: &Group, state: &State, outside: Outside, now: Tick) -> Self {
+    pub fn new(group: &Group, state: &State, shared: Shared, now: Tick) -> Self {
         let serves = |s| group.services.contains(&s);
         let pppoe = serves(GroupService::Pppoe)
-            .then(|| PppoeAccess::new(group, state, outside.clone(), now));
+            .then(|| PppoeAccess::new(group, state, shared.clone(), now));
         let ipv6 =
-            ipv6::is_served(group, state).then(|| Ipv6Access::new(state, outside.clone(), now));
-        let Outside { counters, waiting, .. } = outside;
+            ipv6::is_served(group, state).then(|| Ipv6Access::new(state, shared.clone(), now));
+        let Shared { counters, pending_hosts, .. } = shared;
         Self {
             wire: Wire { group: group.id, vmac: group.virtual_mac(), output: Vec::new() },
             pppoe,
             dhcp: serves(GroupService::Dhcp)
                 .then(|| DhcpAccess::new(group, state, counters.clone())),
             ipv6,
-            statics: StaticAccess::new(waiting.clone(), counters.clone()),
-            waiting,
+            statics: StaticAccess::new(pending_hosts.clone(), counters.clone()),
+            pending_hosts,
             gateways: state
                 .pools_of(group.id, GroupService::Dhcp)
                 .filter_map(Pool::own_gateway)
@@ -226,43 +246,36 @@ impl Engine {
         }
     }
 
-    /// How many PPPoE sessions there are.
+    /// Returns the number of PPPoE sessions.
     #[must_use]
     pub fn pppoe_sessions(&self) -> usize {
         self.pppoe.as_ref().map_or(0, PppoeAccess::sessions)
     }
 
-    /// Whether PADIs are to be delivered now; else they wait until links that have begun are done,
-    /// or [`Engine::deadline`] has come.
+    /// Returns whether PADIs may be delivered now. Otherwise they wait until links finish setup or [`Engine::deadline`]
+    /// passes.
     #[must_use]
     pub fn admits(&mut self, now: Tick) -> bool {
         self.pppoe.as_mut().is_none_or(|pppoe| pppoe.admits(now))
     }
 
-    /// Consumes a frame of an access port.
-    pub fn on_frame(
-        &mut self,
-        port: PortId,
-        octets: &[u8],
-        state: &State,
-        now: Tick,
-        wall: UnixMs,
-    ) {
-        let frame = match Frame::parse(octets) {
+    /// Handles a frame from an access port.
+    pub fn on_frame(&mut self, port: PortId, bytes: &[u8], state: &State, now: Tick, wall: UnixMs) {
+        let frame = match Frame::parse(bytes) {
             Ok(frame) => frame,
             Err(error) => return self.counters.add("access_drop", error.label()),
         };
         let is_pppoe =
             matches!(frame.ethertype, ethertype::PPPOE_DISCOVERY | ethertype::PPPOE_SESSION);
         if is_pppoe && frame.dst != self.wire.vmac && !frame.dst.is_multicast() {
-            // To another concentrator, whose place the switches do not know at the moment.
+            // A frame for another access concentrator, flooded by the switches.
             return self.counters.add("access_drop", "to_another");
         }
         let from = Attachment { port, vlans: frame.vlans, mac: frame.src };
         if let Some(ipv6) = &mut self.ipv6
-            && let Some(heard) = SubscriberPacket::of(&frame, from, self.wire.group, state)
+            && let Some(incoming) = SubscriberPacket::of(&frame, from, self.wire.group, state)
         {
-            return ipv6.on_packet(&mut self.wire, &heard, state, now);
+            return ipv6.on_packet(&mut self.wire, &incoming, state, now);
         }
         match frame.ethertype {
             ethertype::PPPOE_DISCOVERY => {
@@ -276,11 +289,12 @@ impl Engine {
                 }
             }
             ethertype::ARP => {
-                if let Some(reply) = arp_reply(&self.group, &self.gateways, octets) {
+                if let Some(reply) = arp_reply(&self.group, &self.gateways, bytes) {
                     self.wire.output.push(Output::Send { port, frame: reply });
                     self.on_arp_sender(from, frame.payload, state, now, wall);
-                } else if let Some(other) = neighbour(self.wire.group, from, frame.payload, state)
-                    && let Some(reply) = arp_reply(&self.group, &[other], octets)
+                } else if let Some(other) =
+                    proxy_arp_target(self.wire.group, from, frame.payload, state)
+                    && let Some(reply) = arp_reply(&self.group, &[other], bytes)
                 {
                     self.wire.output.push(Output::Send { port, frame: reply });
                 }
@@ -294,7 +308,7 @@ impl Engine {
         }
     }
 
-    /// Learns from a request for a gateway: it says who is where, before any packet flows.
+    /// Learns a host's attachment from its ARP request for the gateway, before any traffic flows.
     fn on_arp_sender(
         &mut self,
         from: Attachment,
@@ -304,13 +318,13 @@ impl Engine {
         wall: UnixMs,
     ) {
         let Ok(arp) = Arp::parse(payload) else { return };
-        // A probe has no sender address yet (RFC 5227 §2.1.1); a proxy speaks for another station.
+        // Ignore probes, which have no sender address (RFC 5227 §2.1.1), and proxies, which speak for another host.
         if !arp.sender_ip.is_unspecified() && arp.sender_mac == from.mac {
             self.statics.on_source(&mut self.wire, arp.sender_ip, from, state, now, wall);
         }
     }
 
-    /// Consumes sources of packets that the kernel found no session for.
+    /// Handles source addresses for which the kernel found no session.
     pub fn on_unknown(
         &mut self,
         sources: &[UnknownSource],
@@ -334,7 +348,7 @@ impl Engine {
         }
     }
 
-    /// Consumes what became of a proposed change.
+    /// Handles the outcome of a proposal.
     pub fn on_outcome(&mut self, pending: Pending, outcome: &OpOutcome, state: &State, now: Tick) {
         match pending {
             Pending::PppoeUp { sid } => {
@@ -359,21 +373,21 @@ impl Engine {
                     dhcp.on_host(&at, outcome);
                 }
             }
-            Pending::Return { former } => {
+            Pending::Reconnect { previous } => {
                 if let OpOutcome::Committed(OpReply::Session(session)) = outcome {
-                    ipv6::hand_on(&mut self.wire, &former, session, state);
+                    ipv6::transfer_lease(&mut self.wire, &previous, session, state);
                 }
             }
             Pending::Down { session } => {
                 if let (OpOutcome::Unknown, Some(pppoe)) = (outcome, &mut self.pppoe) {
-                    pppoe.look_after(session);
+                    pppoe.queue_resume(session);
                 }
             }
             Pending::Nothing => {}
         }
     }
 
-    /// Consumes what a RADIUS server said.
+    /// Handles the outcome of a RADIUS request.
     pub fn on_login(&mut self, id: LoginId, outcome: LoginOutcome, state: &State, now: Tick) {
         if id.sid == 0 {
             if let Some(dhcp) = &mut self.dhcp {
@@ -384,18 +398,17 @@ impl Engine {
         }
     }
 
-    /// Consumes committed changes: sessions that operators ended, or that gave way to newer ones, and IPv6 that
-    /// began or ended.
+    /// Handles committed changes: sessions that started, were disconnected or were replaced, and IPv6 changes.
     pub fn on_changes(&mut self, batch: &ChangeBatch, state: &State, now: Tick) {
         for change in &batch.changes {
             self.on_ipv6_change(change, state, now);
             if let (Change::SubscriberChanged(_), Some(dhcp)) = (change, &mut self.dhcp) {
-                dhcp.returning.on_users(state, now);
+                dhcp.reconnects.on_users_changed(state, now);
             }
             if let Change::SessionUp(session) = change
                 && session.group == self.wire.group
             {
-                self.waiting.forget(session.group, session.address);
+                self.pending_hosts.forget(session.group, session.address);
                 if let Some(pppoe) = &mut self.pppoe {
                     pppoe.on_up(session);
                 }
@@ -427,7 +440,7 @@ impl Engine {
         }
     }
 
-    /// Does what is due. Early and repeated calls do no harm.
+    /// Handles due timers. Early and repeated calls are harmless.
     pub fn on_time(&mut self, state: &State, now: Tick) {
         if let Some(pppoe) = &mut self.pppoe {
             pppoe.on_time(&mut self.wire, state, now);
@@ -440,37 +453,37 @@ impl Engine {
         }
     }
 
-    /// Tells those who are dialling in that they have to begin anew: the next engine does not know them.
-    pub fn end_begun(&mut self) {
+    /// Terminates links that are still in setup, because the next engine will not know them.
+    pub fn abort_setups(&mut self) {
         if let Some(pppoe) = &mut self.pppoe {
-            pppoe.end_begun(&mut self.wire);
+            pppoe.abort_setups(&mut self.wire);
         }
     }
 
-    pub(super) fn take_clients(&mut self) -> Clients {
-        let mut clients = Clients::default();
+    pub(super) fn take_clients(&mut self) -> ClientState {
+        let mut clients = ClientState::default();
         if let Some(dhcp) = &mut self.dhcp {
-            clients.returning = std::mem::take(&mut dhcp.returning);
-            clients.waking = std::mem::take(&mut dhcp.waking);
+            clients.reconnects = std::mem::take(&mut dhcp.reconnects);
+            clients.renewals = std::mem::take(&mut dhcp.renewals);
         }
         if let Some(ipv6) = &mut self.ipv6 {
-            clients.waking6 = std::mem::take(&mut ipv6.waking);
+            clients.renewals6 = std::mem::take(&mut ipv6.renewals);
         }
         clients
     }
 
-    pub(super) fn set_clients(&mut self, clients: Clients, state: &State, now: Tick) {
-        let Clients { returning, waking, waking6 } = clients;
+    pub(super) fn set_clients(&mut self, clients: ClientState, state: &State, now: Tick) {
+        let ClientState { reconnects, renewals, renewals6 } = clients;
         if let Some(dhcp) = &mut self.dhcp {
-            dhcp.returning = returning;
-            dhcp.set_waking(waking, state, now);
+            dhcp.reconnects = reconnects;
+            dhcp.set_renewals(renewals, state, now);
         }
         if let Some(ipv6) = &mut self.ipv6 {
-            ipv6.set_waking(waking6, state, now);
+            ipv6.set_renewals(renewals6, state, now);
         }
     }
 
-    /// When [`Engine::on_time`] is next due.
+    /// Returns when [`Engine::on_time`] is next due.
     #[must_use]
     pub fn deadline(&self) -> Option<Tick> {
         let pppoe = self.pppoe.as_ref().and_then(PppoeAccess::deadline);
@@ -479,33 +492,39 @@ impl Engine {
         [pppoe, dhcp, ipv6].into_iter().flatten().min()
     }
 
-    /// Takes what the driver is to do, in order.
+    /// Takes the queued actions, in order.
     pub fn take_output(&mut self) -> Vec<Output> {
         std::mem::take(&mut self.wire.output)
     }
 }
 
-/// The other address of its network that an IPoE subscriber asks for. The access network keeps subscribers apart, so the gateway
-/// answers for all of them (RFC 1027). It goes on answering for a gateway that the pool had before: hosts know that one until they renew.
-fn neighbour(group: GroupId, from: Attachment, arp: &[u8], state: &State) -> Option<Ipv4Addr> {
+/// Returns the target address if an IPoE subscriber's ARP request needs proxy ARP (RFC 1027). The access network
+/// isolates subscribers, so the gateway answers for its neighbours. It also answers for unassigned addresses, because
+/// hosts use a pool's previous gateway until they renew.
+fn proxy_arp_target(
+    group: GroupId,
+    from: Attachment,
+    arp: &[u8],
+    state: &State,
+) -> Option<Ipv4Addr> {
     let arp = Arp::parse(arp).ok()?;
     let ipoe = |address| {
         let session = state.session_by_address(address).filter(|s| s.group == group)?;
         (!matches!(session.kind, SessionKind::Pppoe(_))).then_some(session)
     };
-    let asker = ipoe(arp.sender_ip).filter(|asker| asker.attachment == from)?;
-    let asked = arp.target_ip;
-    let network = state.pool(&asker.pool)?.network()?;
-    let is_nobody = network.contains(asked) && state.session_by_address(asked).is_none();
-    (asked != asker.address && (is_nobody || ipoe(asked).is_some())).then_some(asked)
+    let requester = ipoe(arp.sender_ip).filter(|requester| requester.attachment == from)?;
+    let target = arp.target_ip;
+    let network = state.pool(&requester.pool)?.network()?;
+    let is_unassigned = network.contains(target) && state.session_by_address(target).is_none();
+    (target != requester.address && (is_unassigned || ipoe(target).is_some())).then_some(target)
 }
 
-/// The answer of the group's virtual MAC to an ARP request for one of `addresses`.
-pub(super) fn arp_reply(group: &Group, addresses: &[Ipv4Addr], octets: &[u8]) -> Option<Vec<u8>> {
-    let frame = Frame::parse(octets).ok().filter(|f| f.ethertype == ethertype::ARP)?;
+/// Builds the virtual MAC's reply to an ARP request for one of `addresses`.
+pub(super) fn arp_reply(group: &Group, addresses: &[Ipv4Addr], bytes: &[u8]) -> Option<Vec<u8>> {
+    let frame = Frame::parse(bytes).ok().filter(|f| f.ethertype == ethertype::ARP)?;
     let request =
         Arp::parse(frame.payload).ok().filter(|a| a.operation == ArpOperation::Request)?;
-    // An announcement (sender and target alike) asks nothing.
+    // A gratuitous ARP (sender equals target) needs no reply.
     if !addresses.contains(&request.target_ip) || request.sender_ip == request.target_ip {
         return None;
     }

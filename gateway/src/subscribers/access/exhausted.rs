@@ -1,26 +1,26 @@
-//! Pools without a free address: each is told of once, not with every client.
+//! Pool exhaustion logging: once per pool, not once per client.
 
 use std::collections::BTreeSet;
 use tracing::warn;
 
-/// The pools in which a subscriber found no address, or no NAT block.
+/// The pools that are out of addresses or NAT blocks.
 #[derive(Debug, Default)]
-pub(super) struct Exhausted(BTreeSet<String>);
+pub(super) struct ExhaustedPools(BTreeSet<String>);
 
-impl Exhausted {
-    /// A subscriber found none. Returns whether the operator was told.
+impl ExhaustedPools {
+    /// Records a failed allocation. Returns whether it was logged.
     pub(super) fn refused(&mut self, pool: &str) -> bool {
-        let is_news = self.0.insert(pool.to_owned());
-        if is_news {
+        let is_new = self.0.insert(pool.to_owned());
+        if is_new {
             warn!(
                 event = "TANDEM-POOL-EXHAUSTED",
-                pool, "no address, or no NAT block, is left for new subscribers"
+                pool, "the pool has no free address or NAT block for new subscribers"
             );
         }
-        is_news
+        is_new
     }
 
-    /// A subscriber got one. If there are more, the next one that finds none is news again.
+    /// Records a successful allocation. If the pool has free addresses, the next failure is logged again.
     pub(super) fn granted(&mut self, pool: &str, has_free: impl FnOnce() -> bool) {
         if self.0.contains(pool) && has_free() {
             self.0.remove(pool);
@@ -33,13 +33,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_full_pool_is_told_of_once_until_it_has_had_room() {
-        let mut exhausted = Exhausted::default();
+    fn exhausted_pool_is_logged_once_until_it_recovers() {
+        let mut exhausted = ExhaustedPools::default();
         assert!(exhausted.refused("dhcp"));
         assert!(!exhausted.refused("dhcp"));
         assert!(exhausted.refused("other"));
         exhausted.granted("dhcp", || false);
-        assert!(!exhausted.refused("dhcp"), "that was the last one");
+        assert!(!exhausted.refused("dhcp"), "that was the last address");
         exhausted.granted("dhcp", || true);
         assert!(exhausted.refused("dhcp"));
     }

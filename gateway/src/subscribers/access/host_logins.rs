@@ -1,8 +1,10 @@
-//! IPoE hosts that a RADIUS server lets in: each is asked about once, before its first OFFER or ACK, or before it has IPv6; and at each renewal, if
-//! the server has bounded its time.
+//! RADIUS authorisation of IPoE hosts. A host is authorised once, before its first OFFER, ACK or IPv6 session, and
+//! again at each renewal if it has a Session-Timeout.
 
-use super::engine::{Output, Wire};
-use super::login::{Grant, LoginChecker, LoginId, LoginOutcome, LoginRequest, SUSPENDED, refusal};
+use super::engine::{Ingress, Output, Wire};
+use super::login::{
+    Grant, HostLine, LoginChecker, LoginId, LoginOutcome, LoginRequest, SUSPENDED, refusal,
+};
 use api::types::config::DhcpLogin;
 use dhcp::wire::{Message, MessageType, code};
 use ether::Udp4;
@@ -16,192 +18,200 @@ use std::net::{Ipv4Addr, Ipv6Addr};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Hosts without a lease that are remembered; the oldest give way to new ones.
-const GUESTS_MAX: usize = 4096;
-/// Questions that are open at a time. A client that gives way before it has its answer asks again for nothing, and if all do, nobody gets in.
-const ASKED_MAX: usize = 1024;
-/// How long a client may take from its DISCOVER to its REQUEST until it is asked about anew.
-const WELCOME_FOR: Duration = Duration::from_secs(30);
-/// How long a refused client is not asked about again.
-const REFUSED_FOR: Duration = Duration::from_secs(10);
-/// How long a question may be open.
-const ASKED_FOR: Duration = Duration::from_secs(60);
+/// Maximum number of cached authorisations. The oldest is evicted first.
+const CACHE_MAX: usize = 4096;
+/// Maximum outstanding requests. Evicting them instead would waste each response, and under load no client would be
+/// admitted.
+const REQUESTS_MAX: usize = 1024;
+/// How long an Access-Accept is cached, to cover the time from DISCOVER to REQUEST.
+const ACCEPT_TTL: Duration = Duration::from_secs(30);
+/// How long an Access-Reject is cached.
+const REJECT_TTL: Duration = Duration::from_secs(10);
+/// How long a request may stay outstanding.
+const REQUEST_TTL: Duration = Duration::from_secs(60);
 
-/// A login that a server has yet to decide, with the message that is answered then.
+/// A host that waits for RADIUS, with the event to handle afterwards.
 pub(super) struct PendingLogin {
     pub(super) from: Attachment,
     pub(super) s_tag: bool,
-    pub(super) said: Said,
+    pub(super) trigger: Trigger,
 }
 
-/// What the host has said.
-pub(super) enum Said {
+/// The event that started a login.
+pub(super) enum Trigger {
     /// A DHCPv4 message.
     Dhcp { src: Ipv4Addr, dst: Ipv4Addr, payload: Vec<u8> },
-    /// That it wants IPv6, from this address.
+    /// An IPv6 packet from this link-local address.
     Ipv6(Ipv6Addr),
-    /// Nothing: its session was ended, and it goes on using its lease.
+    /// A disconnected session whose client still holds its lease.
     Ended(Arc<Session>),
 }
 
-enum Word {
-    Asked(LoginId, Box<PendingLogin>),
-    Welcome(Arc<Grant>),
-    Refused,
+enum AuthState {
+    Pending(LoginId, Box<PendingLogin>),
+    Accepted(Arc<Grant>),
+    Rejected,
 }
 
-struct Guest {
-    /// The line that it was asked about on.
+struct CacheEntry {
+    /// The access line for which the host was authorised.
     agent: AgentIds,
-    word: Word,
+    auth: AuthState,
     until: Tick,
 }
 
-/// What becomes of a message.
+/// The admission decision for a message.
 pub(super) enum Admission {
-    /// The server of the pool handles it. With a grant, as that says.
-    In(Option<Arc<Grant>>),
-    /// It waits, or gets no answer for this reason.
-    Out(Option<&'static str>),
+    /// Pass it to the pool's server, with the RADIUS grant if there is one.
+    Admit(Option<Arc<Grant>>),
+    /// Hold it for RADIUS (`None`), or drop it with this counter label.
+    Deny(Option<&'static str>),
 }
 
-/// Who of the IPoE hosts may come in.
+/// Authorisation state of IPoE hosts.
 pub(super) struct HostLogins {
-    by: DhcpLogin,
+    mode: DhcpLogin,
     pub(super) checker: LoginChecker,
-    guests: BTreeMap<Attachment, Guest>,
-    by_end: BTreeSet<(Tick, Attachment)>,
-    asked: BTreeMap<LoginId, Attachment>,
+    cache: BTreeMap<Attachment, CacheEntry>,
+    by_expiry: BTreeSet<(Tick, Attachment)>,
+    requests: BTreeMap<LoginId, Attachment>,
 }
 
 impl HostLogins {
-    pub(super) fn new(by: DhcpLogin, checker: LoginChecker) -> Self {
-        let (guests, by_end, asked) = (BTreeMap::new(), BTreeSet::new(), BTreeMap::new());
-        Self { by, checker, guests, by_end, asked }
+    pub(super) fn new(mode: DhcpLogin, checker: LoginChecker) -> Self {
+        let (cache, by_expiry, requests) = (BTreeMap::new(), BTreeSet::new(), BTreeMap::new());
+        Self { mode, checker, cache, by_expiry, requests }
     }
 
-    /// What a server gave to a client that has no lease yet.
+    /// Returns the cached RADIUS grant of a host.
     pub(super) fn grant(&self, host: &Attachment) -> Option<Arc<Grant>> {
-        match &self.guests.get(host)?.word {
-            Word::Welcome(grant) => Some(grant.clone()),
-            Word::Asked(..) | Word::Refused => None,
+        match &self.cache.get(host)?.auth {
+            AuthState::Accepted(grant) => Some(grant.clone()),
+            AuthState::Pending(..) | AuthState::Rejected => None,
         }
     }
 
-    /// The name under which a server knows a host.
-    fn name_of(&self, host: &Attachment, agent: &AgentIds) -> String {
-        match self.by {
+    /// Returns a host's RADIUS username.
+    fn username_of(&self, host: &Attachment, agent: &AgentIds) -> String {
+        match self.mode {
             DhcpLogin::CircuitId => agent.circuit_id.clone(),
             DhcpLogin::Open | DhcpLogin::Mac => host.mac.to_string(),
         }
     }
 
-    /// Looks at a message from a client.
-    pub(super) fn knock(
+    /// Decides whether to admit a DHCPv4 message.
+    pub(super) fn on_dhcp(
         &mut self,
         wire: &mut Wire,
-        (from, s_tag): (Attachment, bool),
+        Ingress { from, s_tag }: Ingress,
         udp: &Udp4<'_>,
         state: &State,
         now: Tick,
     ) -> Admission {
-        // What cannot be read is for the server of the pool to count.
+        // Leave malformed messages to the pool's server, which counts them.
         let message =
-            if self.by == DhcpLogin::Open { None } else { Message::decode(udp.payload).ok() };
-        let Some(message) = message else { return Admission::In(None) };
+            if self.mode == DhcpLogin::Open { None } else { Message::decode(udp.payload).ok() };
+        let Some(message) = message else { return Admission::Admit(None) };
         let host = Attachment { mac: message.chaddr, ..from };
         let wants_lease = matches!(message.kind, MessageType::Discover | MessageType::Request);
         let relay_info = message.options.get(code::RELAY_INFO).unwrap_or_default();
         let mut agent = AgentIds::of_relay_info(relay_info);
-        // Whose time is bounded gets more of it from nobody but the server, and another line is another customer's.
-        let goes_on = lease_of(state, wire.group, &host).is_some_and(|session| {
+        // Reauthorise if the session has a timeout, which only RADIUS can extend, or if the line changed, since that is
+        // another customer.
+        let stays_authorised = lease_of(state, wire.group, &host).is_some_and(|session| {
             let login = session.authorisation.as_ref();
             login.is_none_or(|login| login.terms.session_timeout_s.is_none())
                 && !session.agent_ids().is_other_line(&agent)
         });
-        if !wants_lease || goes_on {
-            return Admission::In(None);
+        if !wants_lease || stays_authorised {
+            return Admission::Admit(None);
         }
-        let said = Said::Dhcp { src: udp.src, dst: udp.dst, payload: udp.payload.to_vec() };
-        let waiting = PendingLogin { from, s_tag, said };
-        // A renewal goes past the relay agent, which would name the line.
+        let trigger = Trigger::Dhcp { src: udp.src, dst: udp.dst, payload: udp.payload.to_vec() };
+        let pending_login = PendingLogin { from, s_tag, trigger };
+        // A unicast renewal bypasses the relay agent, so take the line IDs from the lease.
         if let Some(SessionKind::Dhcp(lease)) =
             lease_of(state, wire.group, &host).map(|session| &session.kind)
             && agent.circuit_id.is_empty()
         {
             agent = AgentIds::of_relay_info(&lease.relay_info);
         }
-        self.admit(wire, (host, agent), waiting, state, now)
+        self.admit(wire, host, agent, pending_login, state, now)
     }
 
-    /// Looks at a host that has no lease; asks about it if nobody has.
+    /// Decides whether to admit a host, sending a RADIUS request unless a result is cached or pending.
     pub(super) fn admit(
         &mut self,
         wire: &mut Wire,
-        (host, agent): (Attachment, AgentIds),
+        host: Attachment,
+        agent: AgentIds,
         newest: PendingLogin,
         state: &State,
         now: Tick,
     ) -> Admission {
-        if self.checker.keeps_out(&host.mac.to_string(), (&host, &agent), state) {
-            return Admission::Out(Some(SUSPENDED));
+        if self.checker.check_suspended(
+            &host.mac.to_string(),
+            HostLine { host: &host, agent: &agent },
+            state,
+        ) {
+            return Admission::Deny(Some(SUSPENDED));
         }
-        if self.by == DhcpLogin::Open {
-            return Admission::In(None);
+        if self.mode == DhcpLogin::Open {
+            return Admission::Admit(None);
         }
-        let is_over = |guest: &Guest| guest.until <= now || guest.agent.is_other_line(&agent);
-        if self.guests.get(&host).is_some_and(is_over) {
+        let is_stale = |entry: &CacheEntry| entry.until <= now || entry.agent.is_other_line(&agent);
+        if self.cache.get(&host).is_some_and(is_stale) {
             self.forget(wire, host);
         }
-        match self.guests.get_mut(&host).map(|guest| &mut guest.word) {
-            Some(Word::Welcome(grant)) => return Admission::In(Some(grant.clone())),
-            Some(Word::Refused) => return Admission::Out(Some("radius_rejected")),
-            Some(Word::Asked(_, waiting)) => {
-                // The newest message gets the answer: its transaction id may be another one.
-                if matches!(newest.said, Said::Dhcp { .. } | Said::Ended(_)) {
-                    **waiting = newest;
+        match self.cache.get_mut(&host).map(|entry| &mut entry.auth) {
+            Some(AuthState::Accepted(grant)) => return Admission::Admit(Some(grant.clone())),
+            Some(AuthState::Rejected) => return Admission::Deny(Some("radius_rejected")),
+            Some(AuthState::Pending(_, pending_login)) => {
+                // Reply to the newest message, whose transaction ID may differ.
+                if matches!(newest.trigger, Trigger::Dhcp { .. } | Trigger::Ended(_)) {
+                    **pending_login = newest;
                 }
-                return Admission::Out(None);
+                return Admission::Deny(None);
             }
             None => {}
         }
-        let username = self.name_of(&host, &agent);
+        let username = self.username_of(&host, &agent);
         if username.is_empty() {
-            return Admission::Out(Some("no_circuit_id"));
+            return Admission::Deny(Some("no_circuit_id"));
         }
-        if self.checker.keeps_out(&username, (&host, &agent), state) {
-            return Admission::Out(Some(SUSPENDED));
+        if self.checker.check_suspended(&username, HostLine { host: &host, agent: &agent }, state) {
+            return Admission::Deny(Some(SUSPENDED));
         }
-        if self.asked.len() >= ASKED_MAX {
-            // As when no server answers: that is no reason to end what one has let in.
+        if self.requests.len() >= REQUESTS_MAX {
+            // As in a RADIUS outage, an authorised lease continues.
             let has_lease = lease_of(state, wire.group, &host).is_some();
             return if has_lease {
-                Admission::In(None)
+                Admission::Admit(None)
             } else {
-                Admission::Out(Some("radius_busy"))
+                Admission::Deny(Some("radius_busy"))
             };
         }
-        if self.guests.len() >= GUESTS_MAX {
-            let is_asked = |host: &Attachment| {
-                self.guests.get(host).is_some_and(|g| matches!(g.word, Word::Asked(..)))
+        if self.cache.len() >= CACHE_MAX {
+            let is_pending = |host: &Attachment| {
+                self.cache.get(host).is_some_and(|g| matches!(g.auth, AuthState::Pending(..)))
             };
-            let oldest = self.by_end.iter().map(|(_, host)| *host).find(|host| !is_asked(host));
+            let oldest =
+                self.by_expiry.iter().map(|(_, host)| *host).find(|host| !is_pending(host));
             oldest.into_iter().for_each(|oldest| self.forget(wire, oldest));
         }
-        let names = self.checker.names(&username, (&host, &agent), state);
+        let names = self.checker.names(&username, HostLine { host: &host, agent: &agent }, state);
         let credentials = Credentials::Pap { password: SecretOctets::new(&*username), username };
-        let id = self.checker.question(0);
+        let id = self.checker.next_id(0);
         let service = GroupService::Dhcp;
         let line = agent.clone();
         let request = LoginRequest { credentials, attachment: host, service, agent, names };
         wire.output.push(Output::Login { id, request: Box::new(request) });
-        self.asked.insert(id, host);
-        let word = Word::Asked(id, Box::new(newest));
-        self.remember(host, Guest { agent: line, word, until: now + ASKED_FOR });
-        Admission::Out(None)
+        self.requests.insert(id, host);
+        let auth = AuthState::Pending(id, Box::new(newest));
+        self.insert(host, CacheEntry { agent: line, auth, until: now + REQUEST_TTL });
+        Admission::Deny(None)
     }
 
-    /// Takes the answer to a question; returns the message that has waited for it.
+    /// Records the outcome of a request. Returns the waiting login and a counter label.
     pub(super) fn answer(
         &mut self,
         id: LoginId,
@@ -209,55 +219,62 @@ impl HostLogins {
         state: &State,
         now: Tick,
     ) -> Option<(Box<PendingLogin>, &'static str)> {
-        let host = self.asked.remove(&id)?;
-        let guest = self.guests.remove(&host)?;
-        self.by_end.remove(&(guest.until, host));
-        let Guest { agent, word: Word::Asked(_, waiting), .. } = guest else { return None };
+        let host = self.requests.remove(&id)?;
+        let entry = self.cache.remove(&host)?;
+        self.by_expiry.remove(&(entry.until, host));
+        let CacheEntry { agent, auth: AuthState::Pending(_, pending_login), .. } = entry else {
+            return None;
+        };
         let label = match outcome {
             LoginOutcome::Accepted(grant) => {
-                let (word, until) = (Word::Welcome(grant.into()), now + WELCOME_FOR);
-                self.remember(host, Guest { agent, word, until });
+                let (auth, until) = (AuthState::Accepted(grant.into()), now + ACCEPT_TTL);
+                self.insert(host, CacheEntry { agent, auth, until });
                 "radius_accepted"
             }
             LoginOutcome::Rejected { message } => {
-                let username = self.name_of(&host, &agent);
-                self.checker.refuse(&username, (&host, &agent), &refusal(&message), state);
-                let (word, until) = (Word::Refused, now + REFUSED_FOR);
-                self.remember(host, Guest { agent, word, until });
+                let username = self.username_of(&host, &agent);
+                self.checker.refuse(
+                    &username,
+                    HostLine { host: &host, agent: &agent },
+                    &refusal(&message),
+                    state,
+                );
+                let (auth, until) = (AuthState::Rejected, now + REJECT_TTL);
+                self.insert(host, CacheEntry { agent, auth, until });
                 "radius_rejected"
             }
-            // The client says it again, and is asked about again.
-            LoginOutcome::Silence => "radius_silent",
+            // The client retransmits, which starts a new request.
+            LoginOutcome::Timeout => "radius_silent",
         };
-        Some((waiting, label))
+        Some((pending_login, label))
     }
 
-    fn remember(&mut self, host: Attachment, guest: Guest) {
-        self.by_end.insert((guest.until, host));
-        self.guests.insert(host, guest);
+    fn insert(&mut self, host: Attachment, entry: CacheEntry) {
+        self.by_expiry.insert((entry.until, host));
+        self.cache.insert(host, entry);
     }
 
-    /// Forgets what a server has said of a host.
+    /// Drops a host's cached result and cancels its request.
     pub(super) fn forget(&mut self, wire: &mut Wire, host: Attachment) {
-        if let Some(guest) = self.guests.remove(&host) {
-            self.by_end.remove(&(guest.until, host));
-            if let Word::Asked(id, _) = guest.word {
-                self.asked.remove(&id);
-                wire.output.push(Output::ForgetLogin(id));
+        if let Some(entry) = self.cache.remove(&host) {
+            self.by_expiry.remove(&(entry.until, host));
+            if let AuthState::Pending(id, _) = entry.auth {
+                self.requests.remove(&id);
+                wire.output.push(Output::CancelLogin(id));
             }
         }
     }
 }
 
-/// The session of a host that has a DHCPv4 lease.
+/// Returns the session of a host that has a DHCPv4 lease.
 pub(super) fn lease_of<'a>(
     state: &'a State,
     group: GroupId,
     host: &Attachment,
 ) -> Option<&'a Session> {
-    let mut own = state.sessions_by_attachment(group, host);
+    let mut sessions = state.sessions_by_attachment(group, host);
     let has_lease = |session: &&Arc<Session>| {
         matches!(session.kind, SessionKind::Dhcp(_)) && !session.waits_for_dhcp()
     };
-    own.find(has_lease).map(|session| &**session)
+    sessions.find(has_lease).map(|session| &**session)
 }

@@ -1,7 +1,7 @@
-//! What the engine waits for: changes on their way through the log, and logins that a RADIUS server decides.
+//! The engine's outstanding operations: Raft proposals and RADIUS requests.
 
 use super::engine::Pending;
-use super::in_kernel::InKernel;
+use super::kernel_wait::KernelWait;
 use super::login::{LoginId, LoginOutcome, LoginRequest};
 use crate::subscribers::proposer::OpOutcome;
 use crate::subscribers::radius::Radius;
@@ -12,17 +12,17 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use tokio::sync::oneshot;
 
-/// What came of something.
+/// The result of an outstanding operation.
 pub(super) enum Outcome {
-    /// Of a change.
+    /// A proposal completed.
     Change(Pending, OpOutcome),
-    /// Of a question to a RADIUS server.
+    /// A RADIUS request completed.
     Login(LoginId, LoginOutcome),
-    /// Of a question that nobody waits for any more.
-    Forgotten,
+    /// A RADIUS request was cancelled.
+    Cancelled,
 }
 
-/// What is under way for the engine. Dropping it gives all of it up.
+/// The set of outstanding operations. Dropping it abandons them all.
 #[derive(Default)]
 pub(super) struct InFlight {
     outcomes: FuturesUnordered<BoxFuture<'static, Outcome>>,
@@ -34,7 +34,7 @@ impl InFlight {
         self.outcomes.is_empty()
     }
 
-    /// The next outcome; `None` when nothing is under way.
+    /// Waits for the next outcome. Returns `None` if nothing is outstanding.
     pub(super) async fn next(&mut self) -> Option<Outcome> {
         let outcome = self.outcomes.next().await;
         if let Some(Outcome::Login(id, _)) = &outcome {
@@ -43,17 +43,17 @@ impl InFlight {
         outcome
     }
 
-    /// An outcome that is there already.
+    /// Returns an outcome that is ready, without waiting.
     pub(super) fn next_now(&mut self) -> Option<Outcome> {
         self.next().now_or_never().flatten()
     }
 
-    /// Waits for a change, and until the kernel has its session; without a receipt it was never taken.
+    /// Tracks a proposal until its session is in the kernel. `receipt` is `None` if the proposal was not queued.
     pub(super) fn change(
         &mut self,
         pending: Pending,
         receipt: Option<oneshot::Receiver<OpOutcome>>,
-        kernel: InKernel,
+        kernel: KernelWait,
     ) {
         self.outcomes.push(Box::pin(async move {
             let outcome = match receipt {
@@ -69,11 +69,11 @@ impl InFlight {
         let (answer, handle) = abortable(async move { radius.login(request).await });
         self.logins.insert(id, handle);
         self.outcomes.push(Box::pin(async move {
-            answer.await.map_or(Outcome::Forgotten, |outcome| Outcome::Login(id, outcome))
+            answer.await.map_or(Outcome::Cancelled, |outcome| Outcome::Login(id, outcome))
         }));
     }
 
-    /// Waits for the changes, whose answers nobody needs any more.
+    /// Cancels all logins and waits for all proposals, discarding their outcomes.
     pub(super) async fn settle(&mut self) {
         for (_, login) in std::mem::take(&mut self.logins) {
             login.abort();
@@ -81,7 +81,7 @@ impl InFlight {
         while self.next().await.is_some() {}
     }
 
-    pub(super) fn forget_login(&mut self, id: LoginId) {
+    pub(super) fn cancel_login(&mut self, id: LoginId) {
         if let Some(handle) = self.logins.remove(&id) {
             handle.abort();
         }
@@ -94,13 +94,13 @@ mod tests {
     use raft_store::OpReply;
 
     #[test]
-    fn a_later_engine_waits_for_the_changes_of_a_former_one() {
+    fn settle_waits_for_outstanding_proposals() {
         let mut in_flight = InFlight::default();
         let (done, receipt) = oneshot::channel();
-        let kernel = InKernel::none();
+        let kernel = KernelWait::none();
         in_flight.change(Pending::Nothing, Some(receipt), kernel.clone());
         in_flight.change(Pending::Nothing, None, kernel);
-        // It goes on where it was, if its wait is broken off.
+        // Cancelling the wait loses nothing.
         assert_eq!(in_flight.settle().now_or_never(), None);
         assert_eq!(in_flight.settle().now_or_never(), None);
         done.send(OpOutcome::Committed(OpReply::Done)).unwrap();

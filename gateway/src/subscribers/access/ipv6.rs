@@ -1,19 +1,20 @@
-//! IPv6 of a group's subscribers: router advertisements, neighbour discovery and DHCPv6, inside PPPoE and without.
+//! IPv6 for PPPoE and IPoE subscribers: router advertisements (SLAAC), neighbour discovery and DHCPv6 with prefix
+//! delegation.
 //!
-//! What a subscriber has stands in its session, so the next owner goes on with it: it answers whoever speaks, and takes
-//! up the regular advertisements of all others in small steps.
+//! All assignments are stored in the session, so the next owner can continue. It responds to any subscriber immediately
+//! and resumes periodic advertisements in small batches.
 
 mod core;
-mod heir;
 mod presence;
-mod waking;
+mod reconfigure;
+mod successor;
 
 pub(crate) use core::announcement;
 pub(super) use core::core_reply;
-pub(super) use heir::hand_on;
-pub(super) use waking::Waking6;
+pub(super) use reconfigure::Reconfigure;
+pub(super) use successor::transfer_lease;
 
-use super::engine::{EventCounters, Outside, Pending, Wire};
+use super::engine::{EventCounters, Pending, Shared, Wire};
 use super::renewal_requests::waker;
 use crate::settings::settings;
 use crate::subscribers::proposer::OpOutcome;
@@ -39,26 +40,26 @@ use tracing::debug;
 /// PPP protocol field of an IPv6 packet. RFC 5072 §2.
 const PPP_IPV6: [u8; 2] = [0x00, 0x57];
 const HOP_LIMIT: u8 = 64;
-/// Sessions looked at in one step after a takeover, and the pause between such steps.
-const RESUME_STEP: usize = 50;
-const RESUME_PAUSE: Duration = Duration::from_millis(20);
-/// How long hosts may use the prefix of a link after the newest advertisement, in seconds, and prefer it: short, so that a
-/// subscriber with another prefix does not go on with the former. RFC 9096 §3.4.
+/// Sessions resumed per batch after a takeover.
+const RESUME_BATCH: usize = 50;
+const RESUME_INTERVAL: Duration = Duration::from_millis(20);
+/// Valid and preferred lifetimes of a link prefix, in seconds. Short, so that a renumbered subscriber stops using the
+/// old prefix. RFC 9096 §3.4.
 const LINK_VALID_S: u32 = 5400;
 const LINK_PREFERRED_S: u32 = 2700;
 
-/// A packet of a subscriber.
+/// An IPv6 packet from a subscriber.
 pub(super) struct SubscriberPacket<'a> {
-    /// Whose it is.
+    /// The sender's session.
     pub(super) session: &'a Session,
-    /// Whether the outer tag of its frame was a service tag.
+    /// Whether the frame's outer tag was an S-tag.
     pub(super) s_tag: bool,
-    /// From the IPv6 header on.
+    /// The packet, starting at the IPv6 header.
     pub(super) packet: &'a [u8],
 }
 
 impl<'a> SubscriberPacket<'a> {
-    /// The packet in a frame of a subscriber; `None` for another kind of frame, or one of nobody who has IPv6.
+    /// Extracts the IPv6 packet from a frame. Returns `None` for other frames, or if the sender has no IPv6 session.
     pub(super) fn of(
         frame: &Frame<'a>,
         from: Attachment,
@@ -80,23 +81,23 @@ impl<'a> SubscriberPacket<'a> {
             }
             _other => return None,
         };
-        let is_its_own = session.attachment == from && session.ipv6.is_some();
-        is_its_own.then_some(Self { session, s_tag: frame.s_tag, packet })
+        let is_valid = session.attachment == from && session.ipv6.is_some();
+        is_valid.then_some(Self { session, s_tag: frame.s_tag, packet })
     }
 }
 
-/// What the DHCPv6 engine may know: the lease of the one session that speaks, and what is free for it.
-struct View<'a> {
+/// The DHCPv6 server's view of the state: the sender's lease and the addresses available to it.
+struct LeaseView<'a> {
     state: &'a State,
     session: &'a Session,
 }
 
-impl Leases for View<'_> {
+impl Leases for LeaseView<'_> {
     fn by_client(&self, key: &ClientKey) -> Option<Lease> {
         lease_of(self.session).filter(|lease| lease.key.client_id == key.client_id)
     }
 
-    /// What the session has is for its client alone, whatever it calls itself.
+    /// A session's existing assignment goes to its client regardless of the DUID.
     fn free(&self, _key: &ClientKey, kind: IaKind, wanted: Ipv6Net) -> Option<Ipv6Net> {
         let purpose = match kind {
             IaKind::Address => Ipv6Use::Address,
@@ -121,41 +122,47 @@ fn lease_of(session: &Session) -> Option<Lease> {
     })
 }
 
-/// Seconds until a time, at least one.
-fn left_s(until: UnixMs, now: UnixMs) -> u32 {
-    let left = until.as_secs().saturating_sub(now.as_secs()).max(1);
-    u32::try_from(left).unwrap_or(u32::MAX)
+/// Returns the seconds until `until`, at least one.
+fn remaining_s(until: UnixMs, now: UnixMs) -> u32 {
+    let seconds = until.as_secs().saturating_sub(now.as_secs()).max(1);
+    u32::try_from(seconds).unwrap_or(u32::MAX)
 }
 
-/// The change that a request of the DHCPv6 engine is.
+/// Converts a DHCPv6 server's commit request to a session operation.
 fn op(request: Commit, session: &Session, now: UnixMs) -> SessionOp {
-    let had = lease_of(session);
-    let duid = had.as_ref().map(|lease| lease.key.client_id.clone()).unwrap_or_default();
-    let had = had.map(|lease| lease.holding).unwrap_or_default();
+    let current = lease_of(session);
+    let duid = current.as_ref().map(|lease| lease.key.client_id.clone()).unwrap_or_default();
+    let current = current.map(|lease| lease.holding).unwrap_or_default();
     let lease = |duid, holding: Holding, lease_s| {
         let Holding { address, prefix } = holding;
         SessionOp::Ipv6Lease(LeaseIpv6 { session: session.id, duid, address, prefix, lease_s })
     };
     match request {
         Commit::Grant { key, holding, valid_s, .. } => lease(key.client_id, holding, valid_s),
-        Commit::Renew { valid_s, .. } => lease(duid, had, valid_s),
-        Commit::Release { holding: gone, .. } => {
-            let left = |had: Option<Held>, gone: Option<Held>| had.filter(|_| had != gone);
-            let address = left(had.address, gone.address);
-            // What is left ends when it would have.
+        Commit::Renew { valid_s, .. } => lease(duid, current, valid_s),
+        Commit::Release { holding: released, .. } => {
+            let remaining = |current: Option<Held>, released: Option<Held>| {
+                current.filter(|_| current != released)
+            };
+            let address = remaining(current.address, released.address);
+            // The remaining bindings keep their expiry.
             let until = session.ipv6.as_ref().and_then(|ipv6| ipv6.lease.as_ref());
-            let lease_s = until.map_or(1, |lease| left_s(lease.expires_at, now));
-            lease(duid, Holding { address, prefix: left(had.prefix, gone.prefix) }, lease_s)
+            let lease_s = until.map_or(1, |lease| remaining_s(lease.expires_at, now));
+            lease(
+                duid,
+                Holding { address, prefix: remaining(current.prefix, released.prefix) },
+                lease_s,
+            )
         }
         Commit::Decline { .. } => SessionOp::Ipv6Decline { session: session.id },
     }
 }
 
-/// The router as one subscriber sees it.
+/// Per-subscriber router state.
 struct Host {
     advertiser: Advertiser,
     timer: Option<Tick>,
-    /// Of one that has no DHCPv4 lease.
+    /// Liveness tracking, for a host without a DHCPv4 lease.
     presence: Option<Presence>,
 }
 
@@ -166,24 +173,24 @@ pub(super) struct Ipv6Access {
     servers: BTreeMap<String, Server>,
     hosts: BTreeMap<SessionId, Host>,
     timers: BTreeSet<(Tick, SessionId)>,
-    /// The next look at sessions that are older than this engine; `None` when all have been looked at.
+    /// When the next batch of existing sessions is resumed; `None` when all are done.
     resume_at: Option<Tick>,
     resumed: Option<SessionId>,
-    pub(super) waking: Waking6,
-    /// Lease time of new clients that cannot be asked to renew.
+    pub(super) renewals: Reconfigure,
+    /// Lease time for new clients that do not support Reconfigure.
     first_lease_s: Option<u32>,
     counters: Arc<EventCounters>,
-    /// Packets that a session has sent.
-    sent: Arc<dyn Fn(SessionId) -> Option<u64> + Send + Sync>,
+    /// Returns a session's upstream packet count.
+    packets_sent: Arc<dyn Fn(SessionId) -> Option<u64> + Send + Sync>,
 }
 
-/// Whether a group has IPv6 for anybody.
+/// Returns whether any of the group's pools has IPv6.
 pub(crate) fn is_served(group: &Group, state: &State) -> bool {
     state.pools().any(|pool| pool.group == group.id && pool.ipv6.is_some())
 }
 
-/// Whether the subscriber hears advertisements: on a PPP link only while IPv6CP is open.
-fn listens(session: &Session) -> bool {
+/// Returns whether the subscriber gets advertisements. A PPP link needs IPv6CP to be open.
+fn gets_advertisements(session: &Session) -> bool {
     session.ipv6.as_ref().is_some_and(|ipv6| match session.kind {
         SessionKind::Pppoe(_) => ipv6.interface_id.is_some(),
         SessionKind::Dhcp(_) | SessionKind::Static(_) => session.attachment.is_known(),
@@ -194,14 +201,14 @@ fn pool_of<'a>(session: &Session, state: &'a State) -> Option<&'a Pool> {
     state.pool(&session.ipv6.as_ref()?.pool).filter(|pool| pool.ipv6.is_some())
 }
 
-/// The DNS servers of a subscriber: those that its login gave, else the pool's.
+/// Returns a subscriber's DNS servers: those from RADIUS, otherwise the pool's.
 fn dns(session: Option<&Session>, pool: &Pool) -> Vec<Ipv6Addr> {
-    let given = session.and_then(|session| session.authorisation.as_ref());
-    let given = given.map(|given| &given.dns_v6).filter(|dns| !dns.is_empty());
-    given.or(pool.ipv6.as_ref().map(|ipv6| &ipv6.dns)).cloned().unwrap_or_default()
+    let assigned = session.and_then(|session| session.authorisation.as_ref());
+    let assigned = assigned.map(|assigned| &assigned.dns_v6).filter(|dns| !dns.is_empty());
+    assigned.or(pool.ipv6.as_ref().map(|ipv6| &ipv6.dns)).cloned().unwrap_or_default()
 }
 
-/// What the subscriber is told of its router.
+/// Returns the router advertisement settings for a subscriber.
 fn router_config(session: &Session, pool: &Pool, vmac: MacAddr) -> RouterConfig {
     let ipv6 = pool.ipv6.as_deref();
     RouterConfig {
@@ -218,7 +225,7 @@ fn router_config(session: &Session, pool: &Pool, vmac: MacAddr) -> RouterConfig 
 }
 
 impl Ipv6Access {
-    pub(super) fn new(state: &State, outside: Outside, now: Tick) -> Self {
+    pub(super) fn new(state: &State, shared: Shared, now: Tick) -> Self {
         let cluster = state.cluster_id().cloned().unwrap_or_default();
         Self {
             server_id: dhcp::v6::server_id(&cluster),
@@ -227,10 +234,10 @@ impl Ipv6Access {
             timers: BTreeSet::new(),
             resume_at: Some(now),
             resumed: None,
-            waking: Waking6::default(),
+            renewals: Reconfigure::default(),
             first_lease_s: settings(state).dhcp.first_lease_s,
-            counters: outside.counters,
-            sent: outside.sent,
+            counters: shared.counters,
+            packets_sent: shared.packets_sent,
         }
     }
 
@@ -251,35 +258,35 @@ impl Ipv6Access {
         }
     }
 
-    /// Consumes a packet of a subscriber.
+    /// Handles a packet from a subscriber.
     pub(super) fn on_packet(
         &mut self,
         wire: &mut Wire,
-        heard: &SubscriberPacket<'_>,
+        incoming: &SubscriberPacket<'_>,
         state: &State,
         now: Tick,
     ) {
-        let Some(pool) = pool_of(heard.session, state) else {
+        let Some(pool) = pool_of(incoming.session, state) else {
             return self.counters.add("ipv6_drop", "no_pool");
         };
-        note_interface(wire, heard);
-        match Ipv6::parse(heard.packet) {
+        record_interface_id(wire, incoming);
+        match Ipv6::parse(incoming.packet) {
             Ok(ip) if ip.next_header == ip_protocol::UDP => {
-                self.on_udp(wire, heard, pool, state, now);
+                self.on_udp(wire, incoming, pool, state, now);
             }
             Ok(ip) => {
                 let reply = ip.echo_reply().filter(|_| ip.dst == wire.vmac.link_local());
                 if let Some(reply) = reply {
-                    return send(wire, heard.session, heard.s_tag, &reply);
+                    return send(wire, incoming.session, incoming.s_tag, &reply);
                 }
-                if !self.hosts.contains_key(&heard.session.id) {
-                    self.begin(wire, heard.session, nd::Event::Resume, state, now);
+                if !self.hosts.contains_key(&incoming.session.id) {
+                    self.begin(wire, incoming.session, nd::Event::Resume, state, now);
                 }
-                if self.is_answer(wire, heard.session, heard.packet, state) {
+                if self.on_probe_reply(wire, incoming.session, incoming.packet, state) {
                     return;
                 }
-                let event = nd::Event::Packet(heard.packet);
-                self.step(wire, heard.session, heard.s_tag, event, state, now);
+                let event = nd::Event::Packet(incoming.packet);
+                self.step(wire, incoming.session, incoming.s_tag, event, state, now);
             }
             Err(error) => self.counters.add("ipv6_drop", error.label()),
         }
@@ -288,36 +295,36 @@ impl Ipv6Access {
     fn on_udp(
         &mut self,
         wire: &mut Wire,
-        heard: &SubscriberPacket<'_>,
+        incoming: &SubscriberPacket<'_>,
         pool: &Pool,
         state: &State,
         now: Tick,
     ) {
-        let udp = match Udp6::parse(heard.packet) {
+        let udp = match Udp6::parse(incoming.packet) {
             Ok(Some(udp)) if udp.dst_port == SERVER_PORT => udp,
             Ok(_) => return self.counters.add("ipv6_drop", "not_dhcp"),
             Err(error) => return self.counters.add("ipv6_drop", error.label()),
         };
-        let mut cfg = self.link_config(Some(heard.session), pool, state);
+        let mut cfg = self.link_config(Some(incoming.session), pool, state);
         if MessageType::of(udp.payload) == Some(MessageType::Confirm) {
-            // From this link only the session's own address passes.
-            let own = heard.session.ipv6.as_deref().and_then(|ipv6| ipv6.address);
+            // Only the session's own address is valid on this link.
+            let own = incoming.session.ipv6.as_deref().and_then(|ipv6| ipv6.address);
             cfg.on_link = cfg.on_link.map(|net| Ipv6Net::host(own.unwrap_or(net.address())));
         }
         if Message::decode(udp.payload).is_ok_and(|message| takes_key(&message)) {
-            self.waking.note(heard.session.attachment, udp.src);
+            self.renewals.register(incoming.session.attachment, udp.src);
         } else if let Some(first_s) = self.first_lease_s
-            && lease_of(heard.session).is_none()
+            && lease_of(incoming.session).is_none()
         {
             cfg.valid_s = cfg.valid_s.min(first_s);
             cfg.preferred_s = cfg.preferred_s.min(cfg.valid_s);
         }
-        let view = View { state, session: heard.session };
-        let from = heard.session.attachment;
+        let view = LeaseView { state, session: incoming.session };
+        let from = incoming.session.attachment;
         let datagram = Datagram { from, src: udp.src, dst: udp.dst, payload: udp.payload };
         let server = self.servers.entry(pool.name.clone()).or_default();
         let actions = server.on_message(&view, &datagram, now, &cfg);
-        self.act(wire, heard.session, heard.s_tag, (pool, state.time()), actions);
+        self.act(wire, incoming.session, incoming.s_tag, pool, state.time(), actions);
     }
 
     fn act(
@@ -325,7 +332,8 @@ impl Ipv6Access {
         wire: &mut Wire,
         session: &Session,
         s_tag: bool,
-        (pool, time): (&Pool, UnixMs),
+        pool: &Pool,
+        time: UnixMs,
         actions: Vec<Action>,
     ) {
         for action in actions {
@@ -352,10 +360,10 @@ impl Ipv6Access {
         }
     }
 
-    /// Consumes what became of a DHCPv6 client's request.
+    /// Handles the outcome of a DHCPv6 proposal.
     #[expect(
         clippy::too_many_arguments,
-        reason = "one call site; the driver's view of one outcome"
+        reason = "single call site that passes the fields of one outcome"
     )]
     pub(super) fn on_outcome(
         &mut self,
@@ -374,7 +382,7 @@ impl Ipv6Access {
         let Some(server) = self.servers.get_mut(&pool.name) else { return };
         let outcome = match outcome {
             OpOutcome::Committed(OpReply::Session(_) | OpReply::Done) => Outcome::Done,
-            // Not the owner any more: another node answers, this one stays silent.
+            // This node is not the owner, or the outcome is unknown. Send no reply.
             OpOutcome::Committed(OpReply::Refused(Refusal::StaleEpoch { .. }))
             | OpOutcome::Unknown => Outcome::Unknown,
             OpOutcome::Committed(OpReply::Refused(refusal)) => {
@@ -384,16 +392,16 @@ impl Ipv6Access {
             }
         };
         let actions = server.on_committed(token, outcome, now, &cfg);
-        // Without its session there is nobody left to answer.
+        // If the session has ended, there is no client to reply to.
         if let Some(session) = session {
-            self.act(wire, session, s_tag, (pool, state.time()), actions);
+            self.act(wire, session, s_tag, pool, state.time(), actions);
             if outcome == Outcome::Done {
                 presence::end_if_empty(wire, session);
             }
         }
     }
 
-    /// Consumes a session that came up or changed: from now on its subscriber hears advertisements, or no more.
+    /// Handles a new or changed session by starting, updating or stopping its advertisements.
     pub(super) fn on_session(
         &mut self,
         wire: &mut Wire,
@@ -402,9 +410,9 @@ impl Ipv6Access {
         now: Tick,
     ) {
         let is_known = self.hosts.contains_key(&session.id);
-        match (is_known, listens(session)) {
+        match (is_known, gets_advertisements(session)) {
             (false, true) => {
-                // One that was there before this node owned the group knows its router.
+                // A session that predates this node's takeover already knows its router.
                 let is_new = self.resume_at.is_none() || session.created == session.modified;
                 let is_ppp = matches!(session.kind, SessionKind::Pppoe(_));
                 let event = if is_new || is_ppp { nd::Event::Start } else { nd::Event::Resume };
@@ -414,14 +422,14 @@ impl Ipv6Access {
             (true, true) => {
                 let link = session.ipv6.as_ref().and_then(|ipv6| ipv6.link);
                 let s_tag = session.attachment.vlans.has_service_tag();
-                self.watch(session, state, now);
+                self.track_presence(session, state, now);
                 self.step(wire, session, s_tag, nd::Event::Prefix(link), state, now);
             }
             (false, false) => {}
         }
     }
 
-    /// Consumes the end of a session. A host that stays on its line is told that it has no router any more.
+    /// Handles the end of a session. An IPoE host gets a final advertisement that withdraws the router.
     pub(super) fn on_down(
         &mut self,
         wire: &mut Wire,
@@ -432,15 +440,16 @@ impl Ipv6Access {
     ) {
         let is_ppp = matches!(session.kind, SessionKind::Pppoe(_));
         let link = |session: &Session| session.ipv6.as_ref().and_then(|ipv6| ipv6.link);
-        let mut heirs = state.sessions_by_attachment(session.group, &session.attachment);
-        let goes_on = reason == DownReason::Replaced
-            && heirs.any(|heir| heir.id != session.id && link(heir) == link(session));
-        if !is_ppp && !goes_on {
+        let mut successors = state.sessions_by_attachment(session.group, &session.attachment);
+        let keeps_prefix = reason == DownReason::Replaced
+            && successors
+                .any(|successor| successor.id != session.id && link(successor) == link(session));
+        if !is_ppp && !keeps_prefix {
             let s_tag = session.attachment.vlans.has_service_tag();
             self.step(wire, session, s_tag, nd::Event::Stop, state, now);
         }
         self.forget(session.id);
-        self.waking.forget(&session.attachment);
+        self.renewals.forget(&session.attachment);
     }
 
     fn forget(&mut self, id: SessionId) {
@@ -459,7 +468,7 @@ impl Ipv6Access {
         let link = session.ipv6.as_ref().and_then(|ipv6| ipv6.link);
         let advertiser = Advertiser::new(link, session.id.0);
         self.hosts.insert(session.id, Host { advertiser, timer: None, presence: None });
-        self.watch(session, state, now);
+        self.track_presence(session, state, now);
         let s_tag = session.attachment.vlans.has_service_tag();
         self.step(wire, session, s_tag, event, state, now);
     }
@@ -482,8 +491,8 @@ impl Ipv6Access {
                 nd::Action::Drop(reason) => self.counters.add("ipv6_drop", reason.label()),
             }
         }
-        let look = host.presence.as_ref().and_then(Presence::deadline);
-        let next = host.advertiser.deadline().into_iter().chain(look).min();
+        let check = host.presence.as_ref().and_then(Presence::deadline);
+        let next = host.advertiser.deadline().into_iter().chain(check).min();
         if next != host.timer {
             host.timer.map(|at| self.timers.remove(&(at, session.id)));
             next.map(|at| self.timers.insert((at, session.id)));
@@ -501,31 +510,31 @@ impl Ipv6Access {
             match state.session(id) {
                 Some(session) => {
                     let s_tag = session.attachment.vlans.has_service_tag();
-                    self.look(wire, session, state, now);
+                    self.check_presence(wire, session, state, now);
                     self.step(wire, session, s_tag, nd::Event::Deadline, state, now);
                 }
                 None => self.forget(id),
             }
         }
         if self.resume_at.is_some_and(|at| at <= now) {
-            self.resume_some(wire, state, now);
+            self.resume_batch(wire, state, now);
         }
-        self.wake_next(wire, state, now);
+        self.send_due_renewals(wire, state, now);
         for server in self.servers.values_mut() {
             server.step(now);
         }
     }
 
-    /// Goes on with the advertisements of some sessions that others, or this node before, have begun.
-    fn resume_some(&mut self, wire: &mut Wire, state: &State, now: Tick) {
+    /// Resumes advertisements for one batch of sessions that predate this engine.
+    fn resume_batch(&mut self, wire: &mut Wire, state: &State, now: Tick) {
         self.resume_at = None;
-        for (n, session) in state.sessions_after(self.resumed).take(RESUME_STEP).enumerate() {
+        for (n, session) in state.sessions_after(self.resumed).take(RESUME_BATCH).enumerate() {
             self.resumed = Some(session.id);
-            if n + 1 == RESUME_STEP {
-                self.resume_at = Some(now + RESUME_PAUSE);
+            if n + 1 == RESUME_BATCH {
+                self.resume_at = Some(now + RESUME_INTERVAL);
             }
             if session.group == wire.group
-                && listens(session)
+                && gets_advertisements(session)
                 && !self.hosts.contains_key(&session.id)
             {
                 self.begin(wire, session, nd::Event::Resume, state, now);
@@ -536,17 +545,17 @@ impl Ipv6Access {
     pub(super) fn deadline(&self) -> Option<Tick> {
         let timer = self.timers.first().map(|(at, _)| *at);
         let servers = self.servers.values().filter_map(Server::deadline);
-        servers.chain(timer).chain(self.resume_at).chain(self.waking.deadline()).min()
+        servers.chain(timer).chain(self.resume_at).chain(self.renewals.deadline()).min()
     }
 }
 
-/// A subscriber speaks over IPv6CP that was opened just before its former owner died: the log has not heard of it.
-fn note_interface(wire: &mut Wire, heard: &SubscriberPacket<'_>) {
-    let session = heard.session;
-    let is_unheard = session.ipv6.as_ref().is_some_and(|ipv6| ipv6.interface_id.is_none());
-    if is_unheard
+/// Records the peer's interface ID if IPv6CP opened just before the previous owner failed and was never committed.
+fn record_interface_id(wire: &mut Wire, incoming: &SubscriberPacket<'_>) {
+    let session = incoming.session;
+    let is_unrecorded = session.ipv6.as_ref().is_some_and(|ipv6| ipv6.interface_id.is_none());
+    if is_unrecorded
         && matches!(session.kind, SessionKind::Pppoe(_))
-        && let Ok(ip) = Ipv6::parse(heard.packet)
+        && let Ok(ip) = Ipv6::parse(incoming.packet)
         && ip.src.is_unicast_link_local()
     {
         let interface_id = Some(interface_id(ip.src));
@@ -555,20 +564,20 @@ fn note_interface(wire: &mut Wire, heard: &SubscriberPacket<'_>) {
     }
 }
 
-/// The last 64 bits of an address.
+/// Returns the last 64 bits of an address.
 pub(super) fn interface_id(address: Ipv6Addr) -> u64 {
     let [.., a, b, c, d, e, f, g, h] = address.octets();
     u64::from_be_bytes([a, b, c, d, e, f, g, h])
 }
 
-/// Asks an IPoE host for an address that it has: who answers is there.
-pub(super) fn ask(wire: &mut Wire, to: Attachment, s_tag: bool, address: Ipv6Addr) {
+/// Sends a neighbour solicitation to check that an IPoE host is present.
+pub(super) fn probe_host(wire: &mut Wire, to: Attachment, s_tag: bool, address: Ipv6Addr) {
     let message = nd::wire::Message::NeighborSolicitation { target: address, mac: Some(wire.vmac) };
     let packet = nd::wire::Packet { src: wire.vmac.link_local(), dst: address, message }.encode();
     wire.send(to, s_tag, to.mac, ethertype::IPV6, &packet);
 }
 
-/// Sends an IPv6 packet to a subscriber, and to nobody else on its VLAN. RFC 6085.
+/// Sends an IPv6 packet to a subscriber as link-layer unicast. RFC 6085.
 fn send(wire: &mut Wire, session: &Session, s_tag: bool, packet: &[u8]) {
     let to = session.attachment;
     if let SessionKind::Pppoe(pppoe) = &session.kind {

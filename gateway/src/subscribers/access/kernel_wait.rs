@@ -1,8 +1,7 @@
-//! Whether this node's kernel has a session: its subscriber hears that it is up only then, since the first packets follow
-//! at once.
+//! Delays the reply that brings a session up until the session is in the kernel, because traffic follows immediately.
 
 use super::engine::EventCounters;
-use crate::peer::NodeContext;
+use crate::context::NodeContext;
 use crate::subscribers::proposer::OpOutcome;
 use dataplane::Dataplane;
 use model::Revision;
@@ -12,20 +11,19 @@ use std::time::Duration;
 use tokio::sync::watch;
 use tracing::warn;
 
-/// How long a subscriber waits for the kernel. A kernel that refuses costs the node its groups, and another one has the
-/// session; a busy one is late by a few packets.
-const PATIENCE: Duration = Duration::from_secs(1);
+/// Maximum wait for the kernel. If it keeps failing, the group fails over. If it is only busy, a few packets are lost.
+const KERNEL_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Asks the kernel of this node, if it has one.
+/// Waits for sessions to reach this node's kernel, if it has one.
 #[derive(Clone)]
-pub(super) struct InKernel {
+pub(super) struct KernelWait {
     kernel: Option<(Arc<Dataplane>, watch::Receiver<Revision>)>,
     counters: Arc<EventCounters>,
 }
 
-impl InKernel {
-    pub(super) fn new(local: &NodeContext, counters: Arc<EventCounters>) -> Self {
-        Self { kernel: local.dataplane.clone().zip(local.programmed.clone()), counters }
+impl KernelWait {
+    pub(super) fn new(context: &NodeContext, counters: Arc<EventCounters>) -> Self {
+        Self { kernel: context.dataplane.clone().zip(context.programmed.clone()), counters }
     }
 
     #[cfg(test)]
@@ -33,7 +31,7 @@ impl InKernel {
         Self { kernel: None, counters: Arc::default() }
     }
 
-    /// Waits until packets of the session of this outcome pass, if it is about one; not for ever.
+    /// Waits, with a timeout, until the session in `outcome` forwards packets. Returns immediately for other outcomes.
     pub(super) async fn wait(self, outcome: &OpOutcome) {
         let OpOutcome::Committed(OpReply::Session(session)) = outcome else { return };
         let Some((dataplane, mut programmed)) = self.kernel else { return };
@@ -41,9 +39,9 @@ impl InKernel {
             return;
         }
         let open = programmed.wait_for(|_| dataplane.is_open(session));
-        if tokio::time::timeout(PATIENCE, open).await.is_err() {
+        if tokio::time::timeout(KERNEL_TIMEOUT, open).await.is_err() {
             self.counters.add("sessions", "kernel_late");
-            warn!(session = %session.id, "the kernel does not have a session yet whose subscriber hears that it is up");
+            warn!(session = %session.id, "confirming a session that is not in the kernel yet");
         }
     }
 }

@@ -1,5 +1,5 @@
-//! Logins of subscribers, PPPoE and IPoE: checked against the cluster's own users, or by a RADIUS server. No I/O: a question leaves as an
-//! output, and its answer comes back.
+//! Subscriber authentication for PPPoE and IPoE, against local users or RADIUS. No I/O: RADIUS requests leave as
+//! outputs and return as outcomes.
 
 use super::engine::EventCounters;
 use super::refused::Refused;
@@ -16,13 +16,13 @@ use std::net::Ipv4Addr;
 use std::sync::Arc;
 use tracing::warn;
 
-/// Smallest MTU that a login can ask for, in octets: every host takes that much (RFC 791 §3.1).
+/// Smallest MTU that RADIUS can set, in bytes. Every host accepts this size (RFC 791 §3.1).
 const MTU_MIN: u16 = 576;
 
-/// Why a customer stays out whom an operator has suspended.
+/// Refusal reason for a suspended customer.
 pub(super) const SUSPENDED: &str = "suspended";
 
-/// What to tell of a server's refusal.
+/// Returns the refusal reason for an Access-Reject with this Reply-Message.
 pub(super) fn refusal(message: &str) -> String {
     match message {
         "" => "refused by RADIUS".to_owned(),
@@ -30,67 +30,83 @@ pub(super) fn refusal(message: &str) -> String {
     }
 }
 
-/// Names a question to a RADIUS server.
+/// A subscriber's host and access line.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct HostLine<'a> {
+    /// Port, VLANs and MAC address.
+    pub(super) host: &'a Attachment,
+    /// Circuit ID and remote ID.
+    pub(super) agent: &'a AgentIds,
+}
+
+/// A link's line IDs and the session limits that apply to it.
+#[derive(Debug, Default)]
+pub(super) struct LineLimits {
+    pub(super) agent: AgentIds,
+    pub(super) limits: SessionLimits,
+}
+
+/// Identifies a RADIUS login request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct LoginId {
-    /// The PPPoE SESSION_ID of the link that waits; 0 for a DHCP client.
+    /// The PPPoE SESSION_ID of the waiting link; 0 for an IPoE host.
     pub sid: u16,
-    /// Tells it from earlier questions for the same SESSION_ID.
+    /// Distinguishes it from earlier requests with the same SESSION_ID.
     pub(super) number: u64,
 }
 
-/// A question to a RADIUS server.
+/// A RADIUS login request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LoginRequest {
-    /// What the subscriber has shown.
+    /// The subscriber's credentials.
     pub credentials: Credentials,
     /// Where it is attached.
     pub attachment: Attachment,
-    /// How it comes in.
+    /// The access type.
     pub service: GroupService,
-    /// What the access network says of its line.
+    /// The circuit ID and remote ID of its access line.
     pub agent: AgentIds,
-    /// The names by which accounting will know the session.
+    /// The identifiers that accounting will use for the session.
     pub names: Authorisation,
 }
 
-/// What became of a question.
+/// The outcome of a RADIUS login request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum LoginOutcome {
-    /// The subscriber may come in.
+    /// Access-Accept.
     Accepted(Box<Grant>),
-    /// It may not.
+    /// Access-Reject.
     Rejected {
         /// Text for the subscriber.
         message: String,
     },
-    /// No server has answered.
-    Silence,
+    /// No server responded.
+    Timeout,
 }
 
-/// What a login gives. The pool decides on what is `None`.
+/// The attributes granted by a login. Fields that are `None` default to the pool's.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Grant {
-    /// Text for the subscriber; of MS-CHAPv2, the proof that it waits for.
+    /// Text for the subscriber; for MS-CHAPv2, the authenticator response.
     pub message: String,
-    /// What the session remembers.
+    /// The attributes stored in the session.
     pub authorisation: Authorisation,
-    /// Rate towards the subscriber.
+    /// Download rate.
     pub down_bps: Option<u64>,
-    /// Rate from the subscriber.
+    /// Upload rate.
     pub up_bps: Option<u64>,
-    /// Exactly this address.
+    /// The assigned address.
     pub address: Option<Ipv4Addr>,
-    /// This pool.
+    /// The assigned pool.
     pub pool: Option<String>,
-    /// Its part of IPv6.
+    /// The assigned IPv6 pool, address and prefixes.
     pub ipv6: Option<Ipv6Wish>,
-    /// Most octets of a packet to the subscriber.
+    /// MTU towards the subscriber, in bytes.
     pub mtu: Option<u16>,
 }
 
 impl Grant {
-    /// The rates, if any is given; the other one is then that of the pool.
+    /// Returns the granted rates, if any. A missing direction defaults to the pool's rate.
     pub(super) fn rate(
         &self,
         group: GroupId,
@@ -102,91 +118,91 @@ impl Grant {
         }
         let mut pools = state.pools_of(group, service);
         let pool = pools.find(|pool| self.pool.as_ref().is_none_or(|name| *name == pool.name));
-        let usual = pool.map(|pool| pool.rate).unwrap_or_default();
+        let pool_rate = pool.map(|pool| pool.rate).unwrap_or_default();
         Some(Rate {
-            down_bps: self.down_bps.unwrap_or(usual.down_bps),
-            up_bps: self.up_bps.unwrap_or(usual.up_bps),
+            down_bps: self.down_bps.unwrap_or(pool_rate.down_bps),
+            up_bps: self.up_bps.unwrap_or(pool_rate.up_bps),
         })
     }
 }
 
-/// A question that is open.
-struct Question {
+/// An outstanding RADIUS request.
+struct PendingRequest {
     id: LoginId,
     credentials: Credentials,
     names: Authorisation,
 }
 
-/// The login of one link.
+/// The login state of one PPP link.
 #[derive(Default)]
 pub(super) struct Login {
-    question: Option<Box<Question>>,
-    given: Option<Box<Grant>>,
-    /// What the session that is on its way shall have of IPv6.
+    pending: Option<Box<PendingRequest>>,
+    granted: Option<Box<Grant>>,
+    /// The IPv6 assignment requested for the pending session.
     pub(super) wish: Option<Ipv6Wish>,
-    /// Whose it is.
+    /// The username of the pending session.
     pub(super) user: Option<String>,
-    /// The address that it shall have.
+    /// The address requested for the pending session.
     pub(super) address: Option<Ipv4Addr>,
 }
 
 impl Login {
-    /// The question that nobody waits for any more when the link is over.
-    pub(super) fn open(&self) -> Option<LoginId> {
-        self.question.as_ref().map(|question| question.id)
+    /// Returns the outstanding request, to cancel it when the link closes.
+    pub(super) fn pending_id(&self) -> Option<LoginId> {
+        self.pending.as_ref().map(|pending| pending.id)
     }
 
-    /// The user that a server is being asked about.
-    pub(super) fn asked(&self) -> Option<&str> {
-        self.question.as_ref().map(|question| question.credentials.username())
+    /// Returns the username of the outstanding request.
+    pub(super) fn pending_username(&self) -> Option<&str> {
+        self.pending.as_ref().map(|pending| pending.credentials.username())
     }
 
-    /// The change that brings a session up as its login says.
+    /// Builds the operation that creates the session with the granted attributes.
     pub(super) fn session(
         &mut self,
         group: GroupId,
         attachment: Attachment,
         sid: u16,
         link: LinkParameters,
-        line: (AgentIds, SessionLimits),
+        line: LineLimits,
         state: &State,
     ) -> SessionOp {
-        let given = self.given.take().map(|given| *given).unwrap_or_default();
+        let granted = self.granted.take().map(|granted| *granted).unwrap_or_default();
         let has_level = state.level() >= LEVEL_ACCESS;
-        let (agent, limits) = if has_level { line } else { Default::default() };
-        self.wish = given.ipv6.clone();
+        let LineLimits { agent, limits } = if has_level { line } else { LineLimits::default() };
+        self.wish = granted.ipv6.clone();
         self.user = Some(link.username.clone());
-        self.address = given.address;
-        let remembers = has_level && given.authorisation != Authorisation::default();
+        self.address = granted.address;
+        let stores_authorisation = has_level && granted.authorisation != Authorisation::default();
         SessionOp::PppoeUp(PppoeUp {
             attachment,
             sid,
             username: link.username,
             local_magic: link.local_magic,
             peer_magic: link.peer_magic,
-            mtu: given.mtu.map_or(link.mtu, |mtu| mtu.max(MTU_MIN).min(link.mtu)),
+            mtu: granted.mtu.map_or(link.mtu, |mtu| mtu.max(MTU_MIN).min(link.mtu)),
             mru: link.mru,
-            rate: given.rate(group, GroupService::Pppoe, state),
-            address: given.address,
-            pool: given.pool,
+            rate: granted.rate(group, GroupService::Pppoe, state),
+            address: granted.address,
+            pool: granted.pool,
             agent,
             limits,
-            authorisation: remembers.then(|| Box::new(given.authorisation)),
-            ipv6: given.ipv6.filter(|_| has_level).map(Box::new),
+            authorisation: stores_authorisation.then(|| Box::new(granted.authorisation)),
+            ipv6: granted.ipv6.filter(|_| has_level).map(Box::new),
         })
     }
 }
 
-/// What follows from credentials.
+/// The next step after receiving credentials.
 pub(super) enum Step {
-    /// The answer is known.
+    /// The result was decided locally.
     Decided(AuthOutcome),
-    /// A RADIUS server has to be asked.
-    Ask(LoginId, Box<LoginRequest>),
+    /// A RADIUS request is needed.
+    Radius(LoginId, Box<LoginRequest>),
 }
 
-/// Says what a login gives of IPv6 and its session has not got: IPv4 goes on without it.
-pub(super) fn tell_unfit(wish: Option<&Ipv6Wish>, session: &Session) {
+/// Logs IPv6 attributes of a login that the session did not get. IPv4 is unaffected.
+pub(super) fn log_ipv6_mismatch(wish: Option<&Ipv6Wish>, session: &Session) {
     let Some(wish) = wish else { return };
     let has = |purpose| session.ipv6.as_ref().and_then(|ipv6| ipv6.get(purpose));
     let wanted = Ipv6Use::ALL.into_iter().filter_map(|purpose| Some((purpose, wish.get(purpose)?)));
@@ -201,39 +217,39 @@ pub(super) fn tell_unfit(wish: Option<&Ipv6Wish>, session: &Session) {
     if !lacks.is_empty() || pool.is_some() {
         let (user, mac, address) = (&session.username, session.attachment.mac, session.address);
         let (line, lacks) = (session.attachment.line(), lacks.join(" "));
-        warn!(event = "TANDEM-IPV6-UNFIT", user, %mac, %line, %address, lacks, pool, "IPv6 of a login does not fit its pool; the session goes on without it");
+        warn!(event = "TANDEM-IPV6-UNFIT", user, %mac, %line, %address, lacks, pool, "the login's IPv6 attributes do not match its pool; the session continues without them");
     }
 }
 
-/// Decides by the settings whether the cluster's own users count or a RADIUS server, and notes who is refused.
+/// Chooses between local and RADIUS authentication, and records refusals.
 pub(super) struct LoginChecker {
     cfg: RadiusConfig,
     counters: Arc<EventCounters>,
     group: GroupId,
-    /// Whether a host that logs in anew takes the place of its former session.
-    gives_way: bool,
-    asked: u64,
+    /// Whether a host's new login replaces its previous session.
+    replaces_session: bool,
+    request_count: u64,
 }
 
 impl LoginChecker {
-    /// With the settings as they are now.
+    /// Creates a checker for the given settings.
     pub(super) fn new(
         cfg: RadiusConfig,
         counters: Arc<EventCounters>,
         group: GroupId,
-        gives_way: bool,
+        replaces_session: bool,
     ) -> Self {
-        Self { cfg, counters, group, gives_way, asked: 0 }
+        Self { cfg, counters, group, replaces_session, request_count: 0 }
     }
 
-    /// What accounting calls a session that comes up now.
+    /// Returns the accounting identifiers for a new session.
     pub(super) fn names(
         &self,
         username: &str,
-        (host, agent): (&Attachment, &AgentIds),
+        HostLine { host, agent }: HostLine<'_>,
         state: &State,
     ) -> Authorisation {
-        let nas_port = || state.free_nas_port(self.group, host, agent, self.gives_way);
+        let nas_port = || state.free_nas_port(self.group, host, agent, self.replaces_session);
         Authorisation {
             nas_port: (state.level() >= LEVEL_CUSTOMERS).then(nas_port),
             username: username.to_owned(),
@@ -244,114 +260,115 @@ impl LoginChecker {
         }
     }
 
-    /// Notes that somebody is not let in; whether that is news.
+    /// Records a refusal. Returns whether it should be logged.
     pub(super) fn refuse(
         &self,
         username: &str,
-        (host, agent): (&Attachment, &AgentIds),
+        HostLine { host, agent }: HostLine<'_>,
         reason: &str,
         state: &State,
     ) -> bool {
         self.counters.refused.note(Refused::new(username, host, agent, reason, state.time()))
     }
 
-    /// Whether an operator keeps somebody out, which is noted.
-    pub(super) fn keeps_out(
+    /// Returns whether the customer is suspended, and records the refusal if so.
+    pub(super) fn check_suspended(
         &self,
         username: &str,
-        from: (&Attachment, &AgentIds),
+        from: HostLine<'_>,
         state: &State,
     ) -> bool {
-        let is_out = is_suspended(state, username);
-        if is_out {
+        let suspended = is_suspended(state, username);
+        if suspended {
             self.refuse(username, from, SUSPENDED, state);
         }
-        is_out
+        suspended
     }
 
-    /// The name of a new question.
-    pub(super) fn question(&mut self, sid: u16) -> LoginId {
-        self.asked += 1;
-        LoginId { sid, number: self.asked }
+    /// Allocates a request ID.
+    pub(super) fn next_id(&mut self, sid: u16) -> LoginId {
+        self.request_count += 1;
+        LoginId { sid, number: self.request_count }
     }
 
-    /// Takes what a subscriber shows on a link, with what the access network says of its line. `known` is what an
-    /// earlier login gave the same session.
+    /// Handles the credentials received on a link. `known` is the session's existing authorisation when it
+    /// reauthenticates.
     pub(super) fn receive(
         &mut self,
         login: &mut Login,
-        (sid, attachment, agent): (u16, Attachment, &AgentIds),
+        sid: u16,
+        from: HostLine<'_>,
         known: Option<&Authorisation>,
         credentials: Credentials,
         state: &State,
     ) -> Step {
         let username = credentials.username();
-        let from = (&attachment, agent);
-        if self.keeps_out(username, from, state) {
+
+        if self.check_suspended(username, from, state) {
             self.counters.add("auth", SUSPENDED);
             return Step::Decided(AuthOutcome::Rejected { message: SUSPENDED.to_owned() });
         }
         let names = known.cloned().unwrap_or_else(|| self.names(username, from, state));
-        let asks = match self.cfg.login {
+        let uses_radius = match self.cfg.login {
             LoginOrder::Local => false,
             LoginOrder::Radius | LoginOrder::RadiusThenLocal => true,
             LoginOrder::LocalThenRadius => !is_known(state, username),
         };
-        if !asks {
+        if !uses_radius {
             return Step::Decided(self.check(login, &credentials, names, from, state));
         }
-        let id = self.question(sid);
-        let (agent, service) = (agent.clone(), GroupService::Pppoe);
+        let id = self.next_id(sid);
+        let (attachment, agent, service) = (*from.host, from.agent.clone(), GroupService::Pppoe);
         let request = LoginRequest { credentials, attachment, service, agent, names };
         let LoginRequest { credentials, names, .. } = request.clone();
-        login.question = Some(Box::new(Question { id, credentials, names }));
-        Step::Ask(id, Box::new(request))
+        login.pending = Some(Box::new(PendingRequest { id, credentials, names }));
+        Step::Radius(id, Box::new(request))
     }
 
-    /// Takes the answer to a question; `None` when nobody waits for it.
+    /// Handles the outcome of a RADIUS request. Returns `None` if the link is not waiting for it.
     pub(super) fn answer(
         &self,
         login: &mut Login,
-        from: (&Attachment, &AgentIds),
+        from: HostLine<'_>,
         id: LoginId,
         outcome: LoginOutcome,
         state: &State,
     ) -> Option<Event<'static>> {
-        let question = login.question.take_if(|question| question.id == id)?;
+        let pending = login.pending.take_if(|pending| pending.id == id)?;
         Some(Event::Auth(match outcome {
             LoginOutcome::Accepted(grant) => {
                 self.counters.add("auth", "radius_accepted");
                 let message = grant.message.clone();
-                login.given = Some(grant);
+                login.granted = Some(grant);
                 AuthOutcome::Accepted { message }
             }
             LoginOutcome::Rejected { message } => {
                 self.counters.add("auth", "radius_rejected");
-                let username = question.credentials.username();
+                let username = pending.credentials.username();
                 self.refuse(username, from, &refusal(&message), state);
                 AuthOutcome::Rejected { message }
             }
-            LoginOutcome::Silence => {
+            LoginOutcome::Timeout => {
                 self.counters.add("auth", "radius_silent");
                 if self.cfg.login != LoginOrder::RadiusThenLocal {
-                    let username = question.credentials.username();
+                    let username = pending.credentials.username();
                     self.refuse(username, from, "no RADIUS server answers", state);
-                    // No word on the password: routers that hear that theirs is wrong stop dialling. RFC 1994 §4.2.
+                    // Close without an authentication failure, which makes some routers stop retrying. RFC 1994 §4.2.
                     return Some(Event::Close(DownReason::NegotiationFailed));
                 }
-                let Question { credentials, names, .. } = *question;
+                let PendingRequest { credentials, names, .. } = *pending;
                 self.check(login, &credentials, names, from, state)
             }
         }))
     }
 
-    /// Checks against the cluster's own users.
+    /// Authenticates against the local users.
     fn check(
         &self,
         login: &mut Login,
         credentials: &Credentials,
         names: Authorisation,
-        from: (&Attachment, &AgentIds),
+        from: HostLine<'_>,
         state: &State,
     ) -> AuthOutcome {
         let username = credentials.username();
@@ -366,7 +383,7 @@ impl LoginChecker {
             self.refuse(username, from, why, state);
             self.counters.add("auth", "rejected");
         } else if names.is_accounted || !self.cfg.coa.senders.is_empty() {
-            login.given = Some(Box::new(Grant { authorisation: names, ..Grant::default() }));
+            login.granted = Some(Box::new(Grant { authorisation: names, ..Grant::default() }));
         }
         outcome
     }

@@ -1,12 +1,14 @@
+//! PPPoE sessions of one group: runs discovery and one PPP state machine per link, and resumes links after a failover.
+
 mod authentication;
 
-use super::calls::{Answer, Calls, agent_of, ppp_config, session_limits};
-use super::dialling::Dialling;
-use super::engine::{Output, Outside, Pending, Wire};
-use super::exhausted::Exhausted;
-use super::login::{Login, LoginChecker, tell_unfit};
+use super::engine::{Output, Pending, Shared, Timestamps, Wire};
+use super::exhausted::ExhaustedPools;
+use super::login::{HostLine, LineLimits, Login, LoginChecker, log_ipv6_mismatch};
+use super::pppoe_discovery::{Discovery, DiscoveryResult, agent_of, ppp_config, session_limits};
 use super::pppoe_session::{addresses, is_pppoe, sid_of};
-use crate::peer::counts::Echo;
+use super::pppoe_setup::SetupTable;
+use crate::peer::counters::Echo;
 use crate::settings::settings;
 use crate::subscribers::proposer::OpOutcome;
 use ether::{Frame, ethertype};
@@ -21,86 +23,86 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 use tracing::warn;
 
-/// Links resumed at once after a takeover, and the pause between such steps.
-const RESUME_STEP: usize = 50;
-const RESUME_PAUSE: Duration = Duration::from_millis(20);
-/// A PADR that comes later after its PADO is a slow host's, or somebody's who collects offers.
+/// Links resumed per batch after a takeover.
+const RESUME_BATCH: usize = 50;
+const RESUME_INTERVAL: Duration = Duration::from_millis(20);
+/// A PADR later than this after its PADO comes from a slow host or from an attacker that hoards offers.
 const PROMPT_MS: u64 = 1000;
-/// PADTs for unknown sessions per second: a helpful answer, not an amplifier.
+/// Rate limit of PADTs for unknown sessions, to prevent amplification.
 const PADT_PER_S: u32 = 200;
 
 struct Link {
     attachment: Attachment,
     s_tag: bool,
     ppp: ppp::Server,
-    /// Known once the session is committed.
+    /// Set once the session is committed.
     session: Option<SessionId>,
     timer: Option<Tick>,
-    /// The PADO that the host took, and its Host-Uniq, to know copies of its PADR.
+    /// The accepted PADO's time and the Host-Uniq, which identify a retransmitted PADR.
     offer: Option<(UnixMs, Option<Vec<u8>>)>,
-    /// A session of it that ended before this node heard that it began.
+    /// A session of this link that ended before its commit was reported here.
     ended: Option<SessionId>,
     agent: AgentIds,
-    /// Packets that the host had sent when it was looked after last.
-    sent: u64,
+    /// The host's upstream packet count at the last keepalive check.
+    packets_sent: u64,
     login: Login,
-    /// The peer's interface identifier while IPv6CP is open, as the log was told.
+    /// The peer's interface ID while IPv6CP is open, as last proposed.
     interface_id: Option<u64>,
 }
 
 /// PPPoE and PPP of one group.
 pub(super) struct PppoeAccess {
-    calls: Calls,
+    discovery: Discovery,
     limits: SessionLimits,
     ppp_cfg: ppp::ServerConfig,
     checker: LoginChecker,
-    /// Ours on every link: that of the virtual MAC.
+    /// The local interface ID on every link, derived from the virtual MAC.
     interface_id: u64,
     links: BTreeMap<u16, Link>,
     timers: BTreeSet<(Tick, u16)>,
-    dialling: Dialling,
+    setups: SetupTable,
     last_sid: u16,
-    /// No number was left for the last call.
+    /// The last PADR found no free session ID.
     is_full: bool,
-    exhausted: Exhausted,
+    exhausted: ExhaustedPools,
     to_resume: VecDeque<SessionId>,
-    /// The number up to which the sessions that are older than this engine have been looked at; `None` when all have.
+    /// The session ID up to which existing sessions have been resumed; `None` when all are done.
     resumed: Option<u16>,
     resume_at: Tick,
     padt_window: (u64, u32),
-    /// PPPoE sessions of the group.
+    /// Number of PPPoE sessions in the group.
     sessions: usize,
-    outside: Outside,
+    shared: Shared,
 }
 
 impl PppoeAccess {
-    pub(super) fn new(group: &Group, state: &State, outside: Outside, now: Tick) -> Self {
+    pub(super) fn new(group: &Group, state: &State, shared: Shared, now: Tick) -> Self {
         let settings = settings(state);
-        let set = settings.pppoe;
+        let config = settings.pppoe;
         Self {
-            calls: Calls::new(group, state, outside.mtu, &set),
-            limits: session_limits(&set),
-            ppp_cfg: ppp_config(&set, group, state),
+            discovery: Discovery::new(group, state, shared.mtu, &config),
+            limits: session_limits(&config),
+            ppp_cfg: ppp_config(&config, group, state),
             checker: LoginChecker::new(
                 settings.radius,
-                outside.counters.clone(),
+                shared.counters.clone(),
                 group.id,
-                set.sessions.per_host <= 1,
+                config.sessions.per_host <= 1,
             ),
             interface_id: group.virtual_mac().interface_id(),
             links: BTreeMap::new(),
             timers: BTreeSet::new(),
-            dialling: Dialling::default(),
-            // Numbers that a former engine has told may still be on their way into the log.
+            setups: SetupTable::default(),
+            // Start at random, because IDs that the previous engine assigned may not be committed yet.
             last_sid: rand::random(),
             is_full: false,
-            exhausted: Exhausted::default(),
+            exhausted: ExhaustedPools::default(),
             sessions: state.pppoe_count(group.id),
             to_resume: VecDeque::new(),
             resumed: Some(0),
             resume_at: now,
             padt_window: (0, 0),
-            outside,
+            shared,
         }
     }
 
@@ -108,9 +110,9 @@ impl PppoeAccess {
         self.sessions
     }
 
-    /// Whether somebody new is to be answered now.
+    /// Returns whether a new PADI may be answered now.
     pub(super) fn admits(&mut self, now: Tick) -> bool {
-        self.dialling.admits(now)
+        self.setups.admits(now)
     }
 
     pub(super) fn on_discovery(
@@ -126,25 +128,25 @@ impl PppoeAccess {
             Ok(packet) => packet,
             Err(error) => return self.count("pppoe_drop", error.label()),
         };
-        // Those that a new session of the host replaces do not keep it out.
+        // Sessions that this host's new one would replace do not count towards the limit.
         let own = state.sessions_by_attachment(wire.group, &from).filter(|s| is_pppoe(s)).count();
-        let (what, sessions) = ((frame, &packet), self.sessions.saturating_sub(own));
-        match self.calls.on_packet(wire, from, what, sessions, (now, wall)) {
-            Answer::Offered => self.dialling.offered(now),
-            Answer::Refused => {}
-            Answer::Open(request) => {
-                self.open(wire, from, frame.s_tag, &request, state, (now, wall));
+        let (sessions, time) = (self.sessions.saturating_sub(own), Timestamps { now, wall });
+        match self.discovery.on_packet(wire, from, frame, &packet, sessions, time) {
+            DiscoveryResult::Offered => self.setups.offered(now),
+            DiscoveryResult::Refused => {}
+            DiscoveryResult::Open(request) => {
+                self.open(wire, from, frame.s_tag, &request, state, time);
             }
-            Answer::Close(sid) => self.on_padt(wire, from, sid, state),
-            Answer::Dropped(reason) => self.count("pppoe_drop", reason),
+            DiscoveryResult::Close(sid) => self.on_padt(wire, from, sid, state),
+            DiscoveryResult::Dropped(reason) => self.count("pppoe_drop", reason),
         }
     }
 
     fn count(&self, name: &'static str, label: &'static str) {
-        self.outside.counters.add(name, label);
+        self.shared.counters.add(name, label);
     }
 
-    /// A PADR with a good cookie: PADS, and LCP at once.
+    /// Handles a PADR with a valid cookie: sends the PADS and starts LCP.
     fn open(
         &mut self,
         wire: &mut Wire,
@@ -152,33 +154,33 @@ impl PppoeAccess {
         s_tag: bool,
         request: &Padr,
         state: &State,
-        (now, wall): (Tick, UnixMs),
+        Timestamps { now, wall }: Timestamps,
     ) {
         if let Some(sid) = self.opened_by(wire.group, from, request, state) {
-            let pads = pppoe::pads(&self.calls.cfg, request, sid);
+            let pads = pppoe::pads(&self.discovery.cfg, request, sid);
             return wire.send(from, s_tag, from.mac, ethertype::PPPOE_DISCOVERY, &pads);
         }
-        // Whoever asks anew has given up what it had begun, unless it may have several sessions, or dials for several lines.
+        // A new PADR replaces the host's unfinished links, except those on other lines or within its session limit.
         let agent = agent_of(request);
         let is_host =
             |sid: &u16| self.links.get(sid).is_none_or(|link| !link.agent.is_other_line(&agent));
-        let begun: Vec<u16> = self.dialling.of(from).filter(is_host).collect();
-        let excess = (begun.len() + 1).saturating_sub(self.limits.per_host.max(1).into());
-        let given_up = begun.into_iter().take(excess).chain(self.dialling.giving_way(from));
-        for sid in given_up.collect::<Vec<_>>() {
+        let unfinished: Vec<u16> = self.setups.of(from).filter(is_host).collect();
+        let excess = (unfinished.len() + 1).saturating_sub(self.limits.per_host.max(1).into());
+        let evicted = unfinished.into_iter().take(excess).chain(self.setups.link_to_evict(from));
+        for sid in evicted.collect::<Vec<_>>() {
             self.finish(wire, sid, DownReason::Replaced, true);
         }
         let Some(sid) = self.free_sid(wire, state) else {
             self.count("pppoe_drop", "no_session_id");
             if !std::mem::replace(&mut self.is_full, true) {
-                warn!(event = "TANDEM-SESSIONS-EXHAUSTED", group = %wire.group, "every PPPoE session id of the group is taken");
+                warn!(event = "TANDEM-SESSIONS-EXHAUSTED", group = %wire.group, "all PPPoE session IDs of the group are in use");
             }
             let text = "too many sessions";
             let refusal =
-                pppoe::pads_refused(&self.calls.cfg, request, PadsError::AcSystemError, text);
+                pppoe::pads_refused(&self.discovery.cfg, request, PadsError::AcSystemError, text);
             return wire.send(from, s_tag, from.mac, ethertype::PPPOE_DISCOVERY, &refusal);
         };
-        let pads = pppoe::pads(&self.calls.cfg, request, sid);
+        let pads = pppoe::pads(&self.discovery.cfg, request, sid);
         wire.send(from, s_tag, from.mac, ethertype::PPPOE_DISCOVERY, &pads);
         let mut rng = rand::rng();
         let seed = Seed {
@@ -187,7 +189,7 @@ impl PppoeAccess {
             chap_id: rng.random(),
         };
         let is_prompt = wall.0.saturating_sub(request.offered_at.0) < PROMPT_MS;
-        let mru = pppoe::mru_max(self.calls.cfg.mtu, request.max_payload);
+        let mru = pppoe::mru_max(self.discovery.cfg.mtu, request.max_payload);
         let link = Link {
             attachment: from,
             s_tag,
@@ -197,16 +199,16 @@ impl PppoeAccess {
             offer: Some((request.offered_at, request.host_uniq.clone())),
             ended: None,
             agent,
-            sent: 0,
+            packets_sent: 0,
             login: Login::default(),
             interface_id: None,
         };
         self.links.insert(sid, link);
-        self.dialling.begin(sid, from, is_prompt, now);
+        self.setups.begin(sid, from, is_prompt, now);
         self.step(wire, sid, Event::Start, state, now);
     }
 
-    /// The link that a copy of this very PADR has opened: its PADS got lost, or the host was impatient.
+    /// Returns the link that an earlier copy of this PADR opened, if this is a retransmission.
     fn opened_by(
         &self,
         group: GroupId,
@@ -215,7 +217,7 @@ impl PppoeAccess {
         state: &State,
     ) -> Option<u16> {
         let up = state.sessions_by_attachment(group, &from).filter_map(|session| sid_of(session));
-        let mut own = self.dialling.of(from).chain(up);
+        let mut own = self.setups.of(from).chain(up);
         let is_copy = |link: &Link| {
             let offer = link.offer.as_ref();
             offer.is_some_and(|(at, uniq)| (*at, uniq) == (request.offered_at, &request.host_uniq))
@@ -230,7 +232,7 @@ impl PppoeAccess {
         Some(sid)
     }
 
-    /// A PPP frame of a session; unknown sessions get a PADT.
+    /// Handles a PPP frame. Unknown sessions get a PADT.
     pub(super) fn on_session(
         &mut self,
         wire: &mut Wire,
@@ -282,7 +284,7 @@ impl PppoeAccess {
         }
     }
 
-    /// Goes on with a session that another node, or this one before, has opened.
+    /// Resumes a session that predates this engine.
     fn resume(&mut self, session: &Session, s_tag: bool, state: &State, now: Tick) {
         let SessionKind::Pppoe(saved) = &session.kind else { return };
         let link = LinkParameters {
@@ -303,7 +305,7 @@ impl PppoeAccess {
             offer: None,
             ended: None,
             agent: AgentIds::default(),
-            sent: (self.outside.sent)(session.id).unwrap_or(0),
+            packets_sent: (self.shared.packets_sent)(session.id).unwrap_or(0),
             login: Login::default(),
             interface_id: session.ipv6.as_ref().and_then(|ipv6| ipv6.interface_id),
         };
@@ -316,7 +318,7 @@ impl PppoeAccess {
         let before = link.ppp.dropped().count;
         let actions = link.ppp.step(event, now, &self.ppp_cfg);
         if let Some((session, echo)) = link.session.zip(link.ppp.take_echo()) {
-            self.outside.counters.echoed(Echo(session, echo.answered_ms));
+            self.shared.counters.record_echo(Echo(session, echo.answered_ms));
         }
         let dropped = link.ppp.dropped();
         if let Some(why) = dropped.last.filter(|_| dropped.count != before) {
@@ -336,46 +338,46 @@ impl PppoeAccess {
                 let payload = pppoe::emit_session(sid, &ppp);
                 wire.send(to, s_tag, to.mac, ethertype::PPPOE_SESSION, &payload);
             }
-            // MS-CHAPv2 peers want a proof in the message of an acceptance; who asks a RADIUS server has it from the
-            // answer's MS-CHAP2-Success.
+            // An MS-CHAPv2 peer expects the authenticator response in the success message. With RADIUS it comes from
+            // MS-CHAP2-Success.
             Action::Authenticate(credentials) => {
                 self.authenticate(wire, sid, credentials, state, now);
             }
             Action::RequestSession(parameters) => {
                 let Some(link) = self.links.get_mut(&sid) else { return };
-                let line = (link.agent.clone(), self.limits);
+                let line = LineLimits { agent: link.agent.clone(), limits: self.limits };
                 let op = link.login.session(wire.group, to, sid, parameters, line, state);
                 wire.propose(Pending::PppoeUp { sid }, op);
             }
             Action::Up(_) => self.count("sessions", "pppoe_up"),
-            Action::Networks(open) => self.note_ipv6(wire, sid, open.ipv6.map(|ids| ids.peer)),
+            Action::Networks(open) => self.record_ipv6cp(wire, sid, open.ipv6.map(|ids| ids.peer)),
             Action::Down(reason) => self.finish(wire, sid, reason, true),
         }
     }
 
-    /// Hangs up on those that have no session yet, so that they dial anew at once.
-    pub(super) fn end_begun(&mut self, wire: &mut Wire) {
-        let begun = self.links.iter().filter(|(_, link)| link.session.is_none());
-        for sid in begun.map(|(sid, _)| *sid).collect::<Vec<_>>() {
+    /// Terminates links that have no session yet, so that their hosts reconnect immediately.
+    pub(super) fn abort_setups(&mut self, wire: &mut Wire) {
+        let unfinished = self.links.iter().filter(|(_, link)| link.session.is_none());
+        for sid in unfinished.map(|(sid, _)| *sid).collect::<Vec<_>>() {
             self.finish(wire, sid, DownReason::AdminReset, true);
         }
     }
 
-    /// The link is over: the session leaves the log, the peer hears it.
-    fn finish(&mut self, wire: &mut Wire, sid: u16, reason: DownReason, tell: bool) {
+    /// Closes a link and proposes the end of its session. Sends a PADT if `send_padt` is set.
+    fn finish(&mut self, wire: &mut Wire, sid: u16, reason: DownReason, send_padt: bool) {
         let Some(link) = self.links.remove(&sid) else { return };
         if let Some(at) = link.timer {
             self.timers.remove(&(at, sid));
         }
-        self.dialling.end(sid);
+        self.setups.end(sid);
         self.count("pppoe_down", reason.label());
-        if let Some(id) = link.login.open() {
-            wire.output.push(Output::ForgetLogin(id));
+        if let Some(id) = link.login.pending_id() {
+            wire.output.push(Output::CancelLogin(id));
         }
         if let Some(session) = link.session {
             wire.propose(Pending::Down { session }, SessionOp::Down { session, reason });
         }
-        if tell {
+        if send_padt {
             let padt = pppoe::padt(sid, None);
             wire.send(
                 link.attachment,
@@ -400,7 +402,7 @@ impl PppoeAccess {
                 let networks = self.networks(session, state);
                 let ours = self.links.get_mut(&sid).filter(|l| l.attachment == session.attachment);
                 let (Some(link), Some(networks)) = (ours, networks) else {
-                    // The peer hung up while the entry was on its way.
+                    // The peer disconnected while the session was being committed.
                     let (session, reason) = (session.id, DownReason::UserRequest);
                     let op = SessionOp::Down { session, reason };
                     return wire.propose(Pending::Down { session }, op);
@@ -409,8 +411,8 @@ impl PppoeAccess {
                     return self.finish(wire, sid, DownReason::Replaced, true);
                 }
                 link.session = Some(session.id);
-                tell_unfit(link.login.wish.take().as_ref(), session);
-                self.dialling.end(sid);
+                log_ipv6_mismatch(link.login.wish.take().as_ref(), session);
+                self.setups.end(sid);
                 let has_free = || state.free_address(&session.pool, None, &|_| false).is_some();
                 self.exhausted.granted(&session.pool, has_free);
                 self.step(
@@ -426,7 +428,7 @@ impl PppoeAccess {
                 if let Refusal::PoolExhausted { pool } | Refusal::NatExhausted { pool } = refusal {
                     self.exhausted.refused(pool);
                 }
-                self.tell_refused(sid, refusal, state);
+                self.log_refusal(sid, refusal, state);
                 let message = refusal.to_string();
                 self.step(
                     wire,
@@ -443,33 +445,33 @@ impl PppoeAccess {
         }
     }
 
-    /// Says why an authenticated subscriber gets no session.
-    fn tell_refused(&self, sid: u16, refusal: &Refusal, state: &State) {
+    /// Logs why an authenticated subscriber gets no session.
+    fn log_refusal(&self, sid: u16, refusal: &Refusal, state: &State) {
         let Some(link) = self.links.get(&sid) else { return };
         let Some(user) = link.login.user.as_deref() else { return };
         let (host, agent) = (&link.attachment, &link.agent);
-        if self.checker.refuse(user, (host, agent), &refusal.to_string(), state) {
+        if self.checker.refuse(user, HostLine { host, agent }, &refusal.to_string(), state) {
             let (mac, line, circuit) = (host.mac, host.line(), &agent.circuit_id);
             let address = link.login.address.map(|address| address.to_string());
             warn!(event = "TANDEM-SESSION-REFUSED", user, %mac, %line, circuit, address, %refusal, "no session for an authenticated subscriber");
         }
     }
 
-    /// A session is in the log.
+    /// Handles a committed session.
     pub(super) fn on_up(&mut self, session: &Session) {
         if is_pppoe(session) {
             self.sessions += 1;
-            // Whoever asked for it may have given up by now.
-            self.look_after(session.id);
+            // Its link may have closed in the meantime.
+            self.queue_resume(session.id);
         }
     }
 
-    /// Makes sure that somebody asks the host of a session whether it is there.
-    pub(super) fn look_after(&mut self, id: SessionId) {
+    /// Queues a session for resumption, so that LCP keepalives run for it.
+    pub(super) fn queue_resume(&mut self, id: SessionId) {
         self.to_resume.push_back(id);
     }
 
-    /// A session has left the log; if its link lives here, it is closed towards the peer.
+    /// Handles an ended session by closing its link towards the peer.
     pub(super) fn on_down(
         &mut self,
         wire: &mut Wire,
@@ -484,7 +486,7 @@ impl PppoeAccess {
             Some(link) if link.session == Some(session.id) => {
                 link.session = None;
                 if reason == DownReason::Replaced {
-                    // The subscriber has dialled anew, here or elsewhere: a PADT is enough.
+                    // The subscriber has reconnected, here or elsewhere, so a PADT is enough.
                     return self.finish(wire, sid, reason, true);
                 }
                 self.step(wire, sid, Event::Close(reason), state, now);
@@ -500,48 +502,48 @@ impl PppoeAccess {
     }
 
     pub(super) fn on_time(&mut self, wire: &mut Wire, state: &State, now: Tick) {
-        self.calls.on_time(wire, now);
+        self.discovery.on_time(wire, now);
         while let Some(&(at, sid)) = self.timers.first() {
             if at > now {
                 break;
             }
             self.timers.pop_first();
-            if self.is_heard(sid, now) {
+            if self.has_recent_traffic(sid, now) {
                 self.step(wire, sid, Event::Heard, state, now);
             }
             self.step(wire, sid, Event::Deadline, state, now);
         }
         if self.is_resuming() && now >= self.resume_at {
-            self.resume_at = now + RESUME_PAUSE;
-            self.resume_some(wire.group, state, now);
+            self.resume_at = now + RESUME_INTERVAL;
+            self.resume_batch(wire.group, state, now);
         }
     }
 
-    /// Whether the host of a link whose time has come has sent packets since it was looked after last: then it needs
-    /// no echo. The kernel knows, on whichever node the session began.
-    fn is_heard(&mut self, sid: u16, now: Tick) -> bool {
+    /// Returns whether a link that is due for an LCP echo has carried upstream traffic, which makes the echo
+    /// unnecessary. Uses kernel counters, so it also works after a failover.
+    fn has_recent_traffic(&mut self, sid: u16, now: Tick) -> bool {
         let Some(link) = self.links.get_mut(&sid) else { return false };
         link.timer = None;
         let Some(session) = link.session.filter(|_| link.ppp.is_echo_due(now)) else {
             return false;
         };
-        let sent = (self.outside.sent)(session).unwrap_or(link.sent);
-        std::mem::replace(&mut link.sent, sent) < sent
+        let packets_sent = (self.shared.packets_sent)(session).unwrap_or(link.packets_sent);
+        std::mem::replace(&mut link.packets_sent, packets_sent) < packets_sent
     }
 
     fn is_resuming(&self) -> bool {
         self.resumed.is_some() || !self.to_resume.is_empty()
     }
 
-    /// Goes on with some sessions that nobody has been heard of.
-    fn resume_some(&mut self, group: GroupId, state: &State, now: Tick) {
-        let named = self.to_resume.drain(..RESUME_STEP.min(self.to_resume.len()));
-        let mut next: Vec<_> = named.filter_map(|id| state.session(id)).collect();
-        let (named, room) = (next.len(), RESUME_STEP - next.len());
+    /// Resumes one batch of sessions that have no link yet.
+    fn resume_batch(&mut self, group: GroupId, state: &State, now: Tick) {
+        let queued = self.to_resume.drain(..RESUME_BATCH.min(self.to_resume.len()));
+        let mut next: Vec<_> = queued.filter_map(|id| state.session(id)).collect();
+        let (queued, room) = (next.len(), RESUME_BATCH - next.len());
         if let Some(after) = self.resumed {
             next.extend(state.pppoe_after(group, after).take(room));
-            let is_all = next.len() < RESUME_STEP;
-            let last = next[named..].last().and_then(|session| sid_of(session));
+            let is_all = next.len() < RESUME_BATCH;
+            let last = next[queued..].last().and_then(|session| sid_of(session));
             self.resumed = last.or(self.resumed).filter(|_| !is_all);
         }
         for session in next {
@@ -555,27 +557,27 @@ impl PppoeAccess {
     pub(super) fn deadline(&self) -> Option<Tick> {
         let resume = self.is_resuming().then_some(self.resume_at);
         let timer = self.timers.first().map(|(at, _)| *at);
-        let others = [self.dialling.admits_at(), self.calls.deadline()];
+        let others = [self.setups.admits_at(), self.discovery.deadline()];
         [resume, timer].into_iter().chain(others).flatten().min()
     }
 
-    /// Lets the next owner know whether IPv6CP is open.
-    fn note_ipv6(&mut self, wire: &mut Wire, sid: u16, interface_id: Option<u64>) {
+    /// Commits the IPv6CP state, for the next owner.
+    fn record_ipv6cp(&mut self, wire: &mut Wire, sid: u16, interface_id: Option<u64>) {
         if let Some(link) = self.links.get_mut(&sid)
             && let Some(session) = link.session
             && link.interface_id != interface_id
         {
             link.interface_id = interface_id;
-            let what = if interface_id.is_some() { "ipv6_up" } else { "ipv6_down" };
-            self.count("sessions", what);
+            let label = if interface_id.is_some() { "ipv6_up" } else { "ipv6_down" };
+            self.count("sessions", label);
             wire.propose(Pending::Nothing, SessionOp::Ipv6Link { session, interface_id });
         }
     }
 
-    /// What the link of a session speaks.
+    /// Returns the IPCP and IPv6CP parameters of a session.
     fn networks(&self, session: &Session, state: &State) -> Option<Networks> {
         let ipv4 = addresses(session, state)?;
-        // One without an identifier of its own is told this one, which nobody else on the link has.
+        // A peer without its own interface ID is offered the session ID, which is unique on the link.
         let ipv6 = session.ipv6.as_ref().map(|ipv6| InterfaceIds {
             local: self.interface_id,
             peer: ipv6.interface_id.unwrap_or(session.id.0),

@@ -1,4 +1,4 @@
-//! PPPoE sessions as the log has them: their SESSION_ID and addresses.
+//! Accessors for replicated PPPoE sessions: SESSION_ID and IPCP addresses.
 
 use model::{GroupService, Session, SessionKind};
 use ppp::Addresses;
@@ -21,11 +21,11 @@ pub(super) fn addresses(session: &Session, state: &State) -> Option<Addresses> {
     if pool.is_none() {
         debug!(pool = session.pool, "a session's pool is gone");
     }
-    let given = session.authorisation.as_ref().map(|given| &given.dns);
-    let given = given.filter(|dns| !dns.is_empty());
+    let assigned = session.authorisation.as_ref().map(|assigned| &assigned.dns);
+    let assigned = assigned.filter(|dns| !dns.is_empty());
     pool.map(|p| Addresses {
         local: p.gateway,
         peer: session.address,
-        dns: given.unwrap_or(&p.dns).clone(),
+        dns: assigned.unwrap_or(&p.dns).clone(),
     })
 }

@@ -1,23 +1,22 @@
-//! Links between PADS and the committed session, and how many of them are worked on at once.
+//! Admission control for PPPoE session setup: tracks links between PADS and the committed session.
 
 use model::{Attachment, PortId, Tick, Vlans};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-/// Links that may be dialling. Beyond it the oldest gives way: a subscriber that means it is through long before so
-/// many others have come, also when somebody opens links and leaves them.
-const DIALLING_MAX: usize = 8192;
-/// Fresh links beyond which nobody new is answered. Fewer are done sooner, before anybody loses patience and
-/// says everything again.
+/// Maximum links in setup. Beyond it the oldest is evicted. A real subscriber finishes long before that, even while an
+/// attacker opens and abandons links.
+const LINKS_MAX: usize = 8192;
+/// Maximum fresh links before PADIs are deferred. With fewer at a time, each finishes before its client retransmits.
 const FRESH_MAX: usize = 512;
-/// A link that is not done after this time waits for its peer, and keeps nobody else from dialling.
+/// After this time an unfinished link counts as waiting for its peer and stops blocking others.
 const FRESH_FOR: Duration = Duration::from_secs(1);
-/// How long a PADO counts as a link that is about to come.
+/// How long a PADO counts as an upcoming link.
 const OFFER_FOR: Duration = Duration::from_millis(100);
 
 /// The links of one group that have no session yet.
 #[derive(Debug, Default)]
-pub(super) struct Dialling {
+pub(super) struct SetupTable {
     began: BTreeMap<u16, (Tick, Attachment)>,
     by_host: BTreeSet<(Attachment, u16)>,
     by_age: BTreeSet<(Tick, u16)>,
@@ -27,8 +26,8 @@ pub(super) struct Dialling {
     offers_until: Tick,
 }
 
-impl Dialling {
-    /// A link begins. One whose PADO is old keeps nobody else waiting: somebody may have collected such.
+impl SetupTable {
+    /// Adds a link. One that answers an old PADO does not count as fresh, since an attacker may hoard offers.
     pub(super) fn begin(&mut self, sid: u16, host: Attachment, is_prompt: bool, now: Tick) {
         self.began.insert(sid, (now, host));
         self.by_host.insert((host, sid));
@@ -40,7 +39,7 @@ impl Dialling {
         self.offers = self.offers.saturating_sub(1);
     }
 
-    /// A link has its session, or is over; harmless for others.
+    /// Removes a link that is established or closed. Ignores unknown IDs.
     pub(super) fn end(&mut self, sid: u16) {
         if let Some((began, host)) = self.began.remove(&sid) {
             self.by_host.remove(&(host, sid));
@@ -50,38 +49,40 @@ impl Dialling {
         }
     }
 
-    /// The links of one host.
+    /// Returns the links of one host.
     pub(super) fn of(&self, host: Attachment) -> impl Iterator<Item = u16> + '_ {
         self.by_host.range((host, 0)..=(host, u16::MAX)).map(|(_, sid)| *sid)
     }
 
-    /// The link that has to give way before one of `host` begins: the oldest of its own line, if it has any.
-    pub(super) fn giving_way(&self, host: Attachment) -> Option<u16> {
-        if self.began.len() < DIALLING_MAX {
+    /// Returns the link to evict for `host` if the table is full: the oldest on the same line, otherwise the oldest
+    /// overall.
+    pub(super) fn link_to_evict(&self, host: Attachment) -> Option<u16> {
+        if self.began.len() < LINKS_MAX {
             return None;
         }
         let from = (host.port, host.vlans, Tick::ZERO, 0);
-        let own = self.by_line.range(from..).next();
-        let own = own.filter(|(port, vlans, ..)| (*port, *vlans) == (host.port, host.vlans));
-        own.map(|(.., sid)| *sid).or_else(|| self.by_age.first().map(|(_, sid)| *sid))
+        let same_line = self.by_line.range(from..).next();
+        let same_line =
+            same_line.filter(|(port, vlans, ..)| (*port, *vlans) == (host.port, host.vlans));
+        same_line.map(|(.., sid)| *sid).or_else(|| self.by_age.first().map(|(_, sid)| *sid))
     }
 
-    /// A PADO leaves.
+    /// Records a sent PADO.
     pub(super) fn offered(&mut self, now: Tick) {
-        self.forget(now);
+        self.expire(now);
         if self.offers == 0 {
             self.offers_until = now + OFFER_FOR;
         }
         self.offers += 1;
     }
 
-    /// Whether somebody new is to be answered now.
+    /// Returns whether a new PADI may be answered now.
     pub(super) fn admits(&mut self, now: Tick) -> bool {
-        self.forget(now);
+        self.expire(now);
         self.fresh.len() + self.offers < FRESH_MAX
     }
 
-    /// When somebody new will be answered though no link makes progress; `None` while it is so.
+    /// Returns when PADIs are admitted again even without progress, or `None` if they are admitted now.
     pub(super) fn admits_at(&self) -> Option<Tick> {
         if self.fresh.len() + self.offers < FRESH_MAX {
             return None;
@@ -91,7 +92,7 @@ impl Dialling {
         offers.into_iter().chain(fresh).min()
     }
 
-    fn forget(&mut self, now: Tick) {
+    fn expire(&mut self, now: Tick) {
         if now >= self.offers_until {
             self.offers = 0;
         }
@@ -112,62 +113,62 @@ mod tests {
     }
 
     #[test]
-    fn nobody_new_is_answered_until_links_are_done_or_have_had_their_time() {
-        let mut dialling = Dialling::default();
+    fn padis_are_deferred_until_links_finish_or_age() {
+        let mut setups = SetupTable::default();
         let sids = 1..=u16::try_from(FRESH_MAX).unwrap();
         for sid in sids.clone() {
-            assert!(dialling.admits(Tick::from_ms(10)), "{sid}");
-            dialling.begin(sid, host(sid), true, Tick::from_ms(10));
+            assert!(setups.admits(Tick::from_ms(10)), "{sid}");
+            setups.begin(sid, host(sid), true, Tick::from_ms(10));
         }
-        assert!(!dialling.admits(Tick::from_ms(11)));
-        assert_eq!(dialling.admits_at(), Some(Tick::from_ms(1010)));
-        dialling.end(7);
-        assert!(dialling.admits(Tick::from_ms(11)));
-        assert_eq!(dialling.admits_at(), None);
-        dialling.begin(7, host(7), true, Tick::from_ms(11));
-        assert!(!dialling.admits(Tick::from_ms(1009)));
-        // Whoever opens links and leaves them keeps the others from dialling for a second only.
-        assert!(dialling.admits(Tick::from_ms(1010)));
-        assert_eq!(dialling.began.len(), FRESH_MAX, "they are there all the same");
+        assert!(!setups.admits(Tick::from_ms(11)));
+        assert_eq!(setups.admits_at(), Some(Tick::from_ms(1010)));
+        setups.end(7);
+        assert!(setups.admits(Tick::from_ms(11)));
+        assert_eq!(setups.admits_at(), None);
+        setups.begin(7, host(7), true, Tick::from_ms(11));
+        assert!(!setups.admits(Tick::from_ms(1009)));
+        // Abandoned links block others for only one second.
+        assert!(setups.admits(Tick::from_ms(1010)));
+        assert_eq!(setups.began.len(), FRESH_MAX, "the links are still tracked");
     }
 
     #[test]
-    fn collected_offers_keep_nobody_waiting() {
-        let mut dialling = Dialling::default();
+    fn hoarded_offers_do_not_block_others() {
+        let mut setups = SetupTable::default();
         for sid in 1..=1000 {
-            dialling.begin(sid, host(sid), false, Tick::from_ms(10));
+            setups.begin(sid, host(sid), false, Tick::from_ms(10));
         }
-        assert!(dialling.admits(Tick::from_ms(10)));
-        assert_eq!(dialling.admits_at(), None);
+        assert!(setups.admits(Tick::from_ms(10)));
+        assert_eq!(setups.admits_at(), None);
     }
 
     #[test]
-    fn an_offer_that_nobody_takes_is_soon_forgotten() {
-        let mut dialling = Dialling::default();
+    fn unused_offer_expires_quickly() {
+        let mut setups = SetupTable::default();
         for _ in 0..FRESH_MAX {
-            dialling.offered(Tick::from_ms(10));
+            setups.offered(Tick::from_ms(10));
         }
-        assert!(!dialling.admits(Tick::from_ms(109)));
-        assert_eq!(dialling.admits_at(), Some(Tick::from_ms(110)));
-        assert!(dialling.admits(Tick::from_ms(110)));
+        assert!(!setups.admits(Tick::from_ms(109)));
+        assert_eq!(setups.admits_at(), Some(Tick::from_ms(110)));
+        assert!(setups.admits(Tick::from_ms(110)));
     }
 
     #[test]
-    fn the_oldest_link_gives_way_only_when_there_are_too_many() {
-        let mut dialling = Dialling::default();
-        for sid in 1..=u16::try_from(DIALLING_MAX).unwrap() {
-            assert_eq!(dialling.giving_way(host(sid)), None);
+    fn oldest_link_is_evicted_only_when_full() {
+        let mut setups = SetupTable::default();
+        for sid in 1..=u16::try_from(LINKS_MAX).unwrap() {
+            assert_eq!(setups.link_to_evict(host(sid)), None);
             let line = Attachment { vlans: Vlans { outer: sid % 2, inner: 0 }, ..host(sid) };
-            dialling.begin(sid, line, true, Tick::from_ms(sid.into()));
+            setups.begin(sid, line, true, Tick::from_ms(sid.into()));
         }
         let on = |outer| Attachment { vlans: Vlans { outer, inner: 0 }, ..host(9999) };
-        assert_eq!(dialling.giving_way(on(0)), Some(2), "a line fills its own share first");
-        assert_eq!(dialling.giving_way(on(7)), Some(1));
-        dialling.end(1);
-        assert_eq!(dialling.giving_way(on(7)), None);
-        assert_eq!(dialling.of(on(0)).count(), 0);
+        assert_eq!(setups.link_to_evict(on(0)), Some(2), "a line evicts its own links first");
+        assert_eq!(setups.link_to_evict(on(7)), Some(1));
+        setups.end(1);
+        assert_eq!(setups.link_to_evict(on(7)), None);
+        assert_eq!(setups.of(on(0)).count(), 0);
         let second = Attachment { mac: host(2).mac, ..on(0) };
-        assert_eq!(dialling.of(second).collect::<Vec<_>>(), [2]);
-        assert_eq!(dialling.of(Attachment { mac: host(1).mac, ..on(1) }).count(), 0);
+        assert_eq!(setups.of(second).collect::<Vec<_>>(), [2]);
+        assert_eq!(setups.of(Attachment { mac: host(1).mac, ..on(1) }).count(), 0);
     }
 }

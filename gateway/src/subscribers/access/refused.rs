@@ -1,36 +1,36 @@
-//! Subscribers that were refused last: who, where and why, for those whom they call.
+//! Recently refused subscribers, with location and reason, for support staff.
 
 use model::{AgentIds, Attachment, MacAddr, UnixMs};
 use serde::{Deserialize, Serialize};
 use std::collections::VecDeque;
 use std::sync::{Mutex, PoisonError};
 
-/// Refusals that are remembered; the oldest gives way.
-const KEPT: usize = 1000;
-/// How long the same refusal is no news: a router dials every few seconds.
-const SAME_FOR_MS: u64 = 60_000;
+/// Number of refusals kept. The oldest is evicted first.
+const CAPACITY: usize = 1000;
+/// A repeat within this time is not logged again. Routers retry every few seconds.
+const REPEAT_WINDOW_MS: u64 = 60_000;
 
-/// A subscriber that got no session.
+/// A subscriber that was refused a session.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Refused {
-    /// The last time.
+    /// Time of the latest attempt.
     pub at: UnixMs,
-    /// How often in a row.
+    /// Number of identical refusals.
     pub times: u64,
-    /// What it calls itself; an IPoE host, its hardware address, or the name of its line.
+    /// The username. For an IPoE host, its MAC address or circuit ID.
     pub username: String,
-    /// Its hardware address.
+    /// Its MAC address.
     pub mac: MacAddr,
     /// Access port and VLANs.
     pub interface: String,
-    /// The line, as the access network names it.
+    /// The circuit ID of its access line.
     pub circuit_id: String,
-    /// Why.
+    /// The refusal reason.
     pub reason: String,
 }
 
 impl Refused {
-    /// Somebody who was refused just now.
+    /// Creates the record of a first refusal.
     pub fn new(
         username: &str,
         host: &Attachment,
@@ -49,32 +49,33 @@ impl Refused {
         }
     }
 
-    /// What makes it the same refusal as before.
+    /// Returns the fields that identify a repeated refusal.
     fn key(&self) -> (MacAddr, &str, &str, &str) {
         (self.mac, &self.interface, &self.username, &self.reason)
     }
 }
 
-/// The refusals of one node, by age.
+/// This node's refusals, oldest first.
 #[derive(Debug, Default)]
 pub struct RefusedList(Mutex<VecDeque<Refused>>);
 
 impl RefusedList {
-    /// Notes a refusal; whether it is news.
+    /// Records a refusal. Returns whether it should be logged.
     pub fn note(&self, mut new: Refused) -> bool {
         let mut all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        let known = all.iter().position(|old| old.key() == new.key());
-        let old = known.and_then(|at| all.remove(at));
+        let index = all.iter().position(|old| old.key() == new.key());
+        let old = index.and_then(|at| all.remove(at));
         new.times += old.as_ref().map_or(0, |old| old.times);
-        let is_news = old.is_none_or(|old| new.at.0.saturating_sub(old.at.0) >= SAME_FOR_MS);
-        if all.len() >= KEPT {
+        let should_log =
+            old.is_none_or(|old| new.at.0.saturating_sub(old.at.0) >= REPEAT_WINDOW_MS);
+        if all.len() >= CAPACITY {
             all.pop_front();
         }
         all.push_back(new);
-        is_news
+        should_log
     }
 
-    /// All of them, the newest first.
+    /// Returns all refusals, newest first.
     #[must_use]
     pub fn list(&self) -> Vec<Refused> {
         let all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
@@ -87,7 +88,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_router_that_goes_on_dialling_stands_there_once_and_is_no_news() {
+    fn repeated_refusal_is_listed_and_logged_once() {
         let list = RefusedList::default();
         let at = |s: u64, user: &str| {
             let host = Attachment::UNKNOWN;
@@ -98,11 +99,11 @@ mod tests {
             [at(1, "ann"), at(2, "bob"), at(4, "ann"), at(65, "ann")],
             [true, true, false, true]
         );
-        let shown: Vec<_> = list.list().into_iter().map(|r| (r.username, r.times)).collect();
-        assert_eq!(shown, [("ann".to_owned(), 3), ("bob".to_owned(), 1)]);
+        let listed: Vec<_> = list.list().into_iter().map(|r| (r.username, r.times)).collect();
+        assert_eq!(listed, [("ann".to_owned(), 3), ("bob".to_owned(), 1)]);
         for n in 0..2000 {
             at(100, &format!("u{n}"));
         }
-        assert_eq!(list.list().len(), KEPT);
+        assert_eq!(list.list().len(), CAPACITY);
     }
 }

@@ -1,7 +1,7 @@
-//! Requests to DHCP clients to renew now: FORCERENEW for IPv4, RECONFIGURE for IPv6.
+//! Server-initiated DHCP renewal: FORCERENEW for IPv4 and Reconfigure for IPv6.
 //!
-//! Only the owner that a client has told that it takes such a message knows it, so after a takeover a client is asked again from the next
-//! message on in which it says so.
+//! Client support is not replicated. After a failover, a client can be reached again only once it has advertised
+//! support to the new owner.
 
 use dhcp::Waker;
 use model::{Attachment, Pool, Session, SessionId, Tick};
@@ -9,71 +9,72 @@ use raft_store::State;
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
-/// Clients that are asked at a time, and the pause until the next ones: their renewals go through the log.
-const PART: usize = 50;
-const PAUSE: Duration = Duration::from_millis(100);
+/// Clients per batch. Batches are paced because each renewal goes through the Raft log.
+const BATCH_SIZE: usize = 50;
+const BATCH_INTERVAL: Duration = Duration::from_millis(100);
 
-/// Clients that can be asked, and those that are next. One engine leaves this to the next of the same owner. `How` is what a message to a client needs, `Told` what a pool's clients are told.
-pub(in crate::subscribers::access) struct RenewalRequests<How, Told> {
-    clients: BTreeMap<Attachment, How>,
-    told: BTreeMap<String, Told>,
+/// The clients that support forced renewal, and the queue of those to contact. Passed on when the engine is recreated.
+/// `Contact` is what is needed to address a client, and `Settings` is the pool settings that clients receive.
+pub(in crate::subscribers::access) struct RenewalRequests<Contact, Settings> {
+    clients: BTreeMap<Attachment, Contact>,
+    settings: BTreeMap<String, Settings>,
     queue: VecDeque<SessionId>,
     next: Option<Tick>,
 }
 
-impl<How, Told> Default for RenewalRequests<How, Told> {
+impl<Contact, Settings> Default for RenewalRequests<Contact, Settings> {
     fn default() -> Self {
-        let (clients, told) = (BTreeMap::new(), BTreeMap::new());
-        Self { clients, told, queue: VecDeque::new(), next: None }
+        let (clients, settings) = (BTreeMap::new(), BTreeMap::new());
+        Self { clients, settings, queue: VecDeque::new(), next: None }
     }
 }
 
-impl<How: Copy, Told: PartialEq> RenewalRequests<How, Told> {
+impl<Contact: Copy, Settings: PartialEq> RenewalRequests<Contact, Settings> {
     pub(super) fn deadline(&self) -> Option<Tick> {
         self.next.filter(|_| !self.queue.is_empty())
     }
 
-    /// Notes how a client can be asked.
-    pub(super) fn note(&mut self, client: Attachment, how: How) {
-        self.clients.insert(client, how);
+    /// Records that a client supports forced renewal.
+    pub(super) fn register(&mut self, client: Attachment, contact: Contact) {
+        self.clients.insert(client, contact);
     }
 
     pub(super) fn forget(&mut self, client: &Attachment) {
         self.clients.remove(client);
     }
 
-    pub(super) fn how(&self, session: &Session) -> Option<How> {
+    pub(super) fn contact(&self, session: &Session) -> Option<Contact> {
         self.clients.get(&session.attachment).copied()
     }
 
-    /// Notes what the clients of a pool are told from now on. If that is new, those among `sessions` are asked that can be.
-    pub(super) fn tell<'a>(
+    /// Records a pool's settings. If they changed, queues all `sessions` that support forced renewal.
+    pub(super) fn update_pool<'a>(
         &mut self,
         pool: &Pool,
-        told: Told,
+        settings: Settings,
         sessions: impl Iterator<Item = &'a Session>,
         now: Tick,
     ) {
-        let is_new = self.told.get(&pool.name).is_some_and(|former| *former != told);
-        self.told.insert(pool.name.clone(), told);
-        if is_new {
-            let asked = sessions.filter(|session| self.clients.contains_key(&session.attachment));
-            self.queue.extend(asked.map(|session| session.id));
+        let changed = self.settings.get(&pool.name).is_some_and(|previous| *previous != settings);
+        self.settings.insert(pool.name.clone(), settings);
+        if changed {
+            let capable = sessions.filter(|session| self.clients.contains_key(&session.attachment));
+            self.queue.extend(capable.map(|session| session.id));
             self.next = Some(now);
         }
     }
 
-    /// The clients that are due to be asked.
+    /// Takes the next batch of clients, if it is due.
     pub(super) fn due(&mut self, now: Tick) -> Vec<SessionId> {
         if self.deadline().is_none_or(|at| at > now) {
             return Vec::new();
         }
-        self.next = Some(now + PAUSE);
-        self.queue.drain(..PART.min(self.queue.len())).collect()
+        self.next = Some(now + BATCH_INTERVAL);
+        self.queue.drain(..BATCH_SIZE.min(self.queue.len())).collect()
     }
 }
 
-/// Makes keys of clients from what the cluster has in common.
+/// Returns the generator of client keys, seeded with the cluster's shared key.
 pub(super) fn waker(state: &State) -> Waker {
     Waker::new(state.cookie_key().copied().unwrap_or_default(), state.time().0)
 }

@@ -1,8 +1,8 @@
-//! Sources without a protocol: where static subscribers are, by which router those behind routers come, and who waits
-//! to be let in.
+//! Attachment learning from ARP and data packets: locates static subscribers, follows relayed subscribers between
+//! routers, and lists unknown hosts for admission.
 
 use super::engine::{EventCounters, Pending, Wire};
-use crate::subscribers::pending_hosts::WaitingList;
+use crate::subscribers::pending_hosts::PendingHosts;
 use crate::subscribers::proposer::OpOutcome;
 use model::{Attachment, SessionKind, Tick, UnixMs};
 use raft_store::{OpReply, SessionOp, State};
@@ -11,29 +11,29 @@ use std::net::Ipv4Addr;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// An address moves at most this often: two stations that both claim it must not fill the log.
-const MOVE_PAUSE: Duration = Duration::from_secs(5);
-/// Moves remembered; beyond it nobody moves until the oldest is forgotten.
+/// Minimum time between moves of an address, so that two hosts claiming it cannot flood the Raft log.
+const MOVE_HOLD_DOWN: Duration = Duration::from_secs(5);
+/// Maximum number of recent moves tracked. Further moves are refused until old ones expire.
 const MOVES_MAX: usize = 4096;
-/// Places proposed at one time; more are learnt from later frames.
+/// Maximum attachments being committed at once. Others are learned from later frames.
 const PENDING_MAX: usize = 256;
 
-/// Learns where subscribers are whose place may change without a word, and notes sources that are nobody's.
+/// Learns the attachments of subscribers that can move without signalling, and records unknown sources.
 pub(super) struct StaticAccess {
-    waiting: Arc<WaitingList>,
+    pending_hosts: Arc<PendingHosts>,
     counters: Arc<EventCounters>,
-    /// Addresses whose place is on its way into the log.
+    /// Addresses whose attachment is being committed.
     pending: BTreeMap<Ipv4Addr, Attachment>,
-    /// When an address last moved from one place to another.
+    /// When each address last moved.
     moved: BTreeMap<Ipv4Addr, Tick>,
 }
 
 impl StaticAccess {
-    pub(super) fn new(waiting: Arc<WaitingList>, counters: Arc<EventCounters>) -> Self {
-        Self { waiting, counters, pending: BTreeMap::new(), moved: BTreeMap::new() }
+    pub(super) fn new(pending_hosts: Arc<PendingHosts>, counters: Arc<EventCounters>) -> Self {
+        Self { pending_hosts, counters, pending: BTreeMap::new(), moved: BTreeMap::new() }
     }
 
-    /// Consumes a source address with where it was heard.
+    /// Handles a source address seen at `from`.
     pub(super) fn on_source(
         &mut self,
         wire: &mut Wire,
@@ -47,9 +47,10 @@ impl StaticAccess {
             return self.counters.add("source_refused", "not_a_station");
         }
         let Some(session) = state.session_by_address(address) else {
-            let here = state.ipoe_pool_of(address).is_some_and(|pool| pool.group == wire.group);
-            if here && state.reserved_for(address).is_none() {
-                self.waiting.note(wire.group, address, from, now, wall);
+            let is_in_group =
+                state.ipoe_pool_of(address).is_some_and(|pool| pool.group == wire.group);
+            if is_in_group && state.reserved_for(address).is_none() {
+                self.pending_hosts.note(wire.group, address, from, now, wall);
             } else {
                 self.counters.add("source_refused", "outside");
             }
@@ -79,7 +80,7 @@ impl StaticAccess {
         wire: &mut Wire,
         address: Ipv4Addr,
         from: Attachment,
-        was: Attachment,
+        previous: Attachment,
         now: Tick,
     ) {
         if self.pending.contains_key(&address) {
@@ -88,7 +89,7 @@ impl StaticAccess {
         if self.pending.len() >= PENDING_MAX {
             return self.counters.add("source_refused", "busy");
         }
-        if was.is_known() && !self.may_move(address, now) {
+        if previous.is_known() && !self.may_move(address, now) {
             return self.counters.add("source_refused", "moves_too_often");
         }
         self.pending.insert(address, from);
@@ -96,13 +97,13 @@ impl StaticAccess {
         wire.propose(Pending::StaticSeen { address }, op);
     }
 
-    /// Whether an address may move now; if so, it has.
+    /// Returns whether an address may move now, and records the move if so.
     fn may_move(&mut self, address: Ipv4Addr, now: Tick) -> bool {
-        if self.moved.get(&address).is_some_and(|at| now.since(*at) < MOVE_PAUSE) {
+        if self.moved.get(&address).is_some_and(|at| now.since(*at) < MOVE_HOLD_DOWN) {
             return false;
         }
         if self.moved.len() >= MOVES_MAX {
-            self.moved.retain(|_, at| now.since(*at) < MOVE_PAUSE);
+            self.moved.retain(|_, at| now.since(*at) < MOVE_HOLD_DOWN);
             if self.moved.len() >= MOVES_MAX {
                 return false;
             }
@@ -111,8 +112,7 @@ impl StaticAccess {
         true
     }
 
-    /// Consumes what became of a place that was proposed. When it did not get into the log, a later
-    /// frame proposes it again.
+    /// Handles the outcome of a proposed attachment. If it failed, a later frame proposes it again.
     pub(super) fn on_outcome(&mut self, address: Ipv4Addr, outcome: &OpOutcome) {
         self.pending.remove(&address);
         match outcome {

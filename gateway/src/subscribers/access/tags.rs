@@ -1,63 +1,64 @@
-//! Which kind of outer tag the access network puts on frames with two: packets go back likewise.
+//! Learns the outer TPID of QinQ frames on each port, so that replies use the same one.
 
 use super::Ports;
-use crate::peer::NodeContext;
-use crate::resync::{RECHECK_TIMEOUT, Recheck};
+use crate::context::NodeContext;
+use crate::resync::{RESYNC_TIMEOUT, Resync};
 use ether::Frame;
 use model::{MacAddr, PortId};
 use std::collections::BTreeMap;
 use tokio::sync::watch;
 use tracing::info;
 
-/// For each port whether it is a service tag, as its first frame with two tags had it.
+/// Whether each port uses S-tags, judged by its first QinQ frame.
 #[derive(Clone, Debug, Default)]
-pub struct HeardTags(watch::Sender<BTreeMap<PortId, bool>>);
+pub struct LearnedTpids(watch::Sender<BTreeMap<PortId, bool>>);
 
-impl HeardTags {
-    pub(super) fn hear(&self, port: PortId, octets: &[u8]) {
+impl LearnedTpids {
+    pub(super) fn learn(&self, port: PortId, bytes: &[u8]) {
         if self.of(port).is_some() {
             return;
         }
-        // What the other nodes announce says nothing of the network.
-        let is_ours = |mac: MacAddr| mac.0.starts_with(&[0, 0, 0x5e, 0, 1]);
-        let heard = Frame::parse(octets).ok().filter(|f| f.vlans.inner != 0 && !is_ours(f.src));
-        if let Some(frame) = heard {
+        // Ignore announcements from other nodes, which do not reflect the access network.
+        let is_virtual_mac = |mac: MacAddr| mac.0.starts_with(&[0, 0, 0x5e, 0, 1]);
+        let qinq =
+            Frame::parse(bytes).ok().filter(|f| f.vlans.inner != 0 && !is_virtual_mac(f.src));
+        if let Some(frame) = qinq {
             self.0.send_modify(|all| {
                 all.entry(port).or_insert(frame.s_tag);
             });
         }
     }
 
-    /// Whether two tags begin with a service tag there; `None` before any were heard.
+    /// Returns whether the port uses S-tags, or `None` before its first QinQ frame.
     pub fn of(&self, port: PortId) -> Option<bool> {
         self.0.borrow().get(&port).copied()
     }
 }
 
-/// Has the data plane follow what is heard at a group's ports. A port whose file says it keeps to that.
-pub(crate) async fn follow(local: NodeContext, recheck: Recheck, ports: Ports) {
-    let Some(dataplane) = &local.dataplane else { return };
-    let mut heard = ports.heard_tags.0.subscribe();
+/// Applies learned TPIDs to the data plane. A configured `outer_tpid` takes precedence.
+pub(crate) async fn follow(context: NodeContext, resync: Resync, ports: Ports) {
+    let Some(dataplane) = &context.dataplane else { return };
+    let mut learned = ports.learned_tpids.0.subscribe();
     loop {
-        let all = heard.borrow_and_update().clone();
+        let all = learned.borrow_and_update().clone();
         let unset = all.into_iter().filter(|(port, _)| !ports.service_tags.contains_key(port));
-        let mut is_news = false;
+        let mut changed_tpid = false;
         for (port, is_service) in unset {
             if dataplane.set_service_tag(port, is_service) && !is_service {
-                is_news = true;
+                changed_tpid = true;
                 info!(
                     event = "TANDEM-OUTER-TAG",
                     port = port.0,
                     tpid = "0x8100",
-                    "frames with two tags come under a customer tag; packets go back likewise"
+                    "QinQ frames use a C-tag as the outer tag; replies will use the same TPID"
                 );
             }
         }
-        // Sessions that were there before.
-        if is_news {
-            recheck.ask(RECHECK_TIMEOUT).await;
+        // Reprogram the existing sessions.
+        if changed_tpid {
+            resync.request(RESYNC_TIMEOUT).await;
         }
-        if heard.changed().await.is_err() {
+        if learned.changed().await.is_err() {
             return;
         }
     }
@@ -70,8 +71,8 @@ mod tests {
     use model::Vlans;
 
     #[test]
-    fn the_first_frame_with_two_tags_says_how_they_are_marked() {
-        let tags = HeardTags::default();
+    fn first_qinq_frame_sets_the_outer_tpid() {
+        let tags = LearnedTpids::default();
         let frame = |last: u8, inner: u16, s_tag: bool| {
             let src = MacAddr([0, 0, 0x5e, 0, last, 7]);
             let (vlans, ethertype) = (Vlans { outer: 200, inner }, ethertype::ARP);
@@ -79,11 +80,11 @@ mod tests {
                 .emit()
         };
         let port = PortId(1);
-        tags.hear(port, &frame(9, 0, false));
-        tags.hear(port, &frame(1, 20, true));
-        assert_eq!(tags.of(port), None, "one tag, and another node's word");
-        tags.hear(port, &frame(9, 20, false));
-        tags.hear(port, &frame(9, 20, true));
+        tags.learn(port, &frame(9, 0, false));
+        tags.learn(port, &frame(1, 20, true));
+        assert_eq!(tags.of(port), None, "a single tag and another node's announcement are ignored");
+        tags.learn(port, &frame(9, 20, false));
+        tags.learn(port, &frame(9, 20, true));
         assert_eq!((tags.of(port), tags.of(PortId(2))), (Some(false), None));
     }
 }

@@ -1,15 +1,14 @@
-//! What has to be told to whom: each node gets what has changed since it last confirmed. No clock, no
-//! network.
+//! Delta tracking for counter reports: each peer gets what changed since its last acknowledgement. No I/O and no clock.
 
-use crate::peer::counts::{Frame, RECORDS_MAX, Record};
+use crate::peer::counters::{Frame, RECORDS_MAX, Record};
 use dataplane::Counters;
 use model::{Epoch, GroupId, NodeId, Revision, SessionId};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// What a node has counted: for each of its groups the epoch, and the sessions that have carried anything.
+/// The epoch and non-zero session counters of each group that this node owns.
 pub type Owned = BTreeMap<GroupId, (Epoch, BTreeMap<SessionId, Counters>)>;
 
-/// Values of one group as of the newest round, each with the round in which it last changed.
+/// A group's latest values, each with the round in which it last changed.
 #[derive(Debug)]
 struct Rows {
     epoch: Epoch,
@@ -18,33 +17,33 @@ struct Rows {
 
 #[derive(Clone, Copy, Debug, Default)]
 struct Peer {
-    /// It has confirmed everything up to this round.
+    /// The last round that the peer acknowledged.
     confirmed: u64,
     incarnation: Option<u64>,
     busy: bool,
 }
 
-/// What one node is to be told in one go.
+/// The frames to send to one peer in one round.
 #[derive(Debug, PartialEq, Eq)]
 pub struct Pass {
-    /// Who.
+    /// The peer.
     pub to: NodeId,
-    /// The round that its confirmation stands for.
+    /// The round that its acknowledgement covers.
     pub round: u64,
-    /// In order; at least one per group, so that a restarted node is noticed.
+    /// The frames in order. There is at least one per group, so that a peer's restart is detected.
     pub frames: Vec<Frame>,
 }
 
-/// How a pass ended.
+/// The result of a pass.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Outcome {
-    /// All frames were confirmed, by processes with these numbers.
+    /// All frames were acknowledged, by these incarnations of the peer.
     Confirmed(BTreeSet<u64>),
-    /// Not all were.
+    /// A frame was not acknowledged.
     Failed,
 }
 
-/// The sending side of one node.
+/// The sender's state for all peers.
 #[derive(Debug, Default)]
 pub struct Outbox {
     round: u64,
@@ -53,14 +52,14 @@ pub struct Outbox {
 }
 
 impl Outbox {
-    /// Begins a round with the values of now of all groups that this node owns.
+    /// Starts a round with the current values of all groups that this node owns.
     pub fn round(&mut self, owned: Owned) {
         self.round += 1;
         self.groups.retain(|group, _| owned.contains_key(group));
         for (group, (epoch, values)) in owned {
             let rows = self.groups.entry(group).or_insert(Rows { epoch, values: BTreeMap::new() });
             if rows.epoch != epoch {
-                // Others may know more than this node, or have taken over in between: all is news.
+                // Another node may have owned the group in between, so resend everything.
                 *rows = Rows { epoch, values: BTreeMap::new() };
             }
             let old = std::mem::take(&mut rows.values);
@@ -73,7 +72,7 @@ impl Outbox {
         }
     }
 
-    /// What to tell each of `nodes` that is not being told something already.
+    /// Returns a pass for each of `nodes` that has none in flight.
     pub fn passes(&mut self, nodes: &BTreeSet<NodeId>, revision: Revision) -> Vec<Pass> {
         self.peers.retain(|node, _| nodes.contains(node));
         let mut passes = Vec::new();
@@ -87,9 +86,9 @@ impl Outbox {
             }
             let mut frames = Vec::new();
             for (&group, rows) in &self.groups {
-                let news = rows.values.iter().filter(|(_, (_, round))| *round > peer.confirmed);
+                let updated = rows.values.iter().filter(|(_, (_, round))| *round > peer.confirmed);
                 let records: Vec<Record> =
-                    news.map(|(id, (value, _))| Record::new(*id, *value)).collect();
+                    updated.map(|(id, (value, _))| Record::new(*id, *value)).collect();
                 frames.extend(frames_of(group, rows.epoch, revision, false, &records));
             }
             passes.push(Pass { to, round: self.round, frames });
@@ -97,19 +96,19 @@ impl Outbox {
         passes
     }
 
-    /// Notes how a pass ended.
+    /// Records the result of a pass.
     pub fn ended(&mut self, to: NodeId, round: u64, outcome: &Outcome) {
         let Some(peer) = self.peers.get_mut(&to) else { return };
         peer.busy = false;
         let Outcome::Confirmed(incarnations) = outcome else { return };
         let same = incarnations.iter().all(|i| peer.incarnation.is_none_or(|was| was == *i));
-        // A process that has started since then knows nothing of what the former one confirmed.
+        // A restarted peer has lost what it acknowledged earlier.
         peer.confirmed = if same && incarnations.len() <= 1 { round } else { 0 };
         peer.incarnation = incarnations.last().copied().filter(|_| incarnations.len() == 1);
     }
 }
 
-/// Cuts records into frames; no records give one empty frame.
+/// Splits records into frames. No records yield one empty frame.
 #[must_use]
 pub fn frames_of(
     group: GroupId,

@@ -1,11 +1,11 @@
-//! Books of several nodes against kernels that only count.
+//! Tests the ledgers of several nodes against mock kernels.
 
 mod random;
 
 use super::INTERVAL;
-use super::book::{Book, Facts, Ownership, Plane};
+use super::ledger::{Ledger, Ownership, Plane, SessionIndex};
 use super::outbox::{Outbox, Outcome, Owned, frames_of};
-use crate::peer::counts::{Ack, Frame, RECORDS_MAX, Record};
+use crate::peer::counters::{Ack, Frame, RECORDS_MAX, Record};
 use dataplane::Counters;
 use model::{Epoch, GroupId, NodeId, Revision, SessionId};
 use std::cell::{Cell, RefCell};
@@ -21,7 +21,7 @@ fn packets(n: u64) -> Counters {
     Counters { bytes_up: n * 100, packets_up: n, ..Counters::default() }
 }
 
-/// A kernel: what it has counted itself and the base that it was given, of programmed sessions.
+/// A mock kernel: each programmed session's own count and added base.
 #[derive(Debug, Default)]
 struct Kernel(RefCell<BTreeMap<SessionId, (Counters, Counters)>>, Cell<u64>);
 
@@ -70,11 +70,11 @@ impl Plane for Kernel {
     }
 }
 
-/// The sessions that are not over, all of one group.
+/// The live sessions, all in one group.
 #[derive(Clone, Debug, Default)]
 struct Alive(BTreeSet<SessionId>);
 
-impl Facts for Alive {
+impl SessionIndex for Alive {
     fn group_of(&self, id: SessionId) -> Option<GroupId> {
         self.0.contains(&id).then_some(GROUP)
     }
@@ -87,61 +87,65 @@ impl Facts for Alive {
 struct Node {
     id: NodeId,
     kernel: Kernel,
-    book: Book,
+    ledger: Ledger,
 }
 
 impl Node {
     fn new(id: NodeId, alive: &Alive) -> Self {
         let sessions = if id == W { vec![] } else { alive.sessions_of(GROUP) };
         let kernel = Kernel::with(sessions);
-        Self { id, book: Book::new(id, id.0, &kernel), kernel }
+        Self { id, ledger: Ledger::new(id, id.0, &kernel), kernel }
     }
 
     fn own(&mut self, owner: NodeId, epoch: u64, alive: &Alive) {
-        self.come_by(owner, epoch, true, alive);
+        self.apply_owner(owner, epoch, true, alive);
     }
 
-    fn come_by(&mut self, owner: NodeId, epoch: u64, fresh: bool, alive: &Alive) {
+    fn apply_owner(&mut self, owner: NodeId, epoch: u64, fresh: bool, alive: &Alive) {
         let next = Ownership { owner, epoch: Epoch(epoch) };
-        self.book.owned_by(GROUP, next, fresh, alive, &self.kernel);
+        self.ledger.on_owner_change(GROUP, next, fresh, alive, &self.kernel);
     }
 
-    /// Takes in an answer; whether it was news.
-    fn answered(&mut self, ack: &Ack, alive: &Alive) -> bool {
+    /// Merges an acknowledgement. Returns whether it contained counters.
+    fn merge_ack(&mut self, ack: &Ack, alive: &Alive) -> bool {
         let Ack::Kept { before, above, .. } = ack else { panic!("{ack:?}") };
         for record in before {
-            self.book.on_before(*record, alive, &self.kernel);
+            self.ledger.on_before(*record, alive, &self.kernel);
         }
         for record in above {
-            self.book.on_above(*record, alive, &self.kernel);
+            self.ledger.on_above(*record, alive, &self.kernel);
         }
         !before.is_empty() || !above.is_empty()
     }
 
     fn open(&mut self, epoch: u64) {
-        assert!(self.book.counts(GROUP, Epoch(epoch)), "{} does not know epoch {epoch}", self.id);
+        assert!(
+            self.ledger.start_counting(GROUP, Epoch(epoch)),
+            "{} does not know epoch {epoch}",
+            self.id
+        );
     }
 
     fn total(&self, id: SessionId) -> Counters {
-        self.book.local(id, &self.kernel)
+        self.ledger.local_total(id, &self.kernel)
     }
 
     fn frames(&self, epoch: u64, alive: &Alive) -> Vec<Frame> {
-        let all = self.book.all(&alive.sessions_of(GROUP), &self.kernel.totals());
+        let all = self.ledger.totals_of(&alive.sessions_of(GROUP), &self.kernel.totals());
         let records: Vec<Record> = all.iter().map(|(id, t)| Record::new(*id, *t)).collect();
         frames_of(GROUP, Epoch(epoch), Revision(0), false, &records)
     }
 
     fn last_frames(&mut self, alive: &Alive) -> Vec<Frame> {
-        self.book.settle(GROUP, alive, &self.kernel);
-        let Some(parting) = self.book.take_parting(GROUP) else { return vec![] };
+        self.ledger.settle(GROUP, alive, &self.kernel);
+        let Some(final_report) = self.ledger.take_final_report(GROUP) else { return vec![] };
         let records: Vec<Record> =
-            parting.totals.iter().map(|(id, t)| Record::new(*id, *t)).collect();
-        frames_of(GROUP, parting.epoch, Revision(0), true, &records)
+            final_report.totals.iter().map(|(id, t)| Record::new(*id, *t)).collect();
+        frames_of(GROUP, final_report.epoch, Revision(0), true, &records)
     }
 
-    fn hear(&mut self, from: NodeId, frames: &[Frame], alive: &Alive) -> Vec<Ack> {
-        let take = |f| self.book.on_frame(from, f, alive, &self.kernel).unwrap();
+    fn receive(&mut self, from: NodeId, frames: &[Frame], alive: &Alive) -> Vec<Ack> {
+        let take = |f| self.ledger.on_frame(from, f, alive, &self.kernel).unwrap();
         frames.iter().map(take).collect()
     }
 }
@@ -150,7 +154,7 @@ fn alive(ids: impl IntoIterator<Item = u64>) -> Alive {
     Alive(ids.into_iter().map(SessionId).collect())
 }
 
-/// Three nodes, of which A owns the group at epoch 1.
+/// Creates three nodes, with A as owner at epoch 1.
 fn three(alive: &Alive) -> [Node; 3] {
     let mut nodes = [A, B, W].map(|id| Node::new(id, alive));
     for node in &mut nodes {
@@ -168,32 +172,32 @@ fn an_unplanned_takeover_loses_at_most_the_last_interval() {
     for died_s in 1..=4 * interval_s {
         let alive = alive([S.0]);
         let [a, mut b, _] = three(&alive);
-        let mut told = Counters::default();
+        let mut reported = Counters::default();
         for second in 1..=died_s {
             a.kernel.count(S, RATE_PER_S);
             if second % interval_s == 0 {
-                told = a.total(S);
-                b.hear(A, &a.frames(1, &alive), &alive);
+                reported = a.total(S);
+                b.receive(A, &a.frames(1, &alive), &alive);
             }
         }
         b.own(B, 2, &alive);
         b.open(2);
-        assert_eq!(b.total(S), told, "died after {died_s} s");
+        assert_eq!(b.total(S), reported, "died after {died_s} s");
         let lost = a.total(S).packets_up - b.total(S).packets_up;
         assert!(lost <= RATE_PER_S * interval_s, "died after {died_s} s: {lost} lost");
         b.kernel.count(S, 5);
-        assert_eq!(b.total(S), told.plus(packets(5)), "goes on from there");
+        assert_eq!(b.total(S), reported.plus(packets(5)), "continues from the last report");
     }
 }
 
 #[test]
 fn after_a_planned_move_nothing_is_missing_and_nothing_is_counted_twice() {
-    // How many packets the new owner counts before the last report comes, and how often it comes.
+    // Packets that the new owner counts before the final report arrives, and how often it arrives.
     for (early, times) in [(0, 1), (3, 1), (3, 2), (500, 3)] {
         let alive = alive([S.0]);
         let [mut a, mut b, _] = three(&alive);
         a.kernel.count(S, 100);
-        b.hear(A, &a.frames(1, &alive), &alive);
+        b.receive(A, &a.frames(1, &alive), &alive);
         a.kernel.count(S, 40);
         a.own(B, 2, &alive);
         b.own(B, 2, &alive);
@@ -202,18 +206,18 @@ fn after_a_planned_move_nothing_is_missing_and_nothing_is_counted_twice() {
         let last = a.last_frames(&alive);
         assert!(last.iter().all(|f| f.last && f.epoch == Epoch(1)));
         for _ in 0..times {
-            b.hear(A, &last, &alive);
+            b.receive(A, &last, &alive);
         }
         b.kernel.count(S, 2);
-        assert_eq!(b.total(S), packets(142 + early), "{early} early, told {times} times");
-        // And back: the former owner goes on from the new one's counts.
-        a.hear(B, &b.frames(2, &alive), &alive);
+        assert_eq!(b.total(S), packets(142 + early), "{early} early, delivered {times} times");
+        // Move back: A continues from B's counters.
+        a.receive(B, &b.frames(2, &alive), &alive);
         assert_eq!(a.total(S), b.total(S));
         b.own(A, 3, &alive);
         a.own(A, 3, &alive);
         a.open(3);
         a.kernel.count(S, 1);
-        a.hear(B, &b.last_frames(&alive), &alive);
+        a.receive(B, &b.last_frames(&alive), &alive);
         assert_eq!(a.total(S), packets(143 + early));
     }
 }
@@ -227,76 +231,76 @@ fn the_new_owners_first_report_does_not_overtake_the_former_owners_last_counts()
     b.own(B, 2, &alive);
     b.open(2);
     b.kernel.count(S, 7);
-    // A hears from B before it has told its last counts, and answers what it knew.
+    // A gets B's report before sending its final one, and returns its own counters.
     let frames = b.frames(2, &alive);
-    let acks = a.hear(B, &frames, &alive);
+    let acks = a.receive(B, &frames, &alive);
     let before = vec![Record::new(S, packets(100))];
     assert_eq!(acks, [Ack::Kept { incarnation: A.0, before, above: vec![] }]);
-    assert!(b.answered(&acks[0], &alive));
-    assert!(b.answered(&acks[0], &alive));
+    assert!(b.merge_ack(&acks[0], &alive));
+    assert!(b.merge_ack(&acks[0], &alive));
     assert_eq!(b.total(S), packets(107));
-    b.hear(A, &a.last_frames(&alive), &alive);
-    assert_eq!(b.total(S), packets(107), "the same counts on another way");
-    assert!(!b.answered(&a.hear(B, &b.frames(2, &alive), &alive)[0], &alive));
+    b.receive(A, &a.last_frames(&alive), &alive);
+    assert_eq!(b.total(S), packets(107), "the same counters are not added twice");
+    assert!(!b.merge_ack(&a.receive(B, &b.frames(2, &alive), &alive)[0], &alive));
 }
 
 #[test]
-fn what_others_know_only_from_this_node_is_not_added_to_it() {
+fn own_reports_echoed_by_peers_are_not_added() {
     for restarted in [false, true] {
         let alive = alive([S.0]);
         let [mut a, mut b, _] = three(&alive);
         a.kernel.count(S, 60);
         let early = a.frames(1, &alive);
         a.kernel.count(S, 40);
-        b.hear(A, &a.frames(1, &alive), &alive);
+        b.receive(A, &a.frames(1, &alive), &alive);
         if restarted {
-            b.book = Book::new(B, 77, &b.kernel);
-            b.book.start(GROUP, Ownership { owner: A, epoch: Epoch(1) });
+            b.ledger = Ledger::new(B, 77, &b.kernel);
+            b.ledger.start(GROUP, Ownership { owner: A, epoch: Epoch(1) });
         }
-        // An older frame comes after a newer one: B knows more, but only what A has told it.
-        let acks = b.hear(A, &early, &alive);
-        a.answered(&acks[0], &alive);
+        // An old frame arrives late. B's value is higher, but came from A.
+        let acks = b.receive(A, &early, &alive);
+        a.merge_ack(&acks[0], &alive);
         assert_eq!(a.total(S), packets(100), "restarted: {restarted}");
     }
 }
 
 #[test]
-fn a_restarted_node_is_believed_what_is_above_the_owners_total() {
+fn restarted_peer_contributes_only_values_above_the_total() {
     let alive = alive([S.0]);
     let [mut a, mut b, _] = three(&alive);
-    // B takes over without having heard of these, and A comes back with its kernel but a new process.
+    // B takes over without these counters. A restarts its daemon and keeps its kernel.
     a.kernel.count(S, 100);
-    a.book = Book::new(A, 78, &a.kernel);
-    a.come_by(A, 1, false, &alive);
-    a.come_by(B, 2, false, &alive);
+    a.ledger = Ledger::new(A, 78, &a.kernel);
+    a.apply_owner(A, 1, false, &alive);
+    a.apply_owner(B, 2, false, &alive);
     b.own(B, 2, &alive);
     b.open(2);
     b.kernel.count(S, 30);
-    let acks = a.hear(B, &b.frames(2, &alive), &alive);
-    assert!(b.answered(&acks[0], &alive));
+    let acks = a.receive(B, &b.frames(2, &alive), &alive);
+    assert!(b.merge_ack(&acks[0], &alive));
     assert_eq!(b.total(S), packets(130));
-    assert!(!b.answered(&a.hear(B, &b.frames(2, &alive), &alive)[0], &alive));
+    assert!(!b.merge_ack(&a.receive(B, &b.frames(2, &alive), &alive)[0], &alive));
 }
 
 #[test]
-fn an_owner_that_gets_its_group_again_is_not_told_its_own_counts() {
+fn reacquiring_owner_does_not_count_itself_twice() {
     let alive = alive([S.0]);
     let [mut a, mut b, _] = three(&alive);
     a.kernel.count(S, 50);
-    b.hear(A, &a.frames(1, &alive), &alive);
-    // Its lease had lapsed, and nobody else took over.
+    b.receive(A, &a.frames(1, &alive), &alive);
+    // A's lease expired, and no other node took over.
     for node in [&mut a, &mut b] {
         node.own(A, 2, &alive);
     }
     a.open(2);
     a.kernel.count(S, 5);
-    let acks = b.hear(A, &a.frames(2, &alive), &alive);
-    a.answered(&acks[0], &alive);
+    let acks = b.receive(A, &a.frames(2, &alive), &alive);
+    a.merge_ack(&acks[0], &alive);
     assert_eq!(a.total(S), packets(55));
 }
 
 #[test]
-fn reports_of_an_ownership_that_is_over_are_refused() {
+fn reports_of_an_ended_epoch_are_rejected() {
     let alive = alive([S.0]);
     let [mut a, mut b, mut w] = three(&alive);
     a.kernel.count(S, 100);
@@ -305,21 +309,21 @@ fn reports_of_an_ownership_that_is_over_are_refused() {
     for node in [&mut a, &mut b, &mut w] {
         node.own(B, 2, &alive);
     }
-    assert_eq!(b.hear(A, &late, &alive), stale);
-    assert_eq!(w.hear(A, &late, &alive), stale, "on a node without data plane too");
+    assert_eq!(b.receive(A, &late, &alive), stale);
+    assert_eq!(w.receive(A, &late, &alive), stale, "on a node without data plane too");
     let last = a.last_frames(&alive);
-    // In the name of another, or of another epoch.
-    assert_eq!(b.hear(W, &last, &alive), stale);
+    // Wrong sender, then wrong epoch.
+    assert_eq!(b.receive(W, &last, &alive), stale);
     let other = Frame { epoch: Epoch(0), ..last[0].clone() };
-    assert_eq!(b.hear(A, &[other], &alive), stale);
+    assert_eq!(b.receive(A, &[other], &alive), stale);
     assert_eq!(b.total(S), Counters::default());
-    assert_ne!(b.hear(A, &last, &alive), stale);
+    assert_ne!(b.receive(A, &last, &alive), stale);
     assert_eq!(b.total(S), packets(100));
-    // Two ownerships later even the last counts are.
+    // Two epochs later, even the final report is stale.
     for owner_epoch in [(A, 3), (B, 4)] {
         b.own(owner_epoch.0, owner_epoch.1, &alive);
     }
-    assert_eq!(b.hear(A, &last, &alive), [Ack::Stale { epoch: Epoch(4) }]);
+    assert_eq!(b.receive(A, &last, &alive), [Ack::Stale { epoch: Epoch(4) }]);
 }
 
 #[test]
@@ -328,42 +332,42 @@ fn counts_of_a_session_that_is_not_programmed_yet_are_added_later() {
     let [a, mut b, _] = three(&alive);
     b.kernel.remove(S);
     a.kernel.count(S, 100);
-    b.hear(A, &a.frames(1, &alive), &alive);
+    b.receive(A, &a.frames(1, &alive), &alive);
     assert_eq!(b.total(S), packets(100));
     b.own(B, 2, &alive);
     b.open(2);
     b.kernel.program(S);
     b.kernel.count(S, 4);
     assert_eq!(b.total(S), packets(104));
-    b.book.hand_over_pending(&b.kernel);
-    b.book.hand_over_pending(&b.kernel);
+    b.ledger.flush_pending(&b.kernel);
+    b.ledger.flush_pending(&b.kernel);
     assert_eq!(b.kernel.total(S), Some(packets(104)));
 }
 
 #[test]
-fn a_restarted_standby_goes_on_from_its_kernel_and_one_that_lost_it_from_the_owner() {
+fn restarted_standby_recovers_from_its_kernel_or_the_owner() {
     for kernel_kept in [true, false] {
         let alive = alive([S.0]);
         let [a, mut b, _] = three(&alive);
         a.kernel.count(S, 100);
-        b.hear(A, &a.frames(1, &alive), &alive);
+        b.receive(A, &a.frames(1, &alive), &alive);
         if !kernel_kept {
             b.kernel.program(S);
         }
-        b.book = Book::new(B, 77, &b.kernel);
-        b.book.start(GROUP, Ownership { owner: A, epoch: Epoch(1) });
-        b.hear(A, &a.frames(1, &alive), &alive);
+        b.ledger = Ledger::new(B, 77, &b.kernel);
+        b.ledger.start(GROUP, Ownership { owner: A, epoch: Epoch(1) });
+        b.receive(A, &a.frames(1, &alive), &alive);
         assert_eq!(b.total(S), packets(100), "kernel kept: {kernel_kept}");
         assert_eq!(b.kernel.total(S), Some(packets(100)), "kernel kept: {kernel_kept}");
     }
 }
 
 #[test]
-fn a_standby_whose_session_was_programmed_anew_gives_its_kernel_the_counts_again_at_a_takeover() {
+fn reprogrammed_session_regains_its_counters_at_takeover() {
     let alive = alive([S.0]);
     let [a, mut b, _] = three(&alive);
     a.kernel.count(S, 100);
-    b.hear(A, &a.frames(1, &alive), &alive);
+    b.receive(A, &a.frames(1, &alive), &alive);
     b.kernel.program(S);
     b.own(B, 2, &alive);
     b.open(2);
@@ -372,7 +376,7 @@ fn a_standby_whose_session_was_programmed_anew_gives_its_kernel_the_counts_again
 }
 
 #[test]
-fn an_ownership_that_a_restart_finds_in_the_log_tells_nothing() {
+fn replayed_epoch_sends_no_final_report() {
     let alive = alive([S.0]);
     let [mut a, mut b, _] = three(&alive);
     a.kernel.count(S, 100);
@@ -380,35 +384,35 @@ fn an_ownership_that_a_restart_finds_in_the_log_tells_nothing() {
     b.open(2);
     b.kernel.count(S, 30);
     a.own(B, 2, &alive);
-    a.hear(B, &b.frames(2, &alive), &alive);
-    // The log comes by again, with ownerships that this process has never had.
-    a.book = Book::new(A, 78, &a.kernel);
+    a.receive(B, &b.frames(2, &alive), &alive);
+    // The replayed Raft log contains epochs that this process never owned.
+    a.ledger = Ledger::new(A, 78, &a.kernel);
     for (owner, epoch) in [(A, 1), (B, 2)] {
-        a.come_by(owner, epoch, false, &alive);
+        a.apply_owner(owner, epoch, false, &alive);
     }
-    assert!(!a.book.has_to_tell(GROUP));
+    assert!(!a.ledger.has_final_report(GROUP));
     assert_eq!(a.last_frames(&alive), []);
 }
 
 #[test]
-fn a_session_that_is_over_is_forgotten_and_not_taken_in_again() {
+fn ended_session_is_removed_and_stays_removed() {
     let mut living = alive(1..=50);
     let [a, mut b, _] = three(&living);
     for id in 1..=50 {
         a.kernel.count(SessionId(id), id);
     }
     let frames = a.frames(1, &living);
-    b.hear(A, &frames, &living);
-    assert_eq!(b.book.len(), 50);
+    b.receive(A, &frames, &living);
+    assert_eq!(b.ledger.len(), 50);
     for id in 1..=40 {
         living.0.remove(&SessionId(id));
-        b.book.forget(SessionId(id));
+        b.ledger.forget(SessionId(id));
     }
-    b.hear(A, &frames, &living);
-    assert_eq!(b.book.len(), 10);
+    b.receive(A, &frames, &living);
+    assert_eq!(b.ledger.len(), 10);
     living.0.clear();
-    b.book.lost_track(&living, &b.kernel);
-    assert!(b.book.is_empty());
+    b.ledger.on_feed_gap(&living, &b.kernel);
+    assert!(b.ledger.is_empty());
 }
 
 #[test]
@@ -418,7 +422,7 @@ fn a_frame_that_is_too_large_is_refused() {
     let records = vec![Record::new(S, packets(1)); RECORDS_MAX + 1];
     let frame =
         Frame { group: GROUP, epoch: Epoch(1), revision: Revision(0), last: false, records };
-    assert!(b.book.on_frame(A, &frame, &alive, &b.kernel).is_err());
+    assert!(b.ledger.on_frame(A, &frame, &alive, &b.kernel).is_err());
     assert_eq!(b.total(S), Counters::default());
 }
 
@@ -427,7 +431,7 @@ fn owned(epoch: u64, values: &[(u64, u64)]) -> Owned {
     BTreeMap::from([(GROUP, (Epoch(epoch), values))])
 }
 
-/// What B is told in the next pass, which ends as given; `None` while it is busy.
+/// Returns the sessions in B's next pass and ends it with `outcome`. `None` while B is busy.
 fn pass(outbox: &mut Outbox, outcome: Option<Outcome>) -> Option<Vec<u64>> {
     let pass = outbox.passes(&BTreeSet::from([B]), Revision(9)).pop()?;
     if let Some(outcome) = outcome {
@@ -437,10 +441,10 @@ fn pass(outbox: &mut Outbox, outcome: Option<Outcome>) -> Option<Vec<u64>> {
 }
 
 #[test]
-fn a_node_is_told_what_changed_since_it_confirmed() {
+fn peer_gets_the_changes_since_its_last_ack() {
     let confirmed = |n: u64| Some(Outcome::Confirmed(BTreeSet::from([n])));
     let both = Outcome::Confirmed(BTreeSet::from([5, 6]));
-    // Values of the round, how the pass ends, what it tells.
+    // description, values of the round, outcome of the pass, sessions sent
     let rounds = [
         ("all at first", owned(1, &[(1, 10), (2, 20)]), confirmed(5), vec![1, 2]),
         ("one that changed", owned(1, &[(1, 10), (2, 21)]), Some(Outcome::Failed), vec![2]),
@@ -460,7 +464,7 @@ fn a_node_is_told_what_changed_since_it_confirmed() {
 }
 
 #[test]
-fn a_slow_node_is_told_once_at_a_time_and_others_do_not_wait() {
+fn slow_peer_has_one_pass_in_flight_and_blocks_no_other() {
     let mut outbox = Outbox::default();
     outbox.round(owned(1, &[(1, 10)]));
     assert_eq!(pass(&mut outbox, None), Some(vec![1]));
@@ -468,7 +472,7 @@ fn a_slow_node_is_told_once_at_a_time_and_others_do_not_wait() {
     assert_eq!(pass(&mut outbox, None), None, "it is still busy");
     let others = outbox.passes(&BTreeSet::from([B, W]), Revision(9));
     assert_eq!(others.iter().map(|p| p.to).collect::<Vec<_>>(), [W]);
-    // What it confirms is the round of its pass, not the newest.
+    // The acknowledgement covers the pass's round, not the newest one.
     outbox.ended(B, 1, &Outcome::Confirmed(BTreeSet::from([5])));
     assert_eq!(pass(&mut outbox, None), Some(vec![1]));
     outbox.round(BTreeMap::new());
@@ -476,7 +480,7 @@ fn a_slow_node_is_told_once_at_a_time_and_others_do_not_wait() {
 }
 
 #[test]
-fn frames_are_bounded_and_an_empty_one_still_asks_who_is_there() {
+fn frames_are_bounded_and_no_records_yield_one_frame() {
     let records =
         |n: u64| (0..n).map(|i| Record::new(SessionId(i), packets(1))).collect::<Vec<_>>();
     let max = u64::try_from(RECORDS_MAX).unwrap();

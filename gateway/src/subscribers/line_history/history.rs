@@ -1,86 +1,86 @@
-//! What one node makes of the counters that it hears: the present rate of each session, and a day of each customer's line. No clock, no
-//! network.
+//! Derives each session's current rate and each customer's 24-hour history from counter reports. No I/O and no clock.
 
 use super::day::Day;
 use model::{GroupId, SessionId, UnixMs};
 use std::collections::BTreeMap;
 use std::ops::Bound;
 
-/// Lines that have a day, of 1.3 kB each; more begin theirs when others are over.
+/// Maximum number of histories, 1.3 kB each. New lines get one only when others expire.
 const LINES_MAX: usize = 200_000;
-/// After so long without a report of a group nobody can say when its sessions have carried what comes next.
-const DEAF_MS: u64 = 30_000;
-/// Two counts that are closer than this make no rate.
-const APART_MS: u64 = 1000;
-/// A session that nobody has told of for so long carries nothing: owners tell only what has changed, every three seconds.
+/// After a reporting gap this long, the next increment cannot be attributed to a time.
+const GAP_MS: u64 = 30_000;
+/// Minimum time between two samples for computing a rate.
+const SAMPLE_SPACING_MS: u64 = 1000;
+/// A session without a report for this long is idle, since owners report changes every three seconds.
 const IDLE_MS: u64 = 8000;
 
-/// What a report says of a session.
+/// One session's entry in a report.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Total<'a> {
     pub(super) id: SessionId,
-    /// What accounting calls its customer.
+    /// The customer's accounting name.
     pub(super) account: &'a str,
     pub(super) started_at: UnixMs,
-    /// Since then, down and up.
-    pub(super) octets: [u64; 2],
+    /// Bytes downloaded and uploaded since the session started.
+    pub(super) bytes: [u64; 2],
 }
 
-/// The last count of a session; pairs are down and up.
+/// A session's last sample. Pairs are download and upload.
 #[derive(Clone, Copy, Debug)]
 struct Count {
-    octets: [u64; 2],
+    bytes: [u64; 2],
     at: UnixMs,
     bps: [u64; 2],
 }
 
-/// From when until when reports of a group have come without a break.
+/// The period in which a group's reports have arrived without a gap.
 #[derive(Clone, Copy, Debug)]
-struct Heard {
+struct Coverage {
     since: UnixMs,
     last: UnixMs,
 }
 
-/// Its counts are bounded by the sessions that are not over.
+/// Rates of the live sessions and histories of the customers.
 #[derive(Debug, Default)]
 pub(crate) struct History {
-    heard: BTreeMap<GroupId, Heard>,
+    coverage: BTreeMap<GroupId, Coverage>,
     counts: BTreeMap<SessionId, Count>,
-    /// By what accounting calls the customer: a router that dials anew goes on in the same day.
+    /// Keyed by accounting name, so that the history continues across reconnects.
     days: BTreeMap<String, Day>,
 }
 
 impl History {
-    /// Takes in a report of a group, which may name nobody.
+    /// Records a group's report, which may be empty.
     pub(super) fn report<'a>(
         &mut self,
         group: GroupId,
         totals: impl Iterator<Item = Total<'a>>,
         now: UnixMs,
     ) {
-        let heard = self.heard.entry(group).or_insert(Heard { since: now, last: now });
-        if now.0.abs_diff(heard.last.0) > DEAF_MS {
-            heard.since = now;
+        let coverage = self.coverage.entry(group).or_insert(Coverage { since: now, last: now });
+        if now.0.abs_diff(coverage.last.0) > GAP_MS {
+            coverage.since = now;
         }
-        heard.last = now;
-        let since = heard.since;
-        for Total { id, account, started_at, octets } in totals {
-            let first = Count { octets: [0; 2], at: started_at, bps: [0; 2] };
+        coverage.last = now;
+        let since = coverage.since;
+        for Total { id, account, started_at, bytes } in totals {
+            let first = Count { bytes: [0; 2], at: started_at, bps: [0; 2] };
             let count = self.counts.entry(id).or_insert(first);
             if count.at < since || count.at > now {
-                *count = Count { octets, at: now, bps: [0; 2] };
+                *count = Count { bytes, at: now, bps: [0; 2] };
                 continue;
             }
             let ms = now.0 - count.at.0;
-            if ms < APART_MS {
+            if ms < SAMPLE_SPACING_MS {
                 continue;
             }
-            let more = [0, 1].map(|way| octets[way].saturating_sub(count.octets[way]));
-            // A new owner may begin below what the former one has told this node.
-            count.octets = [0, 1].map(|way| count.octets[way] + more[way]);
-            (count.at, count.bps) = (now, more.map(|n| n.saturating_mul(8000) / ms.min(IDLE_MS)));
-            if more != [0; 2] {
-                self.change(account, |day| day.carried(more, now));
+            let delta =
+                [0, 1].map(|direction| bytes[direction].saturating_sub(count.bytes[direction]));
+            // A new owner may start below the previous owner's last report.
+            count.bytes = [0, 1].map(|direction| count.bytes[direction] + delta[direction]);
+            (count.at, count.bps) = (now, delta.map(|n| n.saturating_mul(8000) / ms.min(IDLE_MS)));
+            if delta != [0; 2] {
+                self.change(account, |day| day.add_traffic(delta, now));
             }
         }
     }
@@ -93,17 +93,17 @@ impl History {
         }
     }
 
-    pub(super) fn echoed(&mut self, name: &str, answered_ms: Option<u32>, now: UnixMs) {
-        self.change(name, |day| day.echoed(answered_ms, now));
+    pub(super) fn add_echo(&mut self, name: &str, answered_ms: Option<u32>, now: UnixMs) {
+        self.change(name, |day| day.add_echo(answered_ms, now));
     }
 
     pub(super) fn merge(&mut self, name: &str, other: Day, now: UnixMs) {
-        if !other.is_over(now) {
+        if !other.is_expired(now) {
             self.change(name, |day| day.merge(other, now));
         }
     }
 
-    /// Bits per second of a session just now, down and up.
+    /// Returns a session's current download and upload rates in bit/s.
     pub(super) fn rate(&self, id: SessionId, now: UnixMs) -> [u64; 2] {
         let count = self.counts.get(&id).filter(|count| now.0.abs_diff(count.at.0) < IDLE_MS);
         count.map_or([0; 2], |count| count.bps)
@@ -113,24 +113,24 @@ impl History {
         self.days.get(name)
     }
 
-    /// The days of all whose names come after this one.
+    /// Returns the histories whose names sort after `name`.
     pub(super) fn days_after(&self, name: &str) -> impl Iterator<Item = (&String, &Day)> {
         self.days.range::<str, _>((Bound::Excluded(name), Bound::Unbounded))
     }
 
-    /// Forgets the count of a session that has ended; its day stays.
+    /// Removes the sample of an ended session. The customer's history remains.
     pub(crate) fn ended(&mut self, id: SessionId) {
         self.counts.remove(&id);
     }
 
-    /// The same for all but those that `is_there`.
-    pub(crate) fn keep_only(&mut self, is_there: impl Fn(SessionId) -> bool) {
-        self.counts.retain(|id, _| is_there(*id));
+    /// Removes the samples of all sessions for which `exists` returns false.
+    pub(crate) fn retain(&mut self, exists: impl Fn(SessionId) -> bool) {
+        self.counts.retain(|id, _| exists(*id));
     }
 
-    /// Forgets lines on which nothing has happened for a day.
+    /// Removes histories without activity for a day.
     pub(super) fn sweep(&mut self, now: UnixMs) {
-        self.days.retain(|_, day| !day.is_over(now));
+        self.days.retain(|_, day| !day.is_expired(now));
     }
 }
 
@@ -145,55 +145,55 @@ mod tests {
     }
 
     fn session(id: u64, since_s: u64) -> Total<'static> {
-        Total { id: SessionId(id), account: "ann", started_at: at(since_s), octets: [0; 2] }
+        Total { id: SessionId(id), account: "ann", started_at: at(since_s), bytes: [0; 2] }
     }
 
-    fn tell(history: &mut History, s: u64, totals: &[(&Total<'_>, u64)]) {
-        let totals = totals.iter().map(|(session, down)| Total { octets: [*down, 0], ..**session });
+    fn report(history: &mut History, s: u64, totals: &[(&Total<'_>, u64)]) {
+        let totals = totals.iter().map(|(session, down)| Total { bytes: [*down, 0], ..**session });
         history.report(GroupId(1), totals, at(s));
     }
 
-    /// Mean bits per second down within the first five minutes.
+    /// Returns the mean download rate of the first five minutes, in bit/s.
     fn mean(history: &History, session: &Total<'_>) -> Option<u64> {
         Some(history.day(session.account)?.clone().steps(at(300)).first()?.bps[0])
     }
 
     #[test]
-    fn a_rate_is_what_came_since_the_last_report_and_ends_with_the_reports() {
+    fn rate_is_the_delta_between_reports_and_decays_to_zero() {
         let (mut history, ann) = (History::default(), session(1, 1));
-        tell(&mut history, 0, &[]);
-        tell(&mut history, 3, &[(&ann, 1000)]);
+        report(&mut history, 0, &[]);
+        report(&mut history, 3, &[(&ann, 1000)]);
         assert_eq!(history.rate(ann.id, at(3)), [4000, 0]);
-        tell(&mut history, 6, &[(&ann, 4000)]);
-        tell(&mut history, 6, &[(&ann, 4001)]);
+        report(&mut history, 6, &[(&ann, 4000)]);
+        report(&mut history, 6, &[(&ann, 4001)]);
         assert_eq!(history.rate(ann.id, at(7)), [8000, 0]);
         assert_eq!(history.rate(ann.id, at(20)), [0, 0]);
     }
 
     #[test]
-    fn a_day_goes_on_through_a_takeover_and_a_new_session() {
+    fn history_continues_across_failover_and_reconnect() {
         let (mut history, first, second) = (History::default(), session(1, 0), session(2, 10));
-        tell(&mut history, 0, &[]);
-        tell(&mut history, 3, &[(&first, 20_000)]);
-        // The new owner had not heard the last report, and learns of it later.
-        tell(&mut history, 6, &[(&first, 15_000)]);
-        tell(&mut history, 9, &[(&first, 30_000)]);
+        report(&mut history, 0, &[]);
+        report(&mut history, 3, &[(&first, 20_000)]);
+        // The new owner missed the last report and merges it later.
+        report(&mut history, 6, &[(&first, 15_000)]);
+        report(&mut history, 9, &[(&first, 30_000)]);
         history.ended(first.id);
-        tell(&mut history, 12, &[(&second, 8_400)]);
+        report(&mut history, 12, &[(&second, 8_400)]);
         assert_eq!(mean(&history, &second), Some(1024));
         history.sweep(at(86_400));
         assert!(history.day(first.account).is_none());
     }
 
     #[test]
-    fn what_was_carried_while_the_node_was_away_is_not_put_into_the_present() {
+    fn traffic_during_a_reporting_gap_is_not_attributed_to_now() {
         let (mut history, ann) = (History::default(), session(1, 0));
-        tell(&mut history, 10, &[(&ann, 1 << 30)]);
+        report(&mut history, 10, &[(&ann, 1 << 30)]);
         assert_eq!(mean(&history, &ann), None, "before the process began");
-        tell(&mut history, 13, &[(&ann, (1 << 30) + 19_200)]);
-        tell(&mut history, 100, &[(&ann, 1 << 40)]);
+        report(&mut history, 13, &[(&ann, (1 << 30) + 19_200)]);
+        report(&mut history, 100, &[(&ann, 1 << 40)]);
         assert_eq!(history.rate(ann.id, at(100)), [0, 0], "while it was cut off");
-        tell(&mut history, 103, &[(&ann, (1 << 40) + 19_200)]);
+        report(&mut history, 103, &[(&ann, (1 << 40) + 19_200)]);
         assert_eq!(mean(&history, &ann), Some(1024));
     }
 }

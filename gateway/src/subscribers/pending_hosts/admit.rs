@@ -1,21 +1,21 @@
-//! Who waits and is let in, or has an address and is kept out.
+//! Builds the commands that admit or block an IPoE address.
 
-use crate::peer::waiting::Waiting;
+use crate::peer::pending_hosts::PendingHost;
 use api::ApiError;
 use model::{SessionKind, StaticSession};
 use raft_store::{Command, LeaseEdit, PutStatic, State, StaticEdit};
 use std::net::Ipv4Addr;
 
-/// The command that allows or disallows whoever has an address: a static subscriber, a DHCP client, or nobody so far. To allow
-/// the last makes it a static subscriber, at the place where it was heard.
+/// Returns the command that allows or blocks the holder of `address`: a static subscriber, a DHCP client or an unknown
+/// host. Allowing an unknown host makes it a static subscriber at the attachment where it was seen.
 ///
 /// # Errors
-/// [`ApiError`] when the address is no IPoE subscriber's and cannot be.
+/// [`ApiError`] if the address cannot belong to an IPoE subscriber.
 pub fn allow(
     state: &State,
     address: Ipv4Addr,
     allowed: bool,
-    heard: Option<&Waiting>,
+    pending: Option<&PendingHost>,
 ) -> Result<Command, ApiError> {
     match state.session_by_address(address).map(|session| &session.kind) {
         Some(SessionKind::Static(_)) => {
@@ -27,11 +27,11 @@ pub fn allow(
         }
         Some(SessionKind::Dhcp(_)) | None => {}
     }
-    let heard = heard.filter(|source| source.address == address);
+    let pending = pending.filter(|source| source.address == address);
     if state.is_leased(address) {
-        return if allowed && heard.is_some() {
+        return if allowed && pending.is_some() {
             let why = format!(
-                "{address} is a DHCP client's, and who uses it has no lease: let it ask for one"
+                "{address} is leased to a DHCP client, but the host that uses it has no lease; make it request one"
             );
             Err(ApiError::conflict(why))
         } else {
@@ -43,8 +43,8 @@ pub fn allow(
     }
     let pool = state.ipoe_pool_of(address);
     let pool =
-        pool.ok_or_else(|| ApiError::conflict(format!("{address} lies in no IPoE network")))?;
-    let seen = heard.map(|source| source.attachment);
+        pool.ok_or_else(|| ApiError::conflict(format!("{address} is not in any IPoE network")))?;
+    let seen = pending.map(|source| source.attachment);
     let fixed = StaticSession { mac: None, line: None, allowed: true };
     Ok(Command::PutStatic(PutStatic { group: pool.group, address, fixed, rate: None, seen }))
 }

@@ -1,10 +1,11 @@
-//! The owner tells the other data nodes who waits: every few seconds, and once more when it has given the group up. An unplanned
-//! takeover loses what was heard since then, which will be heard again.
+//! Replicates pending hosts to the other data nodes every few seconds, and once more after releasing a group. Hosts
+//! missed by an unplanned failover reappear when they next send.
 
-use super::WaitingList;
+use super::PendingHosts;
 use crate::clock;
-use crate::peer::waiting::Told;
-use crate::peer::{NodeContext, Request};
+use crate::context::NodeContext;
+use crate::peer::Request;
+use crate::peer::pending_hosts::PendingHostsReport;
 use futures::future::join_all;
 use model::{Epoch, GroupId, NodeRole};
 use std::collections::BTreeMap;
@@ -12,14 +13,14 @@ use std::sync::Arc;
 use std::time::Duration;
 use tracing::debug;
 
-/// Time between two lists.
+/// Time between reports.
 const INTERVAL: Duration = Duration::from_secs(5);
-/// How long a node may take to accept one.
-const WITHIN: Duration = Duration::from_secs(1);
+/// Timeout for a peer to accept a report.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Tells of the groups that this node owns, for the life of the daemon.
-pub async fn run(local: NodeContext, waiting: Arc<WaitingList>) {
-    let mut lease = local.lease.status();
+/// Reports the lists of this node's groups for the life of the daemon.
+pub async fn run(context: NodeContext, pending_hosts: Arc<PendingHosts>) {
+    let mut lease = context.lease.status();
     let mut open: BTreeMap<GroupId, Epoch> = BTreeMap::new();
     let mut due = clock::now() + INTERVAL;
     loop {
@@ -28,41 +29,50 @@ pub async fn run(local: NodeContext, waiting: Arc<WaitingList>) {
             () = clock::until(Some(due)) => {}
         }
         let now = lease.borrow_and_update().open.clone();
-        // What was given up since then, for the last time.
+        // Send a final report for groups that were just released.
         open.retain(|group, _| !now.contains_key(group));
         if clock::now() >= due {
             due = clock::now() + INTERVAL;
             open.extend(now.clone());
         }
-        join_all(open.iter().map(|(group, epoch)| tell(&local, &waiting, *group, *epoch))).await;
+        join_all(
+            open.iter().map(|(group, epoch)| send_list(&context, &pending_hosts, *group, *epoch)),
+        )
+        .await;
         open = now;
     }
 }
 
-/// Tells the other data nodes the list of one group.
-pub async fn tell(local: &NodeContext, waiting: &WaitingList, group: GroupId, epoch: Epoch) {
-    let sources = waiting.list(group, clock::now());
-    let told = Request::WaitingTold(Told { group, epoch, now: clock::wall(), sources });
-    let state = local.store.state();
-    let others = state.nodes().filter(|node| node.id != local.me && node.role == NodeRole::Data);
-    let told = &told;
-    let asked = others.map(|node| async move {
-        if let Err(error) = local.ask::<()>(node.id, told, WITHIN).await {
-            debug!(to = %node.id, %group, error, "not told who waits");
+/// Sends one group's list to the other data nodes.
+pub async fn send_list(
+    context: &NodeContext,
+    pending_hosts: &PendingHosts,
+    group: GroupId,
+    epoch: Epoch,
+) {
+    let sources = pending_hosts.list(group, clock::now());
+    let report =
+        Request::WaitingTold(PendingHostsReport { group, epoch, now: clock::wall(), sources });
+    let state = context.store.state();
+    let others = state.nodes().filter(|node| node.id != context.me && node.role == NodeRole::Data);
+    let report = &report;
+    let requests = others.map(|node| async move {
+        if let Err(error) = context.ask::<()>(node.id, report, REQUEST_TIMEOUT).await {
+            debug!(to = %node.id, %group, %error, "cannot send the pending hosts");
         }
     });
-    join_all(asked).await;
+    join_all(requests).await;
 }
 
-/// Answers [`Request::WaitingTold`].
-pub fn on_told(local: &NodeContext, waiting: &WaitingList, told: &Told) {
-    let state = local.store.state();
-    let Some(group) = state.group(told.group) else { return };
-    if group.owner != Some(local.me) {
-        if told.epoch < group.epoch {
-            return; // Another node tells by now.
+/// Merges a peer's report.
+pub fn on_report(context: &NodeContext, pending_hosts: &PendingHosts, report: &PendingHostsReport) {
+    let state = context.store.state();
+    let Some(group) = state.group(report.group) else { return };
+    if group.owner != Some(context.me) {
+        if report.epoch < group.epoch {
+            return; // The report is from a previous owner.
         }
-        waiting.clear(told.group);
+        pending_hosts.clear(report.group);
     }
-    waiting.take_in(told.group, &told.sources, told.now, clock::now());
+    pending_hosts.merge(report.group, &report.sources, report.now, clock::now());
 }

@@ -1,4 +1,4 @@
-//! Sessions in the words of RADIUS.
+//! Maps sessions to RADIUS attributes.
 
 use ::radius::{Addresses, Identity, Limits, Nas, PortType, Record, Status, TerminateCause};
 use dataplane::Counters;
@@ -8,12 +8,13 @@ use model::{
 };
 use raft_store::AccountingRecord;
 
-/// Octets that the attribute of a vendor carries. RFC 2865 §5.26.
+/// Maximum octets in a vendor-specific attribute. RFC 2865 §5.26.
 const AGENT_ID_MAX: usize = 247;
 
-/// What a subscriber is called. All of it follows from replicated values that do not change while its session lasts.
+/// Returns a subscriber's identifying attributes. They derive from replicated values that are constant during a
+/// session.
 pub(super) fn identity(
-    given: &Authorisation,
+    authorisation: &Authorisation,
     attachment: Attachment,
     service: GroupService,
     agent: &AgentIds,
@@ -30,23 +31,23 @@ pub(super) fn identity(
         (GroupService::Pppoe, _, 0) => PortType::PppoeVlan,
         (GroupService::Pppoe, _, _) => PortType::PppoeQinq,
     };
-    // Of a session from before it had one of its own: eight bits of the port, twelve of each tag.
-    let place =
+    // NAS-Port of older sessions that have none assigned: 8 bits of port and 12 bits of each VLAN tag.
+    let legacy_port =
         u32::from(attachment.port.0 & 0xff) << 24 | u32::from(outer) << 12 | u32::from(inner);
-    // A PPPoE subscriber may have given octets that are no text; the name of an IPoE host is one that people type.
+    // A PPPoE username may be arbitrary octets. An IPoE username is always text.
     let username = match service {
-        GroupService::Pppoe => octets_of(&given.username),
-        GroupService::Dhcp => given.username.clone().into_bytes(),
+        GroupService::Pppoe => octets_of(&authorisation.username),
+        GroupService::Dhcp => authorisation.username.clone().into_bytes(),
     };
     Identity {
         nas: Nas {
-            address: given.nas_address,
+            address: authorisation.nas_address,
             address_v6: None,
-            identifier: given.nas_identifier.clone(),
+            identifier: authorisation.nas_identifier.clone(),
         },
         username,
         session_id,
-        port: Some(given.nas_port.unwrap_or(place)),
+        port: Some(authorisation.nas_port.unwrap_or(legacy_port)),
         port_id: attachment.line().to_string(),
         port_type,
         calling_station: attachment.mac.to_string(),
@@ -56,12 +57,12 @@ pub(super) fn identity(
     }
 }
 
-/// What a session is called; `None` for one that no login has made.
+/// Returns a session's identity and addresses, or `None` if it has no authorisation.
 pub(super) fn of_session(session: &Session) -> Option<(Identity, Addresses)> {
-    let given = session.authorisation.as_deref()?;
+    let authorisation = session.authorisation.as_deref()?;
     let service = session.kind.service();
     let id = session.accounting_id();
-    let identity = identity(given, session.attachment, service, &session.agent_ids(), id);
+    let identity = identity(authorisation, session.attachment, service, &session.agent_ids(), id);
     let ipv6 = session.ipv6.as_deref();
     let addresses = Addresses {
         ipv4: Some(session.address),
@@ -72,33 +73,33 @@ pub(super) fn of_session(session: &Session) -> Option<(Identity, Addresses)> {
     Some((identity, addresses))
 }
 
-/// One record of a session; `None` for one that no login has made.
+/// Returns an accounting record for a session, or `None` if it has no authorisation.
 pub(super) fn record(session: &Session, at: UnixMs, status: Status) -> Option<Record> {
     let (identity, addresses) = of_session(session)?;
     let class = session.authorisation.as_deref()?.terms.class.clone();
     Some(Record { identity, class, addresses, started_at: session.started_at, at, status })
 }
 
-/// A record of the log.
-pub(super) fn logged(record: &AccountingRecord) -> Option<Record> {
+/// Converts an accounting record from the Raft log.
+pub(super) fn from_log(record: &AccountingRecord) -> Option<Record> {
     let status = match record.end {
         None => Status::Start,
         Some(end) => {
-            let usage = carried(end.usage.unwrap_or_default());
+            let usage = to_radius_usage(end.usage.unwrap_or_default());
             Status::Stop(usage, TerminateCause::from(end.reason))
         }
     };
     self::record(&record.session, record.at, status)
 }
 
-/// What a server sets for a session, besides its rates, as the log keeps it.
+/// Converts a server's session attributes, except the rates, to their replicated form.
 pub(super) fn terms(limits: Limits) -> Terms {
     let Limits { rate: _, session_timeout_s, idle_timeout_s, interim_s, filters, class } = limits;
     Terms { session_timeout_s, idle_timeout_s, interim_s, filters, class }
 }
 
-/// Octets and packets as accounting counts them.
-pub(super) fn carried(usage: Usage) -> ::radius::Usage {
+/// Converts usage to RADIUS accounting counters.
+pub(super) fn to_radius_usage(usage: Usage) -> ::radius::Usage {
     ::radius::Usage {
         input_octets: usage.octets_up,
         output_octets: usage.octets_down,
@@ -107,7 +108,7 @@ pub(super) fn carried(usage: Usage) -> ::radius::Usage {
     }
 }
 
-/// Octets and packets as the kernel counts them.
+/// Converts kernel counters to usage.
 pub fn usage(counters: Counters) -> Usage {
     Usage {
         octets_up: counters.bytes_up,
@@ -123,8 +124,8 @@ mod tests {
     use model::{MacAddr, PortId};
 
     #[test]
-    fn the_names_of_a_line_do_not_depend_on_the_node_or_the_build() {
-        let given = Authorisation { username: "u".into(), ..Authorisation::default() };
+    fn line_attributes_are_stable_across_nodes_and_builds() {
+        let authorisation = Authorisation { username: "u".into(), ..Authorisation::default() };
         let rows = [
             (GroupService::Pppoe, (0, 0), 0x0300_0000, "port3", PortType::Pppoe),
             (GroupService::Pppoe, (100, 0), 0x0306_4000, "port3.100", PortType::PppoeVlan),
@@ -135,13 +136,15 @@ mod tests {
             let vlans = Vlans { outer, inner };
             let mac = MacAddr([2, 0, 0, 0, 0, 1]);
             let attachment = Attachment { port: PortId(3), vlans, mac };
-            let names = identity(&given, attachment, service, &AgentIds::default(), String::new());
+            let names =
+                identity(&authorisation, attachment, service, &AgentIds::default(), String::new());
             assert_eq!(names.port, Some(port), "{port_id}");
             assert_eq!((names.port_id.as_str(), names.port_type), (port_id, port_type));
             assert_eq!(names.calling_station, "02:00:00:00:00:01");
-            let own = Authorisation { nas_port: Some(7), ..given.clone() };
-            let own = identity(&own, attachment, service, &AgentIds::default(), String::new());
-            assert_eq!(own.port, Some(7));
+            let assigned = Authorisation { nas_port: Some(7), ..authorisation.clone() };
+            let assigned =
+                identity(&assigned, attachment, service, &AgentIds::default(), String::new());
+            assert_eq!(assigned.port, Some(7));
         }
     }
 }

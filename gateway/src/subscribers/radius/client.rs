@@ -1,4 +1,4 @@
-//! The sockets and the clock of one client.
+//! I/O driver of a RADIUS client: sockets and timers.
 
 use crate::clock;
 use crate::subscribers::access::EventCounters;
@@ -16,22 +16,22 @@ use tokio::sync::{mpsc, oneshot};
 use tokio::task::JoinSet;
 use tracing::{debug, info, warn};
 
-/// Questions that wait for the engine, and datagrams that do.
+/// Capacity of the request queue and of the datagram queue.
 const QUEUE_MAX: usize = 1024;
-/// Pause after a socket could not be read.
-const PAUSE: Duration = Duration::from_millis(50);
+/// Delay after a read error.
+const READ_RETRY_DELAY: Duration = Duration::from_millis(50);
 
-/// What servers are asked.
+/// The kind of requests that a client sends.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Purpose {
-    /// Whether subscribers may come in.
+    /// Access-Requests.
     Authentication,
-    /// To keep records.
+    /// Accounting-Requests.
     Accounting,
 }
 
 impl Purpose {
-    /// The stable name, as in metrics and events.
+    /// Returns the stable name used in metrics and events.
     pub(super) const fn label(self) -> &'static str {
         match self {
             Self::Authentication => "authentication",
@@ -39,7 +39,7 @@ impl Purpose {
         }
     }
 
-    /// The same for dropped datagrams.
+    /// Returns the counter name for dropped datagrams.
     const fn drops(self) -> &'static str {
         match self {
             Self::Authentication => "radius_authentication_drop",
@@ -49,22 +49,22 @@ impl Purpose {
 }
 
 enum Job {
-    Ask { token: Token, request: Box<Request>, done: oneshot::Sender<Outcome> },
-    Forget(Token),
+    Send { token: Token, request: Box<Request>, done: oneshot::Sender<Outcome> },
+    Cancel(Token),
 }
 
-/// What became of a question.
+/// The outcome of a request.
 pub(super) type Outcome = Result<Answer, GiveUp>;
 
-/// A running client. It ends with its last clone.
+/// Handle to a running client, which stops when the last clone is dropped.
 #[derive(Clone)]
 pub(super) struct Client {
     jobs: mpsc::Sender<Job>,
-    asked: Arc<AtomicU64>,
+    next_token: Arc<AtomicU64>,
     health: Arc<Health>,
 }
 
-/// The servers, and which of them do not answer.
+/// The servers, and which of them are down.
 pub(super) struct Health {
     servers: Vec<SocketAddr>,
     down: Mutex<BTreeSet<SocketAddr>>,
@@ -75,28 +75,28 @@ impl Health {
         self.down.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Each server in the order in which they are asked, and whether it answers, as far as is known.
+    /// Returns each server in failover order, and whether it is considered up.
     pub(super) fn servers(&self) -> Vec<(SocketAddr, bool)> {
         let down = self.down();
         self.servers.iter().map(|server| (*server, !down.contains(server))).collect()
     }
 }
 
-/// Tells the engine, when dropped, that nobody waits any more.
-struct Ticket {
+/// Cancels a request when dropped.
+struct CancelGuard {
     token: Token,
     jobs: mpsc::Sender<Job>,
 }
 
-impl Drop for Ticket {
+impl Drop for CancelGuard {
     fn drop(&mut self) {
-        // With a full queue the question goes on until its own end, and its answer is nobody's.
-        let _ = self.jobs.try_send(Job::Forget(self.token));
+        // If the queue is full, the request runs to completion and its outcome is discarded.
+        let _ = self.jobs.try_send(Job::Cancel(self.token));
     }
 }
 
 impl Client {
-    /// Starts the task that speaks for it.
+    /// Spawns the client's task.
     pub(super) fn start(purpose: Purpose, config: Config, counters: Arc<EventCounters>) -> Self {
         let (jobs, inbox) = mpsc::channel(QUEUE_MAX);
         let servers = config.servers.iter().map(|server| server.address).collect();
@@ -111,18 +111,18 @@ impl Client {
             counters,
         };
         tokio::spawn(driver.run(config, inbox));
-        Self { jobs, asked: Arc::default(), health }
+        Self { jobs, next_token: Arc::default(), health }
     }
 
-    /// Asks the servers. Dropping the future takes the question back.
-    pub(super) async fn ask(&self, request: Request) -> Outcome {
-        let token = Token(self.asked.fetch_add(1, Ordering::Relaxed));
+    /// Sends a request. Dropping the future cancels it.
+    pub(super) async fn send(&self, request: Request) -> Outcome {
+        let token = Token(self.next_token.fetch_add(1, Ordering::Relaxed));
         let (done, answer) = oneshot::channel();
-        let job = Job::Ask { token, request: Box::new(request), done };
+        let job = Job::Send { token, request: Box::new(request), done };
         if self.jobs.send(job).await.is_err() {
             return Err(GiveUp::NoServer);
         }
-        let _ticket = Ticket { token, jobs: self.jobs.clone() };
+        let _guard = CancelGuard { token, jobs: self.jobs.clone() };
         answer.await.unwrap_or(Err(GiveUp::NoAnswer))
     }
 
@@ -131,8 +131,8 @@ impl Client {
     }
 }
 
-/// Two sockets behind one number of the engine: a server has an address of one family.
-struct Pair {
+/// The IPv4 and IPv6 sockets behind one of the engine's socket numbers.
+struct SocketPair {
     v4: Option<Arc<UdpSocket>>,
     v6: Option<Arc<UdpSocket>>,
 }
@@ -142,17 +142,17 @@ type Datagram = (u8, SocketAddr, Vec<u8>);
 struct Driver {
     purpose: Purpose,
     engine: Engine,
-    sockets: Vec<Pair>,
+    sockets: Vec<SocketPair>,
     waiting: BTreeMap<Token, oneshot::Sender<Outcome>>,
     health: Arc<Health>,
-    /// Servers whose answers could not be trusted, and why, as was told.
+    /// Servers and reasons for which an invalid response was already logged.
     untrusted: BTreeSet<(SocketAddr, &'static str)>,
     counters: Arc<EventCounters>,
 }
 
 impl Driver {
     async fn run(mut self, config: Config, mut jobs: mpsc::Receiver<Job>) {
-        let (heard, mut datagrams) = mpsc::channel(QUEUE_MAX);
+        let (datagram_tx, mut datagrams) = mpsc::channel(QUEUE_MAX);
         let mut readers = JoinSet::new();
         let has_v4 = config.servers.iter().any(|server| server.address.is_ipv4());
         let has_v6 = config.servers.iter().any(|server| server.address.is_ipv6());
@@ -160,31 +160,31 @@ impl Driver {
             let v4 = self.open(has_v4, (Ipv4Addr::UNSPECIFIED, 0).into()).await;
             let v6 = self.open(has_v6, (Ipv6Addr::UNSPECIFIED, 0).into()).await;
             for socket in [&v4, &v6].into_iter().flatten() {
-                readers.spawn(read(number, socket.clone(), heard.clone()));
+                readers.spawn(read(number, socket.clone(), datagram_tx.clone()));
             }
-            self.sockets.push(Pair { v4, v6 });
+            self.sockets.push(SocketPair { v4, v6 });
         }
         loop {
             tokio::select! {
                 job = jobs.recv() => match job {
-                    Some(Job::Ask { token, request, done }) => {
+                    Some(Job::Send { token, request, done }) => {
                         self.waiting.insert(token, done);
                         let random = rand::random();
                         self.step(Event::Submit { token, request: *request, random });
                     }
-                    Some(Job::Forget(token)) => {
+                    Some(Job::Cancel(token)) => {
                         self.waiting.remove(&token);
                         self.step(Event::Cancel(token));
                     }
                     None => return,
                 },
-                Some((socket, from, octets)) = datagrams.recv() => {
-                    let heard = Event::Datagram { socket, from, octets: &octets };
-                    for action in self.engine.step(heard, clock::now()) {
+                Some((socket, from, bytes)) = datagrams.recv() => {
+                    let event = Event::Datagram { socket, from, octets: &bytes };
+                    for action in self.engine.step(event, clock::now()) {
                         if let Action::Drop(reason) = &action {
-                            self.tell_untrusted(from, reason);
+                            self.log_untrusted(from, reason);
                         }
-                        self.carry_out(action);
+                        self.execute(action);
                     }
                 }
                 () = clock::until(self.engine.deadline()) => self.step(Event::Deadline),
@@ -192,12 +192,12 @@ impl Driver {
         }
     }
 
-    async fn open(&self, wanted: bool, addr: SocketAddr) -> Option<Arc<UdpSocket>> {
-        if !wanted {
+    async fn open(&self, is_needed: bool, addr: SocketAddr) -> Option<Arc<UdpSocket>> {
+        if !is_needed {
             return None;
         }
         let socket = UdpSocket::bind(addr).await;
-        // A socket that was not seen to be writable yet refuses the first datagram.
+        // Tokio rejects the first `try_send_to` unless the socket has been polled as writable.
         let socket = match socket {
             Ok(socket) => socket.writable().await.map(|()| socket),
             Err(error) => Err(error),
@@ -205,7 +205,7 @@ impl Driver {
         match socket {
             Ok(socket) => Some(Arc::new(socket)),
             Err(error) => {
-                warn!(%error, %addr, purpose = self.purpose.label(), "no socket for RADIUS");
+                warn!(%error, %addr, purpose = self.purpose.label(), "cannot open a RADIUS socket");
                 None
             }
         }
@@ -213,32 +213,32 @@ impl Driver {
 
     fn step(&mut self, event: Event<'_>) {
         for action in self.engine.step(event, clock::now()) {
-            self.carry_out(action);
+            self.execute(action);
         }
     }
 
-    fn carry_out(&mut self, action: Action) {
+    fn execute(&mut self, action: Action) {
         let purpose = self.purpose.label();
         match action {
             Action::Send { socket, to, payload } => {
                 let pair = self.sockets.get(usize::from(socket));
                 let socket =
                     pair.and_then(|p| if to.is_ipv4() { p.v4.as_ref() } else { p.v6.as_ref() });
-                // What does not leave is repeated like what got lost.
+                // A failed send is retransmitted like a lost packet.
                 if let Some(Err(error)) = socket.map(|socket| socket.try_send_to(&payload, to)) {
-                    debug!(%error, %to, purpose, "a RADIUS request did not leave");
+                    debug!(%error, %to, purpose, "cannot send a RADIUS request");
                 }
             }
             Action::Answered { token, answer } => self.finish(token, Ok(answer)),
             Action::GaveUp { token, why } => self.finish(token, Err(why)),
             Action::ServerDown(server) => {
                 self.health.down().insert(server);
-                warn!(event = "TANDEM-RADIUS-SERVER-DOWN", %server, purpose, "a RADIUS server does not answer");
+                warn!(event = "TANDEM-RADIUS-SERVER-DOWN", %server, purpose, "RADIUS server is not responding");
             }
             Action::ServerUp(server) => {
                 self.health.down().remove(&server);
-                self.untrusted.retain(|(told, _)| *told != server);
-                info!(event = "TANDEM-RADIUS-SERVER-UP", %server, purpose, "a RADIUS server answers again");
+                self.untrusted.retain(|(logged, _)| *logged != server);
+                info!(event = "TANDEM-RADIUS-SERVER-UP", %server, purpose, "RADIUS server is responding again");
             }
             Action::Drop(reason) => {
                 debug!(%reason, purpose, "a RADIUS datagram was dropped");
@@ -247,8 +247,8 @@ impl Driver {
         }
     }
 
-    /// Says once why a server's answers count for nothing: else it only seems to be silent.
-    fn tell_untrusted(&mut self, server: SocketAddr, reason: &DropReason) {
+    /// Logs once why a server's responses fail authentication. Otherwise it would just appear to be down.
+    fn log_untrusted(&mut self, server: SocketAddr, reason: &DropReason) {
         let is_untrusted = matches!(
             reason,
             DropReason::Forged
@@ -257,7 +257,7 @@ impl Driver {
         );
         if is_untrusted && self.untrusted.insert((server, reason.label())) {
             let purpose = self.purpose.label();
-            warn!(event = "TANDEM-RADIUS-UNTRUSTED", %server, purpose, %reason, "the answers of a RADIUS server count for nothing");
+            warn!(event = "TANDEM-RADIUS-UNTRUSTED", %server, purpose, %reason, "RADIUS responses fail authentication and are ignored");
         }
     }
 
@@ -269,17 +269,17 @@ impl Driver {
 }
 
 async fn read(number: u8, socket: Arc<UdpSocket>, to: mpsc::Sender<Datagram>) {
-    let mut octets = vec![0; PACKET_OCTETS_MAX];
+    let mut bytes = vec![0; PACKET_OCTETS_MAX];
     loop {
-        match socket.recv_from(&mut octets).await {
-            // A full queue loses datagrams as the network does.
-            Ok((len, from)) => match to.try_send((number, from, octets[..len].to_vec())) {
+        match socket.recv_from(&mut bytes).await {
+            // A full queue drops datagrams, as the network would.
+            Ok((len, from)) => match to.try_send((number, from, bytes[..len].to_vec())) {
                 Ok(()) | Err(mpsc::error::TrySendError::Full(_)) => {}
                 Err(mpsc::error::TrySendError::Closed(_)) => return,
             },
             Err(error) => {
-                debug!(%error, "reading RADIUS answers failed");
-                clock::until(Some(clock::now() + PAUSE)).await;
+                debug!(%error, "cannot read RADIUS responses");
+                clock::until(Some(clock::now() + READ_RETRY_DELAY)).await;
             }
         }
     }

@@ -1,8 +1,8 @@
-//! Changes and ends of sessions that others ask for (RFC 5176). Every data node takes them, whoever owns the session:
-//! they go through the log.
+//! CoA and Disconnect-Request server (RFC 5176). Any data node accepts requests for any session, because they go
+//! through the Raft log.
 
-use super::socket::{HEARD_OCTETS_MAX, Socket};
-use super::{Radius, names};
+use super::socket::{RECEIVE_BYTES_MAX, Socket};
+use super::{Radius, attributes};
 use crate::clock;
 use crate::settings::scan;
 use ::radius::coa::{Action, Command, Config, ErrorCause, Selector, Sender, Server, Token};
@@ -16,13 +16,13 @@ use std::time::Duration;
 use tokio::sync::mpsc;
 use tracing::{debug, info, warn};
 
-/// Pause after the port could not be opened.
-const RETRY_PAUSE: Duration = Duration::from_secs(5);
+/// Delay before retrying to bind the port.
+const RETRY_DELAY: Duration = Duration::from_secs(5);
 
-/// What became of a request, and our address that it came to.
+/// A finished request: the local address that it arrived on, its token and its result.
 type Done = (Option<IpAddr>, Token, Result<(), ErrorCause>);
 
-/// Takes requests for the life of the daemon, whenever the configuration names somebody who may ask.
+/// Serves requests for the life of the daemon, whenever the configuration lists a sender.
 pub(super) async fn run(radius: Arc<Radius>) {
     let mut setup = radius.setup.subscribe();
     loop {
@@ -35,8 +35,8 @@ pub(super) async fn run(radius: Arc<Radius>) {
                 Ok(socket) => radius.serve(&socket, &config).await,
                 Err(error) => {
                     let port = config.coa.port;
-                    warn!(event = "TANDEM-RADIUS-COA-PORT", %error, port, "the port for changes of sessions cannot be opened");
-                    clock::until(Some(clock::now() + RETRY_PAUSE)).await;
+                    warn!(event = "TANDEM-RADIUS-COA-PORT", %error, port, "cannot open the CoA port");
+                    clock::until(Some(clock::now() + RETRY_DELAY)).await;
                 }
             }
         };
@@ -62,42 +62,42 @@ fn engine_config(config: &RadiusConfig, state: &State) -> Config {
 
 impl Radius {
     async fn serve(self: &Arc<Self>, socket: &Socket, config: &RadiusConfig) {
-        let store = &self.local.store;
+        let store = &self.context.store;
         let cfg = engine_config(config, &store.state());
         let mut server = Server::new();
-        let mut octets = vec![0; HEARD_OCTETS_MAX];
+        let mut buffer = vec![0; RECEIVE_BYTES_MAX];
         let (done, mut outcomes) = mpsc::channel(::radius::coa::WORKING_MAX);
-        info!(port = config.coa.port, "changes of sessions are taken");
+        info!(port = config.coa.port, "listening for CoA requests");
         loop {
-            let (asked, actions): (_, Vec<Action>) = tokio::select! {
-                heard = socket.recv(&mut octets) => match heard {
-                    Ok(heard) => {
-                        let datagrams = octets[..heard.len].chunks(heard.stride.max(1));
+            let (local_ip, actions): (_, Vec<Action>) = tokio::select! {
+                meta = socket.recv(&mut buffer) => match meta {
+                    Ok(meta) => {
+                        let datagrams = buffer[..meta.len].chunks(meta.stride.max(1));
                         let mut take = |datagram| {
-                            server.on_datagram(heard.addr, datagram, clock::now(), store.now(), &cfg)
+                            server.on_datagram(meta.addr, datagram, clock::now(), store.now(), &cfg)
                         };
-                        (heard.dst_ip, datagrams.map(&mut take).collect())
+                        (meta.dst_ip, datagrams.map(&mut take).collect())
                     }
                     Err(error) => {
-                        debug!(%error, "reading a change of a session failed");
+                        debug!(%error, "cannot read a CoA request");
                         continue;
                     }
                 },
-                Some((asked, token, outcome)) = outcomes.recv() => {
-                    (asked, server.on_outcome(token, outcome).into_iter().collect())
+                Some((local_ip, token, outcome)) = outcomes.recv() => {
+                    (local_ip, server.on_outcome(token, outcome).into_iter().collect())
                 }
             };
             for action in actions {
-                self.carry_out(action, asked, socket, &done).await;
+                self.execute(action, local_ip, socket, &done).await;
             }
         }
     }
 
-    /// `asked` is our address that the request came to.
-    async fn carry_out(
+    /// Executes a server action. `local_ip` is the local address that the request arrived on.
+    async fn execute(
         self: &Arc<Self>,
         action: Action,
-        asked: Option<IpAddr>,
+        local_ip: Option<IpAddr>,
         socket: &Socket,
         done: &mpsc::Sender<Done>,
     ) {
@@ -106,35 +106,36 @@ impl Radius {
                 let (this, done) = (self.clone(), done.clone());
                 tokio::spawn(async move {
                     let outcome = this.perform(command).await;
-                    let _ = done.send((asked, token, outcome)).await;
+                    let _ = done.send((local_ip, token, outcome)).await;
                 });
             }
             Action::Reply { to, payload } => {
-                if let Err(error) = socket.answer(&payload, to, asked).await {
-                    debug!(%error, %to, "an answer to a change of a session did not leave");
+                if let Err(error) = socket.answer(&payload, to, local_ip).await {
+                    debug!(%error, %to, "cannot send a CoA response");
                 }
             }
             Action::Drop(reason) => {
-                debug!(%reason, "a request to change a session was dropped");
+                debug!(%reason, "CoA request dropped");
                 self.counters.add("radius_coa_drop", reason.label());
             }
         }
     }
 
-    /// Carries out a request.
+    /// Applies a request through the Raft log.
     async fn perform(&self, command: Command) -> Result<(), ErrorCause> {
-        let store = &self.local.store;
-        // This node may not have heard of the session yet.
+        let store = &self.context.store;
+        // This node may not have applied the session yet.
         store.read_index().await.map_err(|error| unavailable(&error))?;
         let state = store.state();
         let (label, change) = match command {
             Command::Disconnect(selector) => {
-                let session = found(state, selector).await?;
+                let session = select_session(state, selector).await?;
                 ("disconnect", Change::Disconnect { session, reason: DownReason::AdminReset })
             }
-            Command::Change(selector, limits) => {
-                ("change", Change::ChangeTerms(change(found(state, selector).await?, *limits)))
-            }
+            Command::Change(selector, limits) => (
+                "change",
+                Change::ChangeTerms(change(select_session(state, selector).await?, *limits)),
+            ),
         };
         let committed = store.propose(change).await.map_err(|error| unavailable(&error))?;
         match committed.accepted() {
@@ -144,7 +145,7 @@ impl Radius {
             }
             Err(Refusal::UnknownSession) => Err(ErrorCause::SessionContextNotFound),
             Err(refusal) => {
-                debug!(%refusal, "a change of a session was refused");
+                debug!(%refusal, "CoA request rejected");
                 Err(ErrorCause::InvalidRequest)
             }
         }
@@ -152,18 +153,18 @@ impl Radius {
 }
 
 fn unavailable(error: &ProposeError) -> ErrorCause {
-    debug!(%error, "a change of a session cannot be carried out now");
+    debug!(%error, "cannot commit a CoA request");
     ErrorCause::ResourcesUnavailable
 }
 
 fn change(session: SessionId, limits: Limits) -> ChangeTerms {
     let rate = limits.rate;
-    let terms = names::terms(limits);
+    let terms = attributes::terms(limits);
     ChangeTerms { session, down_bps: rate.down_bps, up_bps: rate.up_bps, terms }
 }
 
-/// The only session that fits. What has to look at all of them does so beside those who serve subscribers.
-async fn found(state: Arc<State>, selector: Selector) -> Result<SessionId, ErrorCause> {
+/// Finds the single session that matches. A full scan runs on a blocking thread.
+async fn select_session(state: Arc<State>, selector: Selector) -> Result<SessionId, ErrorCause> {
     if selector.session_id.is_some() || selector.ipv4.is_some() {
         return find(&state, &selector);
     }
@@ -173,7 +174,8 @@ async fn found(state: Arc<State>, selector: Selector) -> Result<SessionId, Error
 
 fn find(state: &State, selector: &Selector) -> Result<SessionId, ErrorCause> {
     let fits = |session: &&Arc<Session>| {
-        names::of_session(session).is_some_and(|(id, has)| selector.fits(&id, &has))
+        attributes::of_session(session)
+            .is_some_and(|(id, addresses)| selector.fits(&id, &addresses))
     };
     if let Some(id) = &selector.session_id {
         let session = SessionId::of_accounting_id(id).and_then(|id| state.session(id));

@@ -1,6 +1,6 @@
-//! Logins: what a subscriber shows goes to a server, and what the server gives comes back.
+//! RADIUS authentication: builds the Access-Request and converts the response to a grant.
 
-use super::{Radius, names};
+use super::{Radius, attributes};
 use crate::subscribers::access::{Grant, LoginOutcome, LoginRequest};
 use ::radius::{Accept, Answer, BadValue, FramedIp, GiveUp, Problem, Request};
 use model::{Authorisation, Ipv4Net, Ipv6Wish};
@@ -10,41 +10,42 @@ use std::sync::PoisonError;
 use std::time::Duration;
 use tracing::{debug, warn};
 
-/// Values of attributes that are told of.
-const TOLD_MAX: usize = 1000;
-/// How long a new configuration may take until its clients are there.
-const SETUP_WITHIN: Duration = Duration::from_secs(1);
+/// Maximum number of distinct unusable attribute values that are logged.
+const LOGGED_MAX: usize = 1000;
+/// How long a login waits for the clients of a new configuration.
+const SETUP_TIMEOUT: Duration = Duration::from_secs(1);
 
 impl Radius {
-    /// Asks whether a subscriber may come in. Dropping the future takes the question back.
+    /// Authenticates a subscriber. Dropping the future cancels the request.
     pub(crate) async fn login(&self, request: LoginRequest) -> LoginOutcome {
         let mut setup = self.setup.subscribe();
-        // The engine may have read the new configuration first.
+        // The access engine may have seen the new configuration first.
         let client = setup.wait_for(|setup| setup.authentication.is_some());
-        let client = match tokio::time::timeout(SETUP_WITHIN, client).await {
+        let client = match tokio::time::timeout(SETUP_TIMEOUT, client).await {
             Ok(Ok(setup)) => setup.authentication.clone(),
             Ok(Err(_)) | Err(_) => None,
         };
-        let Some(client) = client else { return LoginOutcome::Silence };
+        let Some(client) = client else { return LoginOutcome::Timeout };
         let LoginRequest { credentials, attachment, service, agent, names } = request;
         let is_ms_chap = matches!(credentials, Credentials::MsChapV2 { .. });
-        // There is no session yet that an id could be of.
-        // A server may have put another name in its place for accounting; the proof is for this one.
+        // There is no session ID yet. Use the credentials' username, because a server may have replaced the accounting
+        // name.
         let username = credentials.username().to_owned();
-        let asked = Authorisation { username, ..names.clone() };
-        let identity = names::identity(&asked, attachment, service, &agent, String::new());
-        let question = Request::access(&identity, shown(credentials));
-        match client.ask(question).await {
+        let login_names = Authorisation { username, ..names.clone() };
+        let identity =
+            attributes::identity(&login_names, attachment, service, &agent, String::new());
+        let access_request = Request::access(&identity, to_radius(credentials));
+        match client.send(access_request).await {
             Ok(Answer::Accept(mut accept)) => {
                 for problem in &accept.problems {
-                    self.tell(problem, &names.username);
+                    self.log_unusable(problem, &names.username);
                 }
                 if is_ms_chap && accept.ms_chap2_success.is_none() {
                     self.counters.add("auth", "radius_without_proof");
                     let message = "the server has not proven itself".to_owned();
                     return LoginOutcome::Rejected { message };
                 }
-                if self.local.store.state().level() < LEVEL_DNS_V6 {
+                if self.context.store.state().level() < LEVEL_DNS_V6 {
                     accept.dns_v6.clear();
                 }
                 LoginOutcome::Accepted(Box::new(grant(*accept, names)))
@@ -52,35 +53,38 @@ impl Radius {
             Ok(Answer::Reject(reject)) => {
                 LoginOutcome::Rejected { message: reject.ms_chap_error.unwrap_or(reject.message) }
             }
-            // No answer to an Access-Request.
-            Ok(Answer::Recorded | Answer::Done | Answer::Refused(_)) => LoginOutcome::Silence,
+            // These are not valid responses to an Access-Request.
+            Ok(Answer::Recorded | Answer::Done | Answer::Refused(_)) => LoginOutcome::Timeout,
             Err(GiveUp::Unsendable(error)) => {
-                debug!(%error, username = names.username, "a login cannot be asked for");
+                debug!(%error, username = names.username, "cannot encode the Access-Request");
                 LoginOutcome::Rejected { message: "authentication failed".to_owned() }
             }
             Err(why) => {
                 self.counters.add("radius_authentication", why.label());
-                LoginOutcome::Silence
+                LoginOutcome::Timeout
             }
         }
     }
 
-    /// Says once what a server sends that cannot be used, or does nothing here.
-    fn tell(&self, problem: &Problem, username: &str) {
+    /// Logs, once per value, an attribute that is invalid or unsupported.
+    fn log_unusable(&self, problem: &Problem, username: &str) {
         self.counters.add("radius_authentication", "unusable_attribute");
-        let mut told = self.told.lock().unwrap_or_else(PoisonError::into_inner);
-        // What has no effect has none with any value.
+        let mut logged_attributes =
+            self.logged_attributes.lock().unwrap_or_else(PoisonError::into_inner);
+        // An unsupported attribute is logged once, whatever its value.
         let has_effect = problem.why != BadValue::NoEffect;
         let value = if has_effect { problem.value.clone() } else { String::new() };
-        if told.len() < TOLD_MAX && told.insert((problem.attribute, value)) {
+        if logged_attributes.len() < LOGGED_MAX
+            && logged_attributes.insert((problem.attribute, value))
+        {
             let value = &problem.value;
-            warn!(event = "TANDEM-RADIUS-ATTRIBUTE", %problem, value, username, "an attribute of a RADIUS server is not used");
+            warn!(event = "TANDEM-RADIUS-ATTRIBUTE", %problem, value, username, "ignoring a RADIUS attribute");
         }
     }
 }
 
-/// What a subscriber has shown, in the words of RADIUS.
-fn shown(credentials: Credentials) -> ::radius::Credentials {
+/// Converts PPP credentials to RADIUS credentials.
+fn to_radius(credentials: Credentials) -> ::radius::Credentials {
     match credentials {
         Credentials::Pap { password, .. } => ::radius::Credentials::Pap { password },
         Credentials::Chap { id, challenge, response, .. } => {
@@ -95,7 +99,7 @@ fn shown(credentials: Credentials) -> ::radius::Credentials {
     }
 }
 
-/// What an Access-Accept says of IPv6. A session has one pool for all of it, and one of each kind.
+/// Returns the IPv6 attributes of an Access-Accept. A session has one pool and one assignment of each kind.
 fn ipv6(accept: &Accept) -> Ipv6Wish {
     let pools = [&accept.link_prefix_pool, &accept.delegated_prefix_pool, &accept.address_v6_pool];
     Ipv6Wish {
@@ -106,11 +110,11 @@ fn ipv6(accept: &Accept) -> Ipv6Wish {
     }
 }
 
-/// What an Access-Accept gives to a session that is called `names`.
+/// Converts an Access-Accept to the grant for a session with the identifiers `names`.
 fn grant(accept: Accept, names: Authorisation) -> Grant {
     let ipv6 = ipv6(&accept);
     let rate = accept.limits.rate;
-    let terms = names::terms(accept.limits);
+    let terms = attributes::terms(accept.limits);
     let routes: Vec<Ipv4Net> = accept.routes.iter().map(|route| route.network).collect();
     let username = accept.username.unwrap_or_else(|| names.username.clone());
     let (dns, dns_v6) = (accept.dns, accept.dns_v6);

@@ -1,10 +1,10 @@
-//! What the owner looks at while sessions go on: interim updates that are due, and subscribers that have fallen silent.
+//! Periodic session checks on the active node: interim accounting updates and idle timeouts.
 //!
-//! Nothing here has to be handed over. Interim updates are due at multiples of their interval since the session's
-//! beginning, whoever owns it; the time without a packet begins anew at the next owner.
+//! No state needs to survive a failover. The interim schedule derives from the session's start time, and the idle timer
+//! restarts on the next owner.
 
-use super::days::Counted;
-use super::{Radius, names};
+use super::daily_usage::Counted;
+use super::{Radius, attributes};
 use crate::clock;
 use ::radius::{Request, Status};
 use futures::StreamExt as _;
@@ -16,83 +16,95 @@ use std::time::Duration;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tracing::{debug, info};
 
-/// Time between two looks.
-const LOOK_EVERY: Duration = Duration::from_secs(2);
-/// Interim updates whose counters are confirmed at one time.
-const CONFIRMED_TOGETHER: usize = 32;
-/// Interim updates that servers are being told. More wait for their turn.
-const UNDER_WAY_MAX: usize = 1024;
-/// How long an update may wait for its turn.
-const TURN_WITHIN: Duration = Duration::from_secs(30);
-/// Time between two looks whether the session is over that an update is about.
-const OVER_POLL: Duration = Duration::from_millis(200);
-/// How long one is worth telling.
-pub(super) const WORTH_TELLING: Duration = Duration::from_secs(10);
+/// Time between checks.
+const CHECK_INTERVAL: Duration = Duration::from_secs(2);
+/// Interim updates whose counters are confirmed concurrently.
+const CONFIRM_CONCURRENCY: usize = 32;
+/// Maximum interim updates in flight. Further ones wait.
+const IN_FLIGHT_MAX: usize = 1024;
+/// How long an update may wait for a slot.
+const SLOT_TIMEOUT: Duration = Duration::from_secs(30);
+/// How often an in-flight update checks whether its session has ended.
+const SESSION_END_POLL: Duration = Duration::from_millis(200);
+/// How long an update is retransmitted before it is abandoned.
+pub(super) const INTERIM_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// When a subscriber was last seen to send.
-struct Heard {
+/// A subscriber's upstream packet count and when it last changed.
+struct LastActivity {
     packets: u64,
     at: Tick,
 }
 
-/// Looks after the sessions of this node's groups for the life of the daemon.
+/// The time between two checks.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Window {
+    /// The previous check, exclusive.
+    pub(super) after: UnixMs,
+    /// The current check, inclusive.
+    pub(super) until: UnixMs,
+}
+
+/// Checks the sessions of this node's groups for the life of the daemon.
 pub(super) async fn run(radius: Arc<Radius>) {
-    let room = Arc::new(Semaphore::new(UNDER_WAY_MAX));
-    let mut heard = BTreeMap::new();
-    let mut before = radius.local.store.now();
+    let slots = Arc::new(Semaphore::new(IN_FLIGHT_MAX));
+    let mut activity = BTreeMap::new();
+    let mut before = radius.context.store.now();
     let mut days = Counted::new();
-    while radius.local.store.status().has_changed().is_ok() {
-        clock::until(Some(clock::now() + LOOK_EVERY)).await;
-        let now = radius.local.store.now();
-        let span = (std::mem::replace(&mut before, now), now);
-        let owned = radius.local.lease.status().borrow().open.clone();
+    while radius.context.store.status().has_changed().is_ok() {
+        clock::until(Some(clock::now() + CHECK_INTERVAL)).await;
+        let now = radius.context.store.now();
+        let window = Window { after: std::mem::replace(&mut before, now), until: now };
+        let owned = radius.context.lease.status().borrow().open.clone();
         radius.close_day(&owned, &mut days).await;
-        let (this, store) = (radius.clone(), radius.local.store.clone());
-        // 100,000 sessions take some tens of milliseconds.
-        let looked = tokio::task::spawn_blocking(move || {
+        let (this, store) = (radius.clone(), radius.context.store.clone());
+        // This takes tens of milliseconds for 100,000 sessions.
+        let checked = tokio::task::spawn_blocking(move || {
             let state = store.state();
-            let silent = this.silent(&state, &owned, &mut heard);
-            (this.due(&state, &owned, span), silent, heard)
+            let idle = this.idle(&state, &owned, &mut activity);
+            (this.due(&state, &owned, window), idle, activity)
         });
-        let Ok((due, silent, kept)) = looked.await else { return };
-        heard = kept;
-        for batch in silent {
-            radius.end_silent(batch).await;
+        let Ok((due, idle, kept)) = checked.await else { return };
+        activity = kept;
+        for batch in idle {
+            radius.end_idle(batch).await;
         }
         if !due.is_empty() {
-            tokio::spawn(radius.clone().update(due, room.clone()));
+            tokio::spawn(radius.clone().update(due, slots.clone()));
         }
     }
 }
 
-/// Whether a moment lies in the span, its end included, at which a session that began at `from` is due: once in each interval, and not
-/// together with all others that began when the power came back.
-fn is_due(id: SessionId, from: UnixMs, interval_s: u32, (after, until): (UnixMs, UnixMs)) -> bool {
+/// Returns whether a session started at `from` is due within `window`. A per-session offset spreads out sessions that
+/// started together, such as after a power cut.
+fn is_due(id: SessionId, from: UnixMs, interval_s: u32, window: Window) -> bool {
+    let Window { after, until } = window;
     let interval_ms = u64::from(interval_s) * 1000;
     if interval_ms == 0 {
         return false;
     }
     // 2^64 divided by the golden ratio.
-    let early_ms = (id.0.wrapping_mul(0x9e37_79b9_7f4a_7c15) >> 16) % interval_ms;
-    let passed = |at: UnixMs| (at.0.saturating_sub(from.0) + early_ms) / interval_ms;
+    let offset_ms = (id.0.wrapping_mul(0x9e37_79b9_7f4a_7c15) >> 16) % interval_ms;
+    let passed = |at: UnixMs| (at.0.saturating_sub(from.0) + offset_ms) / interval_ms;
     until > from && passed(until) > passed(after.max(from))
 }
 
-/// Sessions of a group whose interim update is due. `usual_s` is the interval of those whose login names none, 0 for none.
+/// Returns a group's sessions whose interim update is due. `default_s` applies to sessions without their own interval; 0
+/// disables it.
 pub(super) fn due(
     state: &State,
     group: GroupId,
-    usual_s: u32,
-    span: (UnixMs, UnixMs),
+    default_s: u32,
+    window: Window,
 ) -> impl Iterator<Item = &Arc<Session>> + '_ {
     state.sessions_of(group).filter(move |session| {
-        let terms = session.authorisation.as_ref().map(|given| &given.terms);
-        let interval_s = terms.and_then(|terms| terms.interim_s).unwrap_or(usual_s);
-        session.is_accounted() && is_due(session.id, session.started_at, interval_s, span)
+        let terms = session.authorisation.as_ref().map(|authorisation| &authorisation.terms);
+        let interval_s = terms.and_then(|terms| terms.interim_s).unwrap_or(default_s);
+        session.is_accounted() && is_due(session.id, session.started_at, interval_s, window)
     })
 }
 
-/// An interim update; `None` when it would be no news. It is never kept for later: the next one says more.
+/// Builds an interim update, or `None` if the session has ended or its Start is still queued. Updates are never queued,
+/// since the next one supersedes them.
 pub(super) fn interim(
     state: &State,
     session: &Session,
@@ -100,51 +112,52 @@ pub(super) fn interim(
     now: UnixMs,
 ) -> Option<Request> {
     let (at, id) = (session.started_at, session.id);
-    let beginning = AccountingKey { at, session: id, is_stop: false };
-    // A server that does not know the beginning yet has no use for what comes after it.
-    if state.session(id).is_none() || state.has_accounting(&beginning) {
+    let start = AccountingKey { at, session: id, is_stop: false };
+    // An update is useless to a server that has not received the Start.
+    if state.session(id).is_none() || state.has_accounting(&start) {
         return None;
     }
-    let record = names::record(session, now, Status::Interim(names::carried(usage)))?;
+    let record =
+        attributes::record(session, now, Status::Interim(attributes::to_radius_usage(usage)))?;
     Some(record.request(now))
 }
 
 impl Radius {
-    /// Sessions whose interim update is due.
+    /// Returns the sessions whose interim update is due.
     fn due(
         &self,
         state: &State,
         owned: &BTreeMap<GroupId, Epoch>,
-        span: (UnixMs, UnixMs),
+        window: Window,
     ) -> Vec<Arc<Session>> {
         let setup = self.setup.borrow().clone();
         if setup.accounting.is_none() {
             return Vec::new();
         }
-        let usual_s = setup.config.accounting.interim_s;
-        owned.keys().flat_map(|group| due(state, *group, usual_s, span)).cloned().collect()
+        let default_s = setup.config.accounting.interim_s;
+        owned.keys().flat_map(|group| due(state, *group, default_s, window)).cloned().collect()
     }
 
-    /// Ends those sessions that may not stay silent for so long. As the owner's changes: a former owner, who hears no
-    /// packets any more, is refused.
-    fn silent(
+    /// Returns the batches that end idle sessions. They carry the epoch, so a previous owner, which sees no traffic,
+    /// cannot end sessions.
+    fn idle(
         &self,
         state: &State,
         owned: &BTreeMap<GroupId, Epoch>,
-        heard: &mut BTreeMap<SessionId, Heard>,
+        activity: &mut BTreeMap<SessionId, LastActivity>,
     ) -> Vec<SessionBatch> {
         let now = clock::now();
         let limit = |session: &Session| session.authorisation.as_ref()?.terms.idle_timeout_s;
-        heard.retain(|id, _| state.session(*id).is_some_and(|s| owned.contains_key(&s.group)));
-        let mut silent = Vec::new();
+        activity.retain(|id, _| state.session(*id).is_some_and(|s| owned.contains_key(&s.group)));
+        let mut idle = Vec::new();
         for (&group, &epoch) in owned {
             let mut ops = Vec::new();
             for session in state.sessions_of(group) {
                 let Some(limit_s) = limit(session) else { continue };
                 let packets = self.traffic.known(session.id).packets_up;
-                let last = heard.entry(session.id).or_insert(Heard { packets, at: now });
+                let last = activity.entry(session.id).or_insert(LastActivity { packets, at: now });
                 if last.packets != packets {
-                    *last = Heard { packets, at: now };
+                    *last = LastActivity { packets, at: now };
                 } else if now.since(last.at) >= Duration::from_secs(limit_s.into())
                     && ops.len() < SessionBatch::OPS_MAX
                 {
@@ -153,34 +166,34 @@ impl Radius {
                 }
             }
             if !ops.is_empty() {
-                silent.push(SessionBatch { group, node: self.local.me, epoch, ops });
+                idle.push(SessionBatch { group, node: self.context.me, epoch, ops });
             }
         }
-        silent
+        idle
     }
 
-    async fn end_silent(&self, batch: SessionBatch) {
+    async fn end_idle(&self, batch: SessionBatch) {
         let sessions = batch.ops.len();
-        match self.local.store.propose(Command::Sessions(batch)).await {
-            Ok(_) => info!(sessions, "sessions without traffic were ended"),
-            Err(error) => debug!(%error, sessions, "silent sessions stay for now"),
+        match self.context.store.propose(Command::Sessions(batch)).await {
+            Ok(_) => info!(sessions, "idle sessions ended"),
+            Err(error) => debug!(%error, sessions, "cannot end idle sessions; retrying"),
         }
     }
 
-    /// Tells servers what sessions have carried so far.
-    async fn update(self: Arc<Self>, due: Vec<Arc<Session>>, room: Arc<Semaphore>) {
-        let until = tokio::time::Instant::now() + TURN_WITHIN;
+    /// Sends interim updates for the sessions in `due`.
+    async fn update(self: Arc<Self>, due: Vec<Arc<Session>>, slots: Arc<Semaphore>) {
+        let until = tokio::time::Instant::now() + SLOT_TIMEOUT;
         let each = futures::stream::iter(due);
-        each.for_each_concurrent(CONFIRMED_TOGETHER, |session| {
-            let (this, room) = (self.clone(), room.clone());
+        each.for_each_concurrent(CONFIRM_CONCURRENCY, |session| {
+            let (this, slots) = (self.clone(), slots.clone());
             async move {
-                let slot = tokio::time::timeout_at(until, room.acquire_owned()).await;
+                let slot = tokio::time::timeout_at(until, slots.acquire_owned()).await;
                 let Ok(Ok(slot)) = slot else {
                     return this.counters.add("radius_accounting", "interim_left_out");
                 };
-                // Only what a quorum knows: a later owner must not tell less.
+                // Report only quorum-confirmed counters, so that a later owner never reports less.
                 match this.traffic.confirmed(session.id).await {
-                    Ok(total) => this.tell_interim(&session, names::usage(total), slot),
+                    Ok(total) => this.send_interim(&session, attributes::usage(total), slot),
                     Err(error) => debug!(error, session = %session.id, "no interim update"),
                 }
             }
@@ -188,27 +201,27 @@ impl Radius {
         .await;
     }
 
-    fn tell_interim(
+    fn send_interim(
         self: &Arc<Self>,
         session: &Session,
         usage: model::Usage,
         slot: OwnedSemaphorePermit,
     ) {
         let Some(client) = self.setup.borrow().accounting.clone() else { return };
-        let (state, now) = (self.local.store.state(), self.local.store.now());
+        let (state, now) = (self.context.store.state(), self.context.store.now());
         let Some(request) = interim(&state, session, usage, now) else { return };
         let (this, id) = (self.clone(), session.id);
         tokio::spawn(async move {
-            // One that is repeated after the Stop would overwrite it.
-            let over = async {
-                while this.local.store.state().session(id).is_some() {
-                    clock::until(Some(clock::now() + OVER_POLL)).await;
+            // A retransmission after the Stop would overwrite it.
+            let ended = async {
+                while this.context.store.state().session(id).is_some() {
+                    clock::until(Some(clock::now() + SESSION_END_POLL)).await;
                 }
             };
             let label = tokio::select! {
                 biased;
-                () = over => "interim_over",
-                told = tokio::time::timeout(WORTH_TELLING, client.ask(request)) => match told {
+                () = ended => "interim_over",
+                response = tokio::time::timeout(INTERIM_TIMEOUT, client.send(request)) => match response {
                     Ok(Ok(_)) => "interim_recorded",
                     Ok(Err(_)) | Err(_) => "interim_unanswered",
                 },
@@ -224,16 +237,22 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_update_is_due_once_in_each_interval_whoever_looks() {
+    fn update_is_due_once_per_interval_regardless_of_check_times() {
         let from = UnixMs(10_000);
-        // Looks at uneven times, as of two owners in turn.
-        let looks: Vec<u64> = (0..200).map(|n| 10_000 + n * 1_700 + n % 3 * 400).collect();
-        let is_due = |id, interval_s, span: &[u64]| {
-            is_due(SessionId(id), from, interval_s, (UnixMs(span[0]), UnixMs(span[1])))
+        // Uneven check times, as with alternating owners.
+        let checks: Vec<u64> = (0..200).map(|n| 10_000 + n * 1_700 + n % 3 * 400).collect();
+        let is_due = |id, interval_s, window: &[u64]| {
+            is_due(
+                SessionId(id),
+                from,
+                interval_s,
+                Window { after: UnixMs(window[0]), until: UnixMs(window[1]) },
+            )
         };
         let mut firsts = std::collections::BTreeSet::new();
         for id in 1..=20 {
-            let due = looks.windows(2).filter(|span| is_due(id, 60, span)).map(|span| span[1]);
+            let due =
+                checks.windows(2).filter(|window| is_due(id, 60, window)).map(|window| window[1]);
             let due: Vec<u64> = due.collect();
             assert!((5..=6).contains(&due.len()), "{due:?} in {} s", 200 * 1_700 / 1000);
             assert!(due.windows(2).all(|two| two[1].abs_diff(two[0] + 60_000) <= 3_000), "{due:?}");

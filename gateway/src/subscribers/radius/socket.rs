@@ -1,4 +1,5 @@
-//! A UDP port that answers from the address that was asked: a server takes an answer from no other one.
+//! A UDP socket that replies from the address that the request was sent to. RADIUS servers reject replies from any
+//! other address.
 
 use quinn::udp::{RecvMeta, Transmit, UdpSocketState};
 use std::io::IoSliceMut;
@@ -6,8 +7,8 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use tokio::io::Interest;
 use tokio::net::UdpSocket;
 
-/// What the kernel hands over at once, at most.
-pub(super) const HEARD_OCTETS_MAX: usize = 65_535;
+/// Maximum bytes returned by one receive call.
+pub(super) const RECEIVE_BYTES_MAX: usize = 65_535;
 
 pub(super) struct Socket {
     io: UdpSocket,
@@ -15,7 +16,7 @@ pub(super) struct Socket {
 }
 
 impl Socket {
-    /// Both families on one socket, or IPv4 alone where the kernel has nothing else.
+    /// Binds a dual-stack socket, or IPv4 only if the kernel lacks IPv6.
     pub(super) async fn bind(port: u16) -> std::io::Result<Self> {
         let io = match UdpSocket::bind((Ipv6Addr::UNSPECIFIED, port)).await {
             Ok(socket) => socket,
@@ -25,24 +26,24 @@ impl Socket {
         Ok(Self { io, state })
     }
 
-    /// Datagrams of one sender, each of `stride` octets but the last.
-    pub(super) async fn recv(&self, octets: &mut [u8]) -> std::io::Result<RecvMeta> {
-        let mut heard = [RecvMeta::default()];
+    /// Receives datagrams from one sender. All but the last are `stride` bytes long.
+    pub(super) async fn recv(&self, buffer: &mut [u8]) -> std::io::Result<RecvMeta> {
+        let mut meta = [RecvMeta::default()];
         let mut read = || {
-            let mut buffers = [IoSliceMut::new(octets)];
-            self.state.recv((&self.io).into(), &mut buffers, &mut heard)
+            let mut buffers = [IoSliceMut::new(buffer)];
+            self.state.recv((&self.io).into(), &mut buffers, &mut meta)
         };
         self.io.async_io(Interest::READABLE, &mut read).await?;
-        let [heard] = heard;
-        let from = SocketAddr::new(heard.addr.ip().to_canonical(), heard.addr.port());
-        Ok(RecvMeta { addr: from, ..heard })
+        let [meta] = meta;
+        let from = SocketAddr::new(meta.addr.ip().to_canonical(), meta.addr.port());
+        Ok(RecvMeta { addr: from, ..meta })
     }
 
     pub(super) async fn answer(
         &self,
         payload: &[u8],
         to: SocketAddr,
-        asked: Option<IpAddr>,
+        source: Option<IpAddr>,
     ) -> std::io::Result<()> {
         let destination = match (to.ip(), self.io.local_addr()?) {
             (IpAddr::V4(ip), SocketAddr::V6(_)) => (ip.to_ipv6_mapped(), to.port()).into(),
@@ -53,7 +54,7 @@ impl Socket {
             ecn: None,
             contents: payload,
             segment_size: None,
-            src_ip: asked,
+            src_ip: source,
         };
         let send = || self.state.try_send((&self.io).into(), &answer);
         self.io.async_io(Interest::WRITABLE, send).await

@@ -1,11 +1,11 @@
-//! What one node knows of the RADIUS servers.
+//! RADIUS server status as seen from this node.
 
 use super::Radius;
 use super::client::{Client, Purpose};
 use api::types::radius::RadiusServerStatus;
 
 impl Radius {
-    /// The servers of the configuration in the order in which they are asked, and whether they answer this node.
+    /// Returns the configured servers in failover order, with their reachability from this node.
     #[must_use]
     pub fn status(&self) -> Vec<RadiusServerStatus> {
         let setup = self.setup.borrow().clone();

@@ -1,4 +1,4 @@
-//! DHCPv4 clients that are asked to renew (FORCERENEW): after a change of their pool, and when an operator takes their lease away.
+//! DHCPv4 FORCERENEW (RFC 3203), sent when a pool's settings change or an operator revokes a lease.
 
 use super::{DhcpAccess, reply};
 use crate::subscribers::access::engine::Wire;
@@ -10,53 +10,53 @@ use raft_store::State;
 use std::net::Ipv4Addr;
 use std::sync::Arc;
 
-/// What the clients of a pool are told.
-type Told = (Ipv4Addr, Vec<Ipv4Addr>, u32, Arc<Extras>);
+/// The pool settings that clients receive: gateway, DNS servers, lease time and options.
+type ClientSettings = (Ipv4Addr, Vec<Ipv4Addr>, u32, Arc<Extras>);
 
-/// By the number of its last exchange, which a client wants in such a message.
-pub(in crate::subscribers::access) type Waking = RenewalRequests<u32, Told>;
+/// FORCERENEW state. Keeps each client's last transaction ID, which the message must carry.
+pub(in crate::subscribers::access) type ForceRenew = RenewalRequests<u32, ClientSettings>;
 
-impl Waking {
-    /// Notes by what a client can be asked, from a message of it.
-    pub(super) fn hear(&mut self, host: Attachment, payload: &[u8]) {
+impl ForceRenew {
+    /// Records the transaction ID of a REQUEST whose client supports FORCERENEW.
+    pub(super) fn on_message(&mut self, host: Attachment, payload: &[u8]) {
         let Ok(message) = Message::decode(payload) else { return };
         if message.kind == MessageType::Request && message.takes_key() {
-            self.note(host, message.xid);
+            self.register(host, message.xid);
         }
     }
 }
 
 impl DhcpAccess {
-    /// Goes on with what the former engine knew, and has the clients of changed pools renew.
-    pub(in crate::subscribers::access) fn set_waking(
+    /// Takes over the previous engine's state and schedules renewals for pools that changed.
+    pub(in crate::subscribers::access) fn set_renewals(
         &mut self,
-        mut waking: Waking,
+        mut renewals: ForceRenew,
         state: &State,
         now: Tick,
     ) {
         for pool in state.pools().filter(|pool| pool.service == GroupService::Dhcp) {
             let Some(extras) = self.extras.get(&pool.name) else { continue };
-            let told = (pool.gateway, pool.dns.clone(), pool.lease_s, Arc::clone(extras));
-            let of_it = state.sessions_of(pool.group).filter(|s| s.pool == pool.name);
-            waking.tell(pool, told, of_it.map(|session| &**session), now);
+            let settings = (pool.gateway, pool.dns.clone(), pool.lease_s, Arc::clone(extras));
+            let sessions = state.sessions_of(pool.group).filter(|s| s.pool == pool.name);
+            renewals.update_pool(pool, settings, sessions.map(|session| &**session), now);
         }
-        self.waking = waking;
+        self.renewals = renewals;
     }
 
-    /// Asks the next clients of changed pools.
-    pub(super) fn wake_next(&mut self, wire: &mut Wire, state: &State, now: Tick) {
-        for id in self.waking.due(now) {
+    /// Sends FORCERENEW to the next batch of clients.
+    pub(super) fn send_due_renewals(&mut self, wire: &mut Wire, state: &State, now: Tick) {
+        for id in self.renewals.due(now) {
             if let Some(session) = state.session(id) {
-                self.wake(wire, session, state);
+                self.force_renew(wire, session, state);
             }
         }
     }
 
-    /// Asks the client of a session to renew, if it can be asked.
-    pub(super) fn wake(&self, wire: &mut Wire, session: &Session, state: &State) {
+    /// Sends FORCERENEW to a session's client, if it supports it.
+    pub(super) fn force_renew(&self, wire: &mut Wire, session: &Session, state: &State) {
         let gateway = state.pool(&session.pool).and_then(Pool::own_gateway);
-        let exchange = self.waking.how(session);
-        if let (SessionKind::Dhcp(_), Some(src), Some(xid)) = (&session.kind, gateway, exchange) {
+        let last_xid = self.renewals.contact(session);
+        if let (SessionKind::Dhcp(_), Some(src), Some(xid)) = (&session.kind, gateway, last_xid) {
             let (attachment, mac) = (session.station(), session.attachment.mac);
             let payload = waker(state).force_renew(mac, xid, src);
             let (ip, port) = (session.address, CLIENT_PORT);

@@ -1,12 +1,12 @@
-//! IPoE hosts that come by IPv6: by a router solicitation, or as a DHCPv6 client, without a DHCPv4 lease.
+//! IPv6-only IPoE hosts: sessions triggered by a router solicitation or DHCPv6, without a DHCPv4 lease.
 //!
-//! Such a host is asked by neighbour discovery whether it is there, and gets a session when it answers. Nothing is kept of
-//! it before, so invented hosts fill neither pool nor memory, and the answer may reach the next owner.
+//! The host is probed with a neighbour solicitation and gets a session when it replies. No state is kept until then, so
+//! spoofed hosts exhaust neither the pool nor memory, and the next owner can handle the reply.
 
-use super::{DhcpAccess, lease_s, returning};
-use crate::subscribers::access::engine::{Pending, Wire};
-use crate::subscribers::access::host_logins::{Admission, PendingLogin, Said};
-use crate::subscribers::access::ipv6::{ask, interface_id};
+use super::{DhcpAccess, lease_s, reconnect};
+use crate::subscribers::access::engine::{Ingress, Pending, Wire};
+use crate::subscribers::access::host_logins::{Admission, PendingLogin, Trigger};
+use crate::subscribers::access::ipv6::{interface_id, probe_host};
 use crate::subscribers::access::login::Grant;
 use crate::subscribers::proposer::OpOutcome;
 use dhcp::nd::wire::{Message, Packet};
@@ -18,29 +18,29 @@ use raft_store::{HostUp, LEVEL_HOSTS, OpReply, SessionOp, State};
 use std::net::Ipv6Addr;
 use std::sync::Arc;
 
-/// Octets of the enterprise number before a Remote-Id. RFC 4649 §3.
+/// Length of the enterprise number that precedes a Remote-Id. RFC 4649 §3.
 const ENTERPRISE_OCTETS: usize = 4;
-/// Hosts whose sessions may be on their way through the log at one time.
+/// Maximum number of IPv6-only sessions being committed at once.
 const COMING_MAX: usize = 256;
 
-/// A host that wants a router.
+/// An IPv6 host without a session.
 #[derive(Debug, PartialEq, Eq)]
-struct Newcomer {
+struct Ipv6Host {
     /// Its link-local address.
     address: Ipv6Addr,
-    /// What the access network says of its line.
+    /// The circuit ID and remote ID of its access line.
     agent: AgentIds,
-    /// Whether it has answered that it is there.
-    is_there: bool,
+    /// Whether the packet is a reply to the probe.
+    is_confirmed: bool,
 }
 
-impl Newcomer {
-    /// Who sends a packet, if it is one that only a host without a router sends, or the answer to a question of `router`.
+impl Ipv6Host {
+    /// Identifies the sender of a packet that looks for a router or answers a probe from `router`.
     fn of(packet: &[u8], router: Ipv6Addr) -> Option<Self> {
-        let (address, agent, is_there) = match Packet::decode(packet).ok()? {
+        let (address, agent, is_confirmed) = match Packet::decode(packet).ok()? {
             Some(Packet { src, dst, message }) => match message {
                 Message::RouterSolicitation { .. } => (src, AgentIds::default(), false),
-                // It still believes in a session that is over.
+                // The host still uses a session that has ended.
                 Message::NeighborSolicitation { target, .. } if target == router => {
                     (src, AgentIds::default(), false)
                 }
@@ -53,15 +53,15 @@ impl Newcomer {
             },
             None => {
                 let udp = Udp6::parse(packet).ok()?.filter(|udp| udp.dst_port == SERVER_PORT)?;
-                (udp.src, client(udp.payload)?, false)
+                (udp.src, dhcpv6_line(udp.payload)?, false)
             }
         };
-        address.is_unicast_link_local().then_some(Self { address, agent, is_there })
+        address.is_unicast_link_local().then_some(Self { address, agent, is_confirmed })
     }
 }
 
-/// The line of a DHCPv6 client that wants something to begin or to go on.
-fn client(payload: &[u8]) -> Option<AgentIds> {
+/// Returns the line IDs in a DHCPv6 message that requests or extends service.
+fn dhcpv6_line(payload: &[u8]) -> Option<AgentIds> {
     let relayed = Relayed::decode(payload).ok()?;
     match relayed.message.kind {
         MessageType::Solicit
@@ -82,7 +82,7 @@ fn client(payload: &[u8]) -> Option<AgentIds> {
 }
 
 impl DhcpAccess {
-    /// Consumes an IPv6 packet of a host that has no IPv6 here.
+    /// Handles an IPv6 packet from a host without an IPv6 session.
     pub(in crate::subscribers::access) fn on_ipv6(
         &mut self,
         wire: &mut Wire,
@@ -91,13 +91,15 @@ impl DhcpAccess {
         state: &State,
         now: Tick,
     ) {
-        match Newcomer::of(frame.payload, wire.vmac.link_local()) {
-            Some(host) => self.receive(wire, (from, frame.s_tag), host, state, now),
+        match Ipv6Host::of(frame.payload, wire.vmac.link_local()) {
+            Some(host) => {
+                self.receive(wire, Ingress { from, s_tag: frame.s_tag }, host, state, now)
+            }
             None => self.counters.add("ipv6_drop", "no_session"),
         }
     }
 
-    /// Consumes the end of a session. Its host may not know, and would not ask again by itself.
+    /// Handles the end of a session. The host may not notice, and would not reconnect by itself.
     pub(in crate::subscribers::access) fn on_down(
         &mut self,
         wire: &mut Wire,
@@ -106,28 +108,29 @@ impl DhcpAccess {
         state: &State,
         now: Tick,
     ) {
-        if returning::has_lease(session, reason, state) {
-            return self.returning.add(session, state, now);
+        if reconnect::has_lease(session, reason, state) {
+            return self.reconnects.add(session, state, now);
         }
-        // Whose lease is taken away gets another one, if it can be told.
+        // If the lease was revoked early, send FORCERENEW so that the client gets a new one.
         if reason == DownReason::Expired && session.ends_at().is_some_and(|at| at > state.time()) {
-            self.wake(wire, session, state);
+            self.force_renew(wire, session, state);
         }
-        self.waking.forget(&session.attachment);
+        self.renewals.forget(&session.attachment);
         let has_left = matches!(reason, DownReason::UserRequest | DownReason::Replaced);
         let address = session.ipv6.as_ref().and_then(|ipv6| ipv6.link_local());
         if let Some(address) = address.filter(|_| session.waits_for_dhcp() && !has_left) {
-            let host = Newcomer { address, agent: AgentIds::default(), is_there: false };
-            let at = (session.attachment, session.attachment.vlans.has_service_tag());
-            self.receive(wire, at, host, state, now);
+            let host = Ipv6Host { address, agent: AgentIds::default(), is_confirmed: false };
+            let from = session.attachment;
+            let ingress = Ingress { from, s_tag: from.vlans.has_service_tag() };
+            self.receive(wire, ingress, host, state, now);
         }
     }
 
     fn receive(
         &mut self,
         wire: &mut Wire,
-        (from, s_tag): (Attachment, bool),
-        host: Newcomer,
+        Ingress { from, s_tag }: Ingress,
+        host: Ipv6Host,
         state: &State,
         now: Tick,
     ) {
@@ -136,20 +139,20 @@ impl DhcpAccess {
         if is_known || !has_ipv6 || state.level() < LEVEL_HOSTS {
             return self.counters.add("ipv6_drop", "no_session");
         }
-        let Newcomer { address, agent, is_there } = host;
-        let waiting = PendingLogin { from, s_tag, said: Said::Ipv6(address) };
-        match self.host_logins.admit(wire, (from, agent), waiting, state, now) {
-            Admission::In(grant) if is_there => {
-                self.bring_in(wire, from, address, grant.as_deref(), state);
+        let Ipv6Host { address, agent, is_confirmed } = host;
+        let pending_login = PendingLogin { from, s_tag, trigger: Trigger::Ipv6(address) };
+        match self.host_logins.admit(wire, from, agent, pending_login, state, now) {
+            Admission::Admit(grant) if is_confirmed => {
+                self.propose_host(wire, from, address, grant.as_deref(), state);
             }
-            Admission::In(_) => ask(wire, from, s_tag, address),
-            Admission::Out(None) => {}
-            Admission::Out(Some(reason)) => self.counters.add("ipv6_drop", reason),
+            Admission::Admit(_) => probe_host(wire, from, s_tag, address),
+            Admission::Deny(None) => {}
+            Admission::Deny(Some(reason)) => self.counters.add("ipv6_drop", reason),
         }
     }
 
-    /// Proposes a session, from the pool that DHCPv4 clients have their addresses from.
-    fn bring_in(
+    /// Proposes a session, with an address from the DHCPv4 pools.
+    fn propose_host(
         &mut self,
         wire: &mut Wire,
         from: Attachment,
@@ -157,8 +160,9 @@ impl DhcpAccess {
         grant: Option<&Grant>,
         state: &State,
     ) {
-        let named = grant.and_then(|grant| state.pool(grant.pool.as_ref()?));
-        let named = named.filter(|p| p.group == wire.group && p.service == GroupService::Dhcp);
+        let preferred = grant.and_then(|grant| state.pool(grant.pool.as_ref()?));
+        let preferred =
+            preferred.filter(|p| p.group == wire.group && p.service == GroupService::Dhcp);
         let pools =
             || state.pools_of(wire.group, GroupService::Dhcp).filter(|pool| !pool.is_routed());
         let client = DhcpClient { attachment: from, client_id: &[], relay_info: &[] };
@@ -166,7 +170,7 @@ impl DhcpAccess {
         let is_reserved =
             |pool: &&Pool| reserved.is_some_and(|address| pool.reservations.contains_key(&address));
         let has_free = |pool: &&Pool| state.free_address(&pool.name, None, &|_| false).is_some();
-        let chosen = named
+        let chosen = preferred
             .or_else(|| pools().find(is_reserved))
             .or_else(|| pools().find(has_free))
             .or_else(|| pools().next());
@@ -179,8 +183,8 @@ impl DhcpAccess {
         if !has_room || pool.ipv6.is_none() && grant.is_none_or(|grant| grant.ipv6.is_none()) {
             return self.counters.add("ipv6_drop", "no_address");
         }
-        // Nobody has checked that it was asked: invented answers must not fill the log.
-        if self.coming.len() >= COMING_MAX || !self.coming.insert(from) {
+        // Replies are not matched to probes, so limit what spoofed ones can write to the Raft log.
+        if self.pending_ipv6.len() >= COMING_MAX || !self.pending_ipv6.insert(from) {
             return self.counters.add("ipv6_drop", "busy");
         }
         let host = HostUp {
@@ -196,9 +200,9 @@ impl DhcpAccess {
         wire.propose(Pending::Host { at: from }, SessionOp::HostUp(host));
     }
 
-    /// Consumes what became of a host's session.
+    /// Handles the outcome of a host's session proposal.
     pub(in crate::subscribers::access) fn on_host(&mut self, at: &Attachment, outcome: &OpOutcome) {
-        self.coming.remove(at);
+        self.pending_ipv6.remove(at);
         if let OpOutcome::Committed(OpReply::Refused(refusal)) = outcome {
             self.counters.add("session_refused", refusal.label());
         }
@@ -211,31 +215,31 @@ mod tests {
     use dhcp::nd::wire::ALL_ROUTERS;
 
     #[test]
-    fn only_who_wants_a_router_or_answers_it_is_a_newcomer() {
+    fn only_router_discovery_and_probe_replies_identify_a_host() {
         let router: Ipv6Addr = "fe80::1".parse().unwrap();
         let host: Ipv6Addr = "fe80::9".parse().unwrap();
         let (other, global) = ("fe80::8".parse().unwrap(), "2001:db8::9".parse().unwrap());
         let none = Ipv6Addr::UNSPECIFIED;
-        let ask = |target| Message::NeighborSolicitation { target, mac: None };
+        let solicit = |target| Message::NeighborSolicitation { target, mac: None };
         let answer = |target, solicited| {
             let (router, overrides, mac) = (false, true, None);
             Message::NeighborAdvertisement { target, router, solicited, overrides, mac }
         };
-        let call = || Message::RouterSolicitation { mac: None };
+        let router_solicit = || Message::RouterSolicitation { mac: None };
         let rows = [
-            (host, ALL_ROUTERS, call(), Some(false)),
-            (none, ALL_ROUTERS, call(), None), // it will have an address when it repeats it
-            (global, ALL_ROUTERS, call(), None),
-            (host, router, ask(router), Some(false)),
-            (host, other, ask(other), None),
+            (host, ALL_ROUTERS, router_solicit(), Some(false)),
+            (none, ALL_ROUTERS, router_solicit(), None), // it retries once it has an address
+            (global, ALL_ROUTERS, router_solicit(), None),
+            (host, router, solicit(router), Some(false)),
+            (host, other, solicit(other), None),
             (host, router, answer(host, true), Some(true)),
             (host, router, answer(host, false), None),
             (host, other, answer(host, true), None),
             (host, router, answer(global, true), None),
         ];
         for (n, (src, dst, message, want)) in rows.into_iter().enumerate() {
-            let found = Newcomer::of(&Packet { src, dst, message }.encode(), router);
-            assert_eq!(found.as_ref().map(|host| host.is_there), want, "row {n}");
+            let found = Ipv6Host::of(&Packet { src, dst, message }.encode(), router);
+            assert_eq!(found.as_ref().map(|host| host.is_confirmed), want, "row {n}");
             assert!(found.is_none_or(|found| found.address == host), "row {n}");
         }
     }

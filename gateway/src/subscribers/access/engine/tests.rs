@@ -1,5 +1,5 @@
-//! The engine against the client engines of the protocol crates, over a perfect cable and a real
-//! state machine, in virtual time.
+//! Tests the engine against the protocol crates' clients, with a lossless link, the real state machine and virtual
+//! time.
 
 use super::*;
 use crate::subscribers::access::Grant;
@@ -11,18 +11,18 @@ use raft_store::{Bootstrap, Command, Entry, Reply, SessionBatch};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-mod asked;
-mod hosts;
+mod disconnects;
+mod identity;
 mod ipv6;
+mod ipv6_only;
 mod logins;
-mod odd;
-mod operated;
-mod operators;
 mod pools;
-mod routed;
-mod same;
+mod reconfigure;
+mod relay;
+mod settings;
 mod statics;
 mod storm;
+mod stray_frames;
 mod users;
 
 const GROUP: GroupId = GroupId(1);
@@ -30,33 +30,33 @@ const PORT: PortId = PortId(1);
 const EPOCH: Epoch = Epoch(1);
 const ME: NodeId = NodeId(1);
 
-struct Bench {
+struct Fixture {
     state: State,
     revision: u64,
     engine: Engine,
     counters: Arc<EventCounters>,
-    waiting: Arc<WaitingList>,
-    /// Packets that each session has sent.
-    sent: Arc<AtomicU64>,
+    pending_hosts: Arc<PendingHosts>,
+    /// The upstream packet count reported for every session.
+    packets_sent: Arc<AtomicU64>,
     now: Tick,
-    /// Questions to a RADIUS server, and those that nobody waits for any more.
-    asked: Vec<(LoginId, LoginRequest)>,
-    forgotten: Vec<LoginId>,
-    /// What the engine's proposals changed, for tests that deliver it.
+    /// The RADIUS requests that the engine sent.
+    logins: Vec<(LoginId, LoginRequest)>,
+    cancelled: Vec<LoginId>,
+    /// Changes committed by the engine's proposals, for tests that deliver them.
     committed: Vec<Change>,
 }
 
-fn outside(
+fn shared(
     counters: &Arc<EventCounters>,
-    waiting: &Arc<WaitingList>,
-    sent: &Arc<AtomicU64>,
-) -> Outside {
-    let sent = sent.clone();
-    Outside {
+    pending_hosts: &Arc<PendingHosts>,
+    packets_sent: &Arc<AtomicU64>,
+) -> Shared {
+    let packets_sent = packets_sent.clone();
+    Shared {
         counters: counters.clone(),
-        waiting: waiting.clone(),
+        pending_hosts: pending_hosts.clone(),
         mtu: 1508,
-        sent: Arc::new(move |_| Some(sent.load(Ordering::Relaxed))),
+        packets_sent: Arc::new(move |_| Some(packets_sent.load(Ordering::Relaxed))),
     }
 }
 
@@ -98,8 +98,8 @@ fn pool(name: &str, service: GroupService, net: u8, last: u8) -> Pool {
     }
 }
 
-impl Bench {
-    /// A group owned by this node; each pool has addresses up to `.last`.
+impl Fixture {
+    /// Creates a group owned by this node. Each pool has addresses up to `.last`.
     fn new(last: u8) -> Self {
         let addr = "127.0.0.1:1".parse().unwrap();
         let node = Node {
@@ -140,33 +140,44 @@ impl Bench {
             assert!(!matches!(reply, Reply::Refused(_)), "{reply:?}");
         }
         let now = Tick::from_ms(1_000);
-        let waiting = Arc::new(WaitingList::default());
-        let sent = Arc::new(AtomicU64::new(0));
-        let outside = outside(&counters, &waiting, &sent);
-        let engine = Engine::new(&group(), &state, outside, now);
-        let (asked, forgotten, committed) = (vec![], vec![], vec![]);
-        Self { state, revision, engine, counters, waiting, sent, now, asked, forgotten, committed }
+        let pending_hosts = Arc::new(PendingHosts::default());
+        let packets_sent = Arc::new(AtomicU64::new(0));
+        let shared = shared(&counters, &pending_hosts, &packets_sent);
+        let engine = Engine::new(&group(), &state, shared, now);
+        let (logins, cancelled, committed) = (vec![], vec![], vec![]);
+        Self {
+            state,
+            revision,
+            engine,
+            counters,
+            pending_hosts,
+            packets_sent,
+            now,
+            logins,
+            cancelled,
+            committed,
+        }
     }
 
-    /// The same sessions at another node: only the state comes along.
+    /// Simulates a failover: a new engine with only the replicated state.
     fn take_over(&mut self) {
-        self.waiting = Arc::new(WaitingList::default());
-        let outside = outside(&self.counters, &self.waiting, &self.sent);
-        self.engine = Engine::new(&group(), &self.state, outside, self.now);
+        self.pending_hosts = Arc::new(PendingHosts::default());
+        let shared = shared(&self.counters, &self.pending_hosts, &self.packets_sent);
+        self.engine = Engine::new(&group(), &self.state, shared, self.now);
     }
 
-    /// Delivers a frame, carries everything out, and returns the frames that leave.
-    fn frame(&mut self, octets: &[u8]) -> Vec<Vec<u8>> {
-        self.hear(octets);
+    /// Delivers a frame, executes all outputs and returns the frames sent.
+    fn frame(&mut self, bytes: &[u8]) -> Vec<Vec<u8>> {
+        self.receive_frame(bytes);
         self.settle()
     }
 
-    /// Delivers a frame; nothing leaves yet.
-    fn hear(&mut self, octets: &[u8]) {
-        self.engine.on_frame(PORT, octets, &self.state, self.now, hosts::wall(self.now));
+    /// Delivers a frame without executing the outputs.
+    fn receive_frame(&mut self, bytes: &[u8]) {
+        self.engine.on_frame(PORT, bytes, &self.state, self.now, ipv6_only::wall(self.now));
     }
 
-    /// Lets time pass to `ms` and carries out what is due.
+    /// Advances time to `ms` and executes the outputs.
     fn until(&mut self, ms: u64) -> Vec<Vec<u8>> {
         self.now = Tick::from_ms(ms);
         self.engine.on_time(&self.state, self.now);
@@ -183,13 +194,13 @@ impl Bench {
             for output in outputs {
                 match output {
                     Output::Send { frame, .. } => frames.push(frame),
-                    Output::Login { id, request } => self.asked.push((id, *request)),
-                    Output::ForgetLogin(id) => self.forgotten.push(id),
+                    Output::Login { id, request } => self.logins.push((id, *request)),
+                    Output::CancelLogin(id) => self.cancelled.push(id),
                     Output::Propose { pending, op } => {
                         let batch =
                             SessionBatch { group: GROUP, node: ME, epoch: EPOCH, ops: vec![op] };
                         self.revision += 1;
-                        let at = hosts::wall(self.now);
+                        let at = ipv6_only::wall(self.now);
                         let entry = Entry { at, ..entry(Command::Sessions(batch)) };
                         let (reply, changes) = self.state.apply(Revision(self.revision), &entry);
                         self.committed.extend(changes);
@@ -215,8 +226,8 @@ fn commit(state: &mut State, revision: u64, command: Command) -> Reply {
 
 const MAC: MacAddr = MacAddr([2, 0, 0, 0, 0, 9]);
 
-/// A PPPoE client on the cable.
-struct Dialler {
+/// A PPPoE client on the link.
+struct PppoeClient {
     discovery: ::pppoe::client::Client,
     ppp: ppp::client::Client,
     cfg: ppp::client::ClientConfig,
@@ -228,7 +239,7 @@ struct Dialler {
     vlans: Vlans,
 }
 
-impl Dialler {
+impl PppoeClient {
     fn new(password: &str) -> Self {
         let cfg = ppp::client::ClientConfig {
             username: "user".into(),
@@ -289,8 +300,8 @@ impl Dialler {
         out
     }
 
-    fn on_frame(&mut self, octets: &[u8], now: Tick) -> Vec<Vec<u8>> {
-        let frame = Frame::parse(octets).unwrap();
+    fn on_frame(&mut self, bytes: &[u8], now: Tick) -> Vec<Vec<u8>> {
+        let frame = Frame::parse(bytes).unwrap();
         match frame.ethertype {
             ethertype::PPPOE_DISCOVERY => {
                 let packet = ::pppoe::Packet::parse(frame.payload).unwrap();
@@ -307,27 +318,27 @@ impl Dialler {
         }
     }
 
-    /// Plays frames to and fro until both sides are silent.
-    fn talk(&mut self, bench: &mut Bench, mut frames: Vec<Vec<u8>>) {
+    /// Exchanges frames until both sides are silent.
+    fn exchange_frames(&mut self, fixture: &mut Fixture, mut frames: Vec<Vec<u8>>) {
         for _ in 0..200 {
-            let answers: Vec<Vec<u8>> = frames.iter().flat_map(|f| bench.frame(f)).collect();
+            let answers: Vec<Vec<u8>> = frames.iter().flat_map(|f| fixture.frame(f)).collect();
             if answers.is_empty() {
                 return;
             }
-            frames = answers.iter().flat_map(|f| self.on_frame(f, bench.now)).collect();
+            frames = answers.iter().flat_map(|f| self.on_frame(f, fixture.now)).collect();
         }
         panic!("the two sides never fall silent");
     }
 
-    fn dial(&mut self, bench: &mut Bench) {
-        let actions = self.discovery.step(::pppoe::client::Event::Start, bench.now);
-        let frames = self.discovery(actions, bench.now);
-        self.talk(bench, frames);
+    fn connect(&mut self, fixture: &mut Fixture) {
+        let actions = self.discovery.step(::pppoe::client::Event::Start, fixture.now);
+        let frames = self.discovery(actions, fixture.now);
+        self.exchange_frames(fixture, frames);
     }
 }
 
-fn count(bench: &Bench, name: &str, label: &str) -> u64 {
-    bench
+fn count(fixture: &Fixture, name: &str, label: &str) -> u64 {
+    fixture
         .counters
         .all()
         .iter()
@@ -336,51 +347,52 @@ fn count(bench: &Bench, name: &str, label: &str) -> u64 {
 }
 
 #[test]
-fn a_pppoe_client_gets_the_address_that_the_log_gave_it() {
-    let mut bench = Bench::new(10);
-    let mut dialler = Dialler::new("right");
-    dialler.dial(&mut bench);
-    let session = bench.state.session_by_pppoe(GROUP, dialler.sid).expect("committed").clone();
-    assert_eq!(dialler.address, Some(session.address));
-    assert_eq!(dialler.server, group().virtual_mac());
+fn pppoe_client_gets_the_committed_address() {
+    let mut fixture = Fixture::new(10);
+    let mut ppp_client = PppoeClient::new("right");
+    ppp_client.connect(&mut fixture);
+    let session = fixture.state.session_by_pppoe(GROUP, ppp_client.sid).expect("committed").clone();
+    assert_eq!(ppp_client.address, Some(session.address));
+    assert_eq!(ppp_client.server, group().virtual_mac());
     assert_eq!(session.username, "user");
-    assert_eq!(count(&bench, "sessions", "pppoe_up"), 1);
+    assert_eq!(count(&fixture, "sessions", "pppoe_up"), 1);
 }
 
 #[test]
 fn a_wrong_password_makes_no_session() {
-    let mut bench = Bench::new(10);
-    let mut dialler = Dialler::new("wrong");
-    dialler.dial(&mut bench);
-    assert!(dialler.address.is_none() && dialler.down);
-    assert_eq!(bench.state.sessions().len(), 0);
+    let mut fixture = Fixture::new(10);
+    let mut ppp_client = PppoeClient::new("wrong");
+    ppp_client.connect(&mut fixture);
+    assert!(ppp_client.address.is_none() && ppp_client.down);
+    assert_eq!(fixture.state.sessions().len(), 0);
 }
 
 #[test]
 fn an_exhausted_pool_ends_the_link_and_is_counted() {
-    let mut bench = Bench::new(2);
+    let mut fixture = Fixture::new(2);
     let mut first = dhcp::client::Client::new(dhcp::client::Config::new(MAC), 7);
-    let actions = first.step(dhcp::client::Event::Start, bench.now);
-    dhcp_exchange(&mut bench, &mut first, actions);
+    let actions = first.step(dhcp::client::Event::Start, fixture.now);
+    dhcp_exchange(&mut fixture, &mut first, actions);
     assert!(first.address().is_some(), "the only address of the DHCP pool");
-    let mut dialler = Dialler::new("right");
-    dialler.dial(&mut bench);
-    assert!(dialler.address.is_some(), "the only address of the PPPoE pool");
-    let mut other = Dialler::new("right");
+    let mut ppp_client = PppoeClient::new("right");
+    ppp_client.connect(&mut fixture);
+    assert!(ppp_client.address.is_some(), "the only address of the PPPoE pool");
+    let mut other = PppoeClient::new("right");
     other.mac = MacAddr([2, 0, 0, 0, 0, 10]);
-    other.dial(&mut bench);
+    other.connect(&mut fixture);
     assert!(other.address.is_none() && other.down, "terminated");
-    assert_eq!(count(&bench, "session_refused", "pool_exhausted"), 1);
-    assert_eq!(bench.state.sessions().len(), 2);
+    assert_eq!(count(&fixture, "session_refused", "pool_exhausted"), 1);
+    assert_eq!(fixture.state.sessions().len(), 2);
 }
 
 #[test]
-fn a_link_goes_on_at_the_new_owner_with_the_same_magic_number() {
-    let mut bench = Bench::new(10);
-    let mut dialler = Dialler::new("right");
-    dialler.dial(&mut bench);
-    bench.take_over();
-    let SessionKind::Pppoe(saved) = &bench.state.session_by_pppoe(GROUP, dialler.sid).unwrap().kind
+fn link_keeps_its_magic_number_after_failover() {
+    let mut fixture = Fixture::new(10);
+    let mut ppp_client = PppoeClient::new("right");
+    ppp_client.connect(&mut fixture);
+    fixture.take_over();
+    let SessionKind::Pppoe(saved) =
+        &fixture.state.session_by_pppoe(GROUP, ppp_client.sid).unwrap().kind
     else {
         panic!("a PPPoE session");
     };
@@ -388,9 +400,9 @@ fn a_link_goes_on_at_the_new_owner_with_the_same_magic_number() {
     // LCP Echo-Request, RFC 1661 §5.8, with the client's magic number.
     let mut echo = vec![0xc0, 0x21, 9, 1, 0, 8];
     echo.extend(theirs.to_be_bytes());
-    let payload = ::pppoe::emit_session(dialler.sid, &echo);
-    let frame = dialler.emit(dialler.server, ethertype::PPPOE_SESSION, &payload);
-    let answers = bench.frame(&frame);
+    let payload = ::pppoe::emit_session(ppp_client.sid, &echo);
+    let frame = ppp_client.emit(ppp_client.server, ethertype::PPPOE_SESSION, &payload);
+    let answers = fixture.frame(&frame);
     let reply = answers
         .iter()
         .filter_map(|f| {
@@ -403,65 +415,65 @@ fn a_link_goes_on_at_the_new_owner_with_the_same_magic_number() {
 }
 
 #[test]
-fn a_dead_peer_leaves_the_log_after_its_echoes_stay_unanswered_at_the_new_owner_too() {
-    let mut bench = Bench::new(10);
-    let mut dialler = Dialler::new("right");
-    dialler.dial(&mut bench);
-    bench.take_over();
+fn dead_peer_is_removed_by_lcp_echo_after_failover() {
+    let mut fixture = Fixture::new(10);
+    let mut ppp_client = PppoeClient::new("right");
+    ppp_client.connect(&mut fixture);
+    fixture.take_over();
     let mut ms = 1_000;
-    while bench.state.sessions().len() == 1 && ms < 300_000 {
+    while fixture.state.sessions().len() == 1 && ms < 300_000 {
         ms += 500;
-        bench.until(ms);
+        fixture.until(ms);
     }
-    assert_eq!(bench.state.sessions().len(), 0);
+    assert_eq!(fixture.state.sessions().len(), 0);
     assert!((90_000..160_000).contains(&ms), "three echoes of 30 s each, gone after {ms} ms");
-    assert_eq!(count(&bench, "pppoe_down", DownReason::LostCarrier.label()), 1);
+    assert_eq!(count(&fixture, "pppoe_down", DownReason::LostCarrier.label()), 1);
 }
 
 #[test]
-fn a_double_tagged_link_is_spoken_to_under_its_service_tag_at_the_new_owner() {
-    let mut bench = Bench::new(10);
-    let mut dialler = Dialler::new("right");
-    dialler.vlans = Vlans { outer: 200, inner: 20 };
-    dialler.dial(&mut bench);
+fn qinq_link_keeps_its_s_tag_after_failover() {
+    let mut fixture = Fixture::new(10);
+    let mut ppp_client = PppoeClient::new("right");
+    ppp_client.vlans = Vlans { outer: 200, inner: 20 };
+    ppp_client.connect(&mut fixture);
     let tags = |frames: Vec<Vec<u8>>| {
         let frame = Frame::parse(frames.first().expect("a frame")).unwrap();
         (frame.vlans, frame.s_tag)
     };
-    bench.take_over();
+    fixture.take_over();
     let mut echo = Vec::new();
-    // The subscriber stays silent, so only the log tells how it is attached.
+    // The subscriber is silent, so its tags can come only from the replicated state.
     for ms in (1_000..120_000).step_by(500) {
-        echo.extend(bench.until(ms));
+        echo.extend(fixture.until(ms));
         if !echo.is_empty() {
             break;
         }
     }
-    assert_eq!(tags(echo), (dialler.vlans, true), "LCP Echo-Request");
-    bench.take_over();
-    let session = bench.state.session_by_pppoe(GROUP, dialler.sid).unwrap().clone();
+    assert_eq!(tags(echo), (ppp_client.vlans, true), "LCP Echo-Request");
+    fixture.take_over();
+    let session = fixture.state.session_by_pppoe(GROUP, ppp_client.sid).unwrap().clone();
     let reason = DownReason::AdminReset;
     let changes = vec![Change::SessionDown { session, reason }];
-    let revision = Revision(bench.revision + 1);
+    let revision = Revision(fixture.revision + 1);
     let batch = ChangeBatch { revision, at: UnixMs(1_700_000_000_000), trace: None, changes };
-    bench.engine.on_changes(&batch, &bench.state, bench.now);
-    assert_eq!(tags(bench.settle()), (dialler.vlans, true), "PADT");
+    fixture.engine.on_changes(&batch, &fixture.state, fixture.now);
+    assert_eq!(tags(fixture.settle()), (ppp_client.vlans, true), "PADT");
 }
 
 #[test]
-fn frames_of_an_unknown_session_get_a_padt_and_of_a_stolen_one_too() {
-    let mut bench = Bench::new(10);
-    let mut dialler = Dialler::new("right");
-    dialler.dial(&mut bench);
+fn unknown_or_spoofed_session_id_gets_a_padt() {
+    let mut fixture = Fixture::new(10);
+    let mut ppp_client = PppoeClient::new("right");
+    ppp_client.connect(&mut fixture);
     let echo = [0xc0, 0x21, 9, 1, 0, 8, 0, 0, 0, 0];
     let data = [0x00, 0x21, 0x45, 0, 0, 20, 0, 0, 0, 0];
     let frame = |sid, src, ppp: &[u8]| {
         let payload = ::pppoe::emit_session(sid, ppp);
-        storm::frame(src, dialler.server, ethertype::PPPOE_SESSION, &payload)
+        storm::frame(src, ppp_client.server, ethertype::PPPOE_SESSION, &payload)
     };
-    for (sid, src) in [(999, MAC), (dialler.sid, MacAddr([2, 0, 0, 0, 0, 66]))] {
+    for (sid, src) in [(999, MAC), (ppp_client.sid, MacAddr([2, 0, 0, 0, 0, 66]))] {
         for ppp in [echo, data] {
-            let answers = bench.frame(&frame(sid, src, &ppp));
+            let answers = fixture.frame(&frame(sid, src, &ppp));
             let padt = Frame::parse(&answers[0]).unwrap();
             assert_eq!(
                 (padt.ethertype, padt.payload[1]),
@@ -470,19 +482,19 @@ fn frames_of_an_unknown_session_get_a_padt_and_of_a_stolen_one_too() {
             );
         }
     }
-    assert_eq!(bench.state.sessions().len(), 1, "the real one stays");
-    let early = bench.frame(&frame(dialler.sid, MAC, &data));
+    assert_eq!(fixture.state.sessions().len(), 1, "the real one stays");
+    let early = fixture.frame(&frame(ppp_client.sid, MAC, &data));
     assert_eq!(early, Vec::<Vec<u8>>::new(), "the kernel did not know its session yet");
 }
 
 #[test]
-fn a_padt_of_the_owner_of_the_session_ends_it_and_one_of_a_stranger_does_not() {
-    let mut bench = Bench::new(10);
-    let mut dialler = Dialler::new("right");
-    dialler.dial(&mut bench);
+fn padt_is_accepted_only_from_the_sessions_host() {
+    let mut fixture = Fixture::new(10);
+    let mut ppp_client = PppoeClient::new("right");
+    ppp_client.connect(&mut fixture);
     let padt = |src| {
-        let payload = ::pppoe::padt(dialler.sid, None);
-        let dst = dialler.server;
+        let payload = ::pppoe::padt(ppp_client.sid, None);
+        let dst = ppp_client.server;
         Frame {
             dst,
             src,
@@ -493,15 +505,15 @@ fn a_padt_of_the_owner_of_the_session_ends_it_and_one_of_a_stranger_does_not() {
         }
         .emit()
     };
-    bench.frame(&padt(MacAddr([2, 0, 0, 0, 0, 66])));
-    assert_eq!(bench.state.sessions().len(), 1);
-    bench.frame(&padt(MAC));
-    assert_eq!(bench.state.sessions().len(), 0);
+    fixture.frame(&padt(MacAddr([2, 0, 0, 0, 0, 66])));
+    assert_eq!(fixture.state.sessions().len(), 1);
+    fixture.frame(&padt(MAC));
+    assert_eq!(fixture.state.sessions().len(), 0);
 }
 
-/// One DHCP exchange: feeds the client's messages in, and the server's back.
+/// Runs a DHCP exchange between `client` and the engine.
 fn dhcp_exchange(
-    bench: &mut Bench,
+    fixture: &mut Fixture,
     client: &mut dhcp::client::Client,
     actions: Vec<dhcp::client::Action>,
 ) {
@@ -527,7 +539,7 @@ fn dhcp_exchange(
                     ethertype: ethertype::IPV4,
                     payload: &packet,
                 };
-                answers.extend(bench.frame(&frame.emit()));
+                answers.extend(fixture.frame(&frame.emit()));
             }
         }
         if answers.is_empty() {
@@ -537,24 +549,24 @@ fn dhcp_exchange(
         for answer in &answers {
             let frame = Frame::parse(answer).unwrap();
             let udp = Udp4::parse(frame.payload).unwrap().unwrap();
-            actions.extend(client.step(dhcp::client::Event::Message(udp.payload), bench.now));
+            actions.extend(client.step(dhcp::client::Event::Message(udp.payload), fixture.now));
         }
     }
 }
 
 #[test]
 fn a_dhcp_lease_is_committed_before_the_ack_and_renewed_at_the_new_owner() {
-    let mut bench = Bench::new(10);
+    let mut fixture = Fixture::new(10);
     let mut client = dhcp::client::Client::new(dhcp::client::Config::new(MAC), 7);
-    let actions = client.step(dhcp::client::Event::Start, bench.now);
-    dhcp_exchange(&mut bench, &mut client, actions);
+    let actions = client.step(dhcp::client::Event::Start, fixture.now);
+    dhcp_exchange(&mut fixture, &mut client, actions);
     let address = client.address().expect("bound");
-    let session = bench.state.session_by_address(address).expect("committed").clone();
-    bench.take_over();
-    bench.now = client.deadline().expect("T1");
-    let actions = client.step(dhcp::client::Event::Deadline, bench.now);
-    dhcp_exchange(&mut bench, &mut client, actions);
-    let renewed = bench.state.session_by_address(address).expect("still there");
+    let session = fixture.state.session_by_address(address).expect("committed").clone();
+    fixture.take_over();
+    fixture.now = client.deadline().expect("T1");
+    let actions = client.step(dhcp::client::Event::Deadline, fixture.now);
+    dhcp_exchange(&mut fixture, &mut client, actions);
+    let renewed = fixture.state.session_by_address(address).expect("still there");
     assert_eq!(client.address(), Some(address));
     assert_eq!(renewed.id, session.id);
     assert!(renewed.modified > session.modified, "the renewal is in the log");

@@ -1,21 +1,21 @@
-//! The group's virtual MAC on the core network, by neighbour discovery.
+//! Neighbour discovery for the group's virtual MAC on the core network.
 
 use dhcp::nd::{self, Advertiser, RouterConfig};
 use ether::{Frame, ethertype};
 use model::{Group, MacAddr, Tick, Vlans};
 use std::net::Ipv6Addr;
 
-/// Ethernet address of all nodes of a link. RFC 2464 §7.
+/// MAC address of the all-nodes multicast group. RFC 2464 §7.
 const ALL_NODES_MAC: MacAddr = MacAddr([0x33, 0x33, 0, 0, 0, 1]);
 
-/// The answer of the group's virtual MAC to a neighbour solicitation for its link-local address: the next hop of the
-/// core towards the IPv6 networks of the group.
+/// Builds the reply to a neighbour solicitation for the virtual MAC's link-local address, which is the core's next hop
+/// to the group's IPv6 networks.
 pub(in crate::subscribers::access) fn core_reply(
     group: &Group,
-    octets: &[u8],
+    bytes: &[u8],
     now: Tick,
 ) -> Option<Vec<u8>> {
-    let frame = Frame::parse(octets).ok().filter(|f| f.ethertype == ethertype::IPV6)?;
+    let frame = Frame::parse(bytes).ok().filter(|f| f.ethertype == ethertype::IPV6)?;
     let vmac = group.virtual_mac();
     let cfg = RouterConfig { mac: Some(vmac), ..RouterConfig::new(vmac.link_local()) };
     let event = nd::Event::Packet(frame.payload);
@@ -25,7 +25,7 @@ pub(in crate::subscribers::access) fn core_reply(
     Some(Frame { dst, src: vmac, payload, ..frame }.emit())
 }
 
-/// Tells the core where the virtual MAC's link-local address is.
+/// Builds an unsolicited neighbour advertisement for the virtual MAC's link-local address.
 pub(crate) fn announcement(group: &Group) -> Vec<u8> {
     let vmac = group.virtual_mac();
     let target: Ipv6Addr = vmac.link_local();

@@ -1,9 +1,9 @@
-//! Whether hosts without a DHCPv4 lease are still there: nothing that they send has to renew anything.
+//! Liveness tracking for IPv6-only hosts, which have no DHCPv4 lease to renew.
 //!
-//! When two thirds of a session's time are over, a host that has sent packets since the last look, or that answers a
-//! question, gets the whole time again. One that does neither is asked again and again until its session ends.
+//! After two thirds of the session time, a host that has sent traffic or answers a probe gets a full new period. Any
+//! other host is probed repeatedly until its session expires.
 
-use super::{Ipv6Access, ask, interface_id};
+use super::{Ipv6Access, interface_id, probe_host};
 use crate::subscribers::access::dhcp::lease_s;
 use crate::subscribers::access::engine::{Pending, Wire};
 use dhcp::nd::wire::{Message, Packet};
@@ -11,34 +11,34 @@ use model::{DownReason, Session, Tick, UnixMs};
 use raft_store::{SessionOp, State};
 use std::time::Duration;
 
-/// Least time between two looks at a host.
-const PAUSE: Duration = Duration::from_secs(1);
+/// Minimum time between two checks of a host.
+const CHECK_INTERVAL_MIN: Duration = Duration::from_secs(1);
 
-/// What is known of one host.
+/// Liveness state of one host.
 #[derive(Debug)]
 pub(super) struct Presence {
-    /// When its session ends, in the time of the log and of this node.
+    /// The end of its session in cluster time. `ends_at` is the same instant on the local clock.
     expires_at: UnixMs,
     ends_at: Tick,
-    look_at: Tick,
-    /// Packets that it had sent at the last look.
-    sent: u64,
-    is_asked: bool,
-    /// Of the link-local address that it was heard from last.
+    check_at: Tick,
+    /// Its upstream packet count at the last check.
+    packets_sent: u64,
+    is_probed: bool,
+    /// Interface ID of the link-local address that it last used.
     interface_id: u64,
 }
 
 impl Presence {
-    /// The next look; `None` when the session ends before.
+    /// Returns the time of the next check, or `None` if the session ends first.
     pub(super) fn deadline(&self) -> Option<Tick> {
-        Some(self.look_at).filter(|at| *at < self.ends_at)
+        Some(self.check_at).filter(|at| *at < self.ends_at)
     }
 
     fn schedule(&mut self, now: Tick) {
-        self.look_at = now + (self.ends_at.since(now) * 2 / 3).max(PAUSE);
+        self.check_at = now + (self.ends_at.since(now) * 2 / 3).max(CHECK_INTERVAL_MIN);
     }
 
-    /// Proposes that the session of a host that is there goes on; the next owner has to know how to ask it.
+    /// Proposes a session renewal, and records the interface ID so that the next owner can probe the host.
     fn renew(&self, wire: &mut Wire, session: &Session, state: &State) {
         let Some(pool) = state.pool(&session.pool) else { return };
         let (interface_id, id) = (Some(self.interface_id), session.id);
@@ -51,8 +51,8 @@ impl Presence {
 }
 
 impl Ipv6Access {
-    /// Begins to look after the host of a session, goes on with its new end, or lets it be.
-    pub(super) fn watch(&mut self, session: &Session, state: &State, now: Tick) {
+    /// Starts, reschedules or stops liveness tracking for a session.
+    pub(super) fn track_presence(&mut self, session: &Session, state: &State, now: Tick) {
         let Some(host) = self.hosts.get_mut(&session.id) else { return };
         let known = session.ipv6.as_ref().and_then(|ipv6| ipv6.interface_id);
         let Some((expires_at, interface_id)) =
@@ -64,38 +64,44 @@ impl Ipv6Access {
         if host.presence.as_ref().is_some_and(|presence| presence.expires_at == expires_at) {
             return;
         }
-        let left = Duration::from_millis(expires_at.0.saturating_sub(state.time().0));
+        let remaining = Duration::from_millis(expires_at.0.saturating_sub(state.time().0));
         let before = host.presence.take();
-        let sent = before.as_ref().map(|presence| presence.sent);
+        let packets_sent = before.as_ref().map(|presence| presence.packets_sent);
         let mut presence = Presence {
             expires_at,
-            ends_at: now + left,
-            look_at: now,
-            sent: sent.or_else(|| (self.sent)(session.id)).unwrap_or(0),
-            is_asked: false,
+            ends_at: now + remaining,
+            check_at: now,
+            packets_sent: packets_sent.or_else(|| (self.packets_sent)(session.id)).unwrap_or(0),
+            is_probed: false,
             interface_id: before.map_or(interface_id, |presence| presence.interface_id),
         };
         presence.schedule(now);
         host.presence = Some(presence);
     }
 
-    /// Looks after a host when it is time.
-    pub(crate) fn look(&mut self, wire: &mut Wire, session: &Session, state: &State, now: Tick) {
+    /// Checks a host if due: renews its session if it sent traffic, otherwise probes it.
+    pub(crate) fn check_presence(
+        &mut self,
+        wire: &mut Wire,
+        session: &Session,
+        state: &State,
+        now: Tick,
+    ) {
         let host = self.hosts.get_mut(&session.id);
         let presence = host.and_then(|host| host.presence.as_mut());
-        let Some(presence) = presence.filter(|presence| presence.look_at <= now) else { return };
+        let Some(presence) = presence.filter(|presence| presence.check_at <= now) else { return };
         presence.schedule(now);
-        let sent = (self.sent)(session.id).unwrap_or(presence.sent);
-        if std::mem::replace(&mut presence.sent, sent) < sent {
+        let packets_sent = (self.packets_sent)(session.id).unwrap_or(presence.packets_sent);
+        if std::mem::replace(&mut presence.packets_sent, packets_sent) < packets_sent {
             return presence.renew(wire, session, state);
         }
-        presence.is_asked = true;
+        presence.is_probed = true;
         let to = session.attachment;
-        ask(wire, to, to.vlans.has_service_tag(), model::link_local(presence.interface_id));
+        probe_host(wire, to, to.vlans.has_service_tag(), model::link_local(presence.interface_id));
     }
 
-    /// Consumes a packet of neighbour discovery; true when it is the answer to a question.
-    pub(super) fn is_answer(
+    /// Handles a neighbour discovery packet. Returns true if it answers an outstanding probe.
+    pub(super) fn on_probe_reply(
         &mut self,
         wire: &mut Wire,
         session: &Session,
@@ -108,8 +114,8 @@ impl Ipv6Access {
         if src.is_unicast_link_local() {
             presence.interface_id = interface_id(src);
         }
-        let is_answer = matches!(message, Message::NeighborAdvertisement { solicited: true, .. });
-        if !is_answer || !std::mem::take(&mut presence.is_asked) {
+        let is_reply = matches!(message, Message::NeighborAdvertisement { solicited: true, .. });
+        if !is_reply || !std::mem::take(&mut presence.is_probed) {
             return false;
         }
         presence.renew(wire, session, state);
@@ -117,7 +123,7 @@ impl Ipv6Access {
     }
 }
 
-/// Ends the session of a host that has given back all that it had.
+/// Ends the session of a host that has released all its addresses.
 pub(super) fn end_if_empty(wire: &mut Wire, session: &Session) {
     let has_nothing = session
         .ipv6

@@ -1,4 +1,4 @@
-//! DHCPv6 clients that are asked to renew (RECONFIGURE) after a change of their pool.
+//! DHCPv6 Reconfigure, sent when a pool's settings change.
 
 use super::{Ipv6Access, lease_of, send};
 use crate::subscribers::access::engine::Wire;
@@ -9,33 +9,38 @@ use model::{PoolIpv6, Session, Tick};
 use raft_store::State;
 use std::net::Ipv6Addr;
 
-/// By the link-local address that a client speaks from. Its clients are told the networks and DNS servers of a pool, and the time of a lease.
-pub(in crate::subscribers::access) type Waking6 =
+/// Reconfigure state. Keeps each client's link-local address, and each pool's IPv6 settings and lease time.
+pub(in crate::subscribers::access) type Reconfigure =
     RenewalRequests<Ipv6Addr, (Option<Box<PoolIpv6>>, u32)>;
 
 impl Ipv6Access {
-    /// Goes on with what the former engine knew, and has the clients of changed pools renew.
-    pub(in crate::subscribers::access) fn set_waking(
+    /// Takes over the previous engine's state and schedules renewals for pools that changed.
+    pub(in crate::subscribers::access) fn set_renewals(
         &mut self,
-        mut waking: Waking6,
+        mut renewals: Reconfigure,
         state: &State,
         now: Tick,
     ) {
         for pool in state.pools() {
-            let is_of_it = |session: &&Session| {
+            let is_in_pool = |session: &&Session| {
                 session.ipv6.as_ref().is_some_and(|ipv6| ipv6.pool == pool.name)
             };
             let sessions = state.sessions_of(pool.group).map(|session| &**session);
-            waking.tell(pool, (pool.ipv6.clone(), pool.lease_s), sessions.filter(is_of_it), now);
+            renewals.update_pool(
+                pool,
+                (pool.ipv6.clone(), pool.lease_s),
+                sessions.filter(is_in_pool),
+                now,
+            );
         }
-        self.waking = waking;
+        self.renewals = renewals;
     }
 
-    /// Asks the next clients of changed pools.
-    pub(super) fn wake_next(&mut self, wire: &mut Wire, state: &State, now: Tick) {
-        for id in self.waking.due(now) {
+    /// Sends Reconfigure to the next batch of clients.
+    pub(super) fn send_due_renewals(&mut self, wire: &mut Wire, state: &State, now: Tick) {
+        for id in self.renewals.due(now) {
             let Some(session) = state.session(id) else { continue };
-            let Some((dst, lease)) = self.waking.how(session).zip(lease_of(session)) else {
+            let Some((dst, lease)) = self.renewals.contact(session).zip(lease_of(session)) else {
                 continue;
             };
             let (mac, duid) = (session.attachment.mac, &lease.key.client_id);

@@ -1,5 +1,5 @@
-//! Random histories of three nodes: counting, reports that are late, doubled or lost, planned moves, deaths,
-//! restarts, sessions that end. One seed decides everything.
+//! Seeded random histories of three nodes: traffic, late, duplicate and lost reports, switchovers, crashes, restarts
+//! and ending sessions.
 
 use super::*;
 use rand::rngs::StdRng;
@@ -9,24 +9,33 @@ use rand::{Rng as _, SeedableRng as _};
 const SEEDS: u64 = 120;
 const STEPS: usize = 400;
 
+/// A frame in flight between two nodes, given by index.
+struct Message {
+    from: usize,
+    to: usize,
+    frame: Frame,
+    /// How many ownerships the sender had applied.
+    applied: usize,
+}
+
 struct World {
     rng: StdRng,
     alive: Alive,
     next_session: u64,
     nodes: Vec<Node>,
     up: Vec<bool>,
-    /// Ownerships in their order, and how many of them each node has followed.
+    /// Ownerships in log order. `followed` is how many each node has applied.
     log: Vec<(usize, u64)>,
     followed: Vec<usize>,
-    /// How many of them a former process of each node has followed.
-    former: Vec<usize>,
-    /// Who counts; nobody during a takeover.
+    /// How many ownerships an earlier process of each node had applied.
+    before_restart: Vec<usize>,
+    /// The node that counts; `None` during a takeover.
     open: Option<usize>,
-    /// The owner has reported to all since the last start of a node or change of owner.
+    /// The owner has reported to all peers since the last restart or change of owner.
     reported: bool,
-    /// Under way: to whom, what, and the sender's place in the log.
-    mail: Vec<(usize, usize, Frame, usize)>,
-    /// The greatest value that a reader has seen.
+    /// Frames in flight.
+    in_flight: Vec<Message>,
+    /// The highest value that a reader has seen.
     seen: BTreeMap<SessionId, Counters>,
     truth: BTreeMap<SessionId, Counters>,
     incarnation: u64,
@@ -44,10 +53,10 @@ impl World {
             up: vec![true; 3],
             log: vec![],
             followed: vec![0; 3],
-            former: vec![0; 3],
+            before_restart: vec![0; 3],
             open: None,
             reported: false,
-            mail: vec![],
+            in_flight: vec![],
             seen: BTreeMap::new(),
             truth: BTreeMap::new(),
             incarnation: 100,
@@ -60,7 +69,7 @@ impl World {
         self.log.last().map_or(0, |(_, epoch)| *epoch)
     }
 
-    /// Commits an ownership and opens the new owner's fence; the former one's is shut by then.
+    /// Commits a change of owner and opens the new fence. The old fence is closed by then.
     fn acquire(&mut self, owner: usize) {
         let epoch = self.epoch() + self.rng.random_range(1..3);
         self.log.push((owner, epoch));
@@ -70,30 +79,29 @@ impl World {
         self.reported = false;
     }
 
-    /// What books know is lost with their process, or with the machine. So the promise to readers holds for faults one
-    /// at a time: from one to the next the owner has to get a report through, as it does at once and every few
-    /// seconds.
+    /// Lets the owner deliver a report before the next fault. A ledger dies with its process, so monotonic reads are
+    /// guaranteed only for one fault at a time.
     fn before_a_fault(&mut self) {
         let Some(owner) = self.open.filter(|_| !self.reported) else { return };
-        // Twice: what one of them knows comes to the others by the owner.
+        // Twice, because one peer's values reach the other through the owner.
         for _ in 0..2 {
             for to in (0..3).filter(|to| *to != owner) {
                 for frame in self.nodes[owner].frames(self.epoch(), &self.alive) {
-                    self.deliver((owner, to, frame, self.followed[owner]));
+                    self.deliver(Message { from: owner, to, frame, applied: self.followed[owner] });
                 }
             }
         }
         self.reported = true;
     }
 
-    /// Lets a node follow the log; what it has to tell goes into the mail.
+    /// Advances a node through the Raft log and posts its final reports.
     fn follow(&mut self, at: usize, to: usize) {
         while self.up[at] && self.followed[at] < to {
             let (owner, epoch) = self.log[self.followed[at]];
-            let fresh = self.followed[at] >= self.former[at];
+            let fresh = self.followed[at] >= self.before_restart[at];
             self.followed[at] += 1;
             let node = &mut self.nodes[at];
-            node.come_by([A, B][owner], epoch, fresh, &self.alive);
+            node.apply_owner([A, B][owner], epoch, fresh, &self.alive);
             if owner != at && self.open != Some(at) {
                 let frames = node.last_frames(&self.alive);
                 self.post(at, &frames);
@@ -105,28 +113,34 @@ impl World {
         for to in (0..3).filter(|to| *to != from) {
             for frame in frames {
                 for _ in 0..self.rng.random_range(0..3) {
-                    self.mail.push((from, to, frame.clone(), self.followed[from]));
+                    self.in_flight.push(Message {
+                        from,
+                        to,
+                        frame: frame.clone(),
+                        applied: self.followed[from],
+                    });
                 }
             }
         }
     }
 
-    /// Delivers a frame, now or very late; returns whether the answer was news to the sender.
-    fn deliver(&mut self, (from, to, frame, known): (usize, usize, Frame, usize)) -> Option<bool> {
-        self.follow(to, known);
+    /// Delivers a frame. Returns whether the acknowledgement gave the sender new counters.
+    fn deliver(&mut self, Message { from, to, frame, applied }: Message) -> Option<bool> {
+        self.follow(to, applied);
         if !self.up[to] {
             return None;
         }
-        let ack = self.nodes[to].hear([A, B, W][from], std::slice::from_ref(&frame), &self.alive);
+        let ack =
+            self.nodes[to].receive([A, B, W][from], std::slice::from_ref(&frame), &self.alive);
         if !matches!(ack[0], Ack::Kept { .. }) {
             return None;
         }
-        // Nobody looks at the answer to a last frame.
-        let heard = self.up[from] && !frame.last;
-        Some(heard && self.nodes[from].answered(&ack[0], &self.alive))
+        // The acknowledgement of a final frame is ignored.
+        let is_received = self.up[from] && !frame.last;
+        Some(is_received && self.nodes[from].merge_ack(&ack[0], &self.alive))
     }
 
-    /// A read at the owner, as `Traffic::confirmed` does it.
+    /// Reads at the owner, as `Traffic::confirmed` does.
     fn read(&mut self) {
         let Some(owner) = self.open.filter(|o| self.up[*o]) else { return };
         let ids: Vec<SessionId> = self.alive.0.iter().copied().collect();
@@ -135,15 +149,16 @@ impl World {
         for _ in 0..3 {
             let node = &self.nodes[owner];
             let value = node.total(id);
-            let shown = node.book.is_shown(id, epoch, value) || {
+            let is_readable = node.ledger.is_confirmed(id, epoch, value) || {
                 let frames = frames_of(GROUP, epoch, Revision(0), false, &[Record::new(id, value)]);
                 let others: Vec<usize> = (0..3).filter(|o| *o != owner && self.up[*o]).collect();
                 let Some(&other) = others.choose(&mut self.rng) else { return };
-                let known = self.followed[owner];
-                self.deliver((owner, other, frames[0].clone(), known)) == Some(false)
+                let applied = self.followed[owner];
+                self.deliver(Message { from: owner, to: other, frame: frames[0].clone(), applied })
+                    == Some(false)
             };
-            if shown {
-                self.nodes[owner].book.set_shown(id, epoch, value, &self.alive);
+            if is_readable {
+                self.nodes[owner].ledger.set_confirmed(id, epoch, value, &self.alive);
                 let before = self.seen.insert(id, value).unwrap_or_default();
                 assert_eq!(before.above(value), Counters::default(), "{id} ran backwards");
                 return;
@@ -157,7 +172,7 @@ impl World {
             return;
         }
         self.before_a_fault();
-        // The kernel counts on until the fence falls, with or without a daemon; nobody has to hear of it.
+        // The kernel counts until the fence closes, even without a daemon, and may never report it.
         self.open = None;
         self.acquire(to);
     }
@@ -168,16 +183,16 @@ impl World {
         self.reported = false;
         let node = &mut self.nodes[at];
         if self.rng.random_bool(0.3) && at < 2 {
-            // The machine too: its kernel comes back empty.
+            // A reboot also empties the kernel.
             node.kernel = Kernel::with(self.alive.sessions_of(GROUP));
         }
-        node.book = Book::new(node.id, self.incarnation, &node.kernel);
-        // From its snapshot, which may be old: the log comes by again.
-        self.former[at] = self.former[at].max(self.followed[at]);
+        node.ledger = Ledger::new(node.id, self.incarnation, &node.kernel);
+        // The node restarts from a possibly old snapshot and replays the Raft log.
+        self.before_restart[at] = self.before_restart[at].max(self.followed[at]);
         self.followed[at] = self.rng.random_range(0..=self.followed[at]);
         if let Some(&(owner, epoch)) = self.log[..self.followed[at]].last() {
             let now = Ownership { owner: [A, B][owner], epoch: Epoch(epoch) };
-            self.nodes[at].book.start(GROUP, now);
+            self.nodes[at].ledger.start(GROUP, now);
         }
     }
 
@@ -189,7 +204,7 @@ impl World {
         self.alive.0.remove(&id);
         self.alive.0.insert(new);
         for node in &mut self.nodes {
-            node.book.forget(id);
+            node.ledger.forget(id);
             node.kernel.remove(id);
             if node.id != W {
                 node.kernel.program(new);
@@ -215,10 +230,10 @@ impl World {
                     self.post(owner, &frames);
                 }
             }
-            50..70 if !self.mail.is_empty() => {
-                let at = self.rng.random_range(0..self.mail.len());
-                let mail = self.mail.swap_remove(at);
-                self.deliver(mail);
+            50..70 if !self.in_flight.is_empty() => {
+                let at = self.rng.random_range(0..self.in_flight.len());
+                let message = self.in_flight.swap_remove(at);
+                self.deliver(message);
             }
             50..85 => self.read(),
             85..89 => {
@@ -226,7 +241,7 @@ impl World {
                 self.take_over(to);
             }
             89..92 => {
-                // One at a time: with two of three down nobody would own anything.
+                // One failure at a time, since two would lose the quorum.
                 let at = self.rng.random_range(0..3);
                 if self.up.iter().all(|up| *up) {
                     self.before_a_fault();
@@ -252,7 +267,7 @@ impl World {
 
     fn check(&self) {
         for node in &self.nodes {
-            assert!(node.book.len() <= self.alive.0.len(), "node {} keeps too much", node.id);
+            assert!(node.ledger.len() <= self.alive.0.len(), "node {} keeps too much", node.id);
             for id in &self.alive.0 {
                 let truth = self.truth.get(id).copied().unwrap_or_default();
                 let more = node.total(*id).above(truth);
@@ -263,7 +278,7 @@ impl World {
 }
 
 #[test]
-fn no_history_makes_a_reader_see_a_counter_run_backwards_or_counts_twice() {
+fn counters_never_decrease_or_count_twice() {
     for seed in 0..SEEDS {
         let run = std::panic::catch_unwind(|| {
             let mut world = World::new(seed);

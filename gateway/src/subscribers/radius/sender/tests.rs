@@ -1,8 +1,8 @@
-//! An hour without an accounting server, in virtual time: the log, the queue and the client as they are, and a server
-//! that falls silent.
+//! Simulates a one-hour accounting server outage in virtual time, with the real state machine, sender and RADIUS
+//! client.
 
 use super::*;
-use crate::subscribers::radius::sessions::{WORTH_TELLING, due, interim};
+use crate::subscribers::radius::sessions::{INTERIM_TIMEOUT, Window, due, interim};
 use ::radius::server::Received;
 use ::radius::{Action, Attributes, Client, Code, Config, Event, Server, Token, Value, attr};
 use model::{
@@ -16,23 +16,23 @@ use std::collections::VecDeque;
 use std::net::{Ipv4Addr, SocketAddr};
 
 const GROUP: GroupId = GroupId(1);
-/// Replicated time when virtual time begins.
+/// Cluster time at the start of the simulation.
 const WALL_MS: u64 = 1_700_000_000_000;
-/// Time between two looks of a driver.
+/// The driver's poll interval.
 const STEP_MS: u64 = 200;
 const MINUTE_MS: u64 = 60_000;
 const HOUR_MS: u64 = 60 * MINUTE_MS;
-/// Subscribers when the server falls silent.
+/// Number of subscribers when the outage starts.
 const SESSIONS: u64 = 1_000;
-/// While it is silent, one comes and one goes each so often.
+/// During the outage, one subscriber connects and one disconnects per interval.
 const CHURN_MS: u64 = 2_000;
 const INTERIM_S: u32 = 600;
-/// Time between two looks for interim updates that are due.
-const INTERIM_LOOK_MS: u64 = 10_000;
+/// Interval between checks for due interim updates.
+const INTERIM_CHECK_MS: u64 = 10_000;
 
-/// What the server was told.
+/// A record that the server received.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-struct Told {
+struct ReceivedRecord {
     at_ms: u64,
     status: u32,
     event_s: u32,
@@ -41,23 +41,23 @@ struct Told {
     octets: Option<u32>,
 }
 
-struct Accountant {
+struct MockServer {
     address: SocketAddr,
     secret: Secret,
     answers: bool,
-    /// By Acct-Session-Id, in the order of their arrival.
-    told: BTreeMap<String, Vec<Told>>,
+    /// Records by Acct-Session-Id, in arrival order.
+    received: BTreeMap<String, Vec<ReceivedRecord>>,
 }
 
-impl Accountant {
-    fn hear(&mut self, payload: &[u8], now_ms: u64) -> Option<Vec<u8>> {
+impl MockServer {
+    fn receive(&mut self, payload: &[u8], now_ms: u64) -> Option<Vec<u8>> {
         if !self.answers {
             return None;
         }
         let request = Received::open(payload, &self.secret).unwrap();
         let attributes = &request.packet.attributes;
         let number = |id| attributes.get(id).map(|octets| u32::read(octets).unwrap());
-        let told = Told {
+        let received = ReceivedRecord {
             at_ms: now_ms,
             status: number(attr::ACCT_STATUS_TYPE).unwrap(),
             event_s: number(attr::EVENT_TIMESTAMP).unwrap(),
@@ -66,52 +66,59 @@ impl Accountant {
             octets: number(attr::ACCT_INPUT_OCTETS),
         };
         let session = attributes.get(attr::ACCT_SESSION_ID).unwrap().to_vec();
-        self.told.entry(String::from_utf8(session).unwrap()).or_default().push(told);
+        self.received.entry(String::from_utf8(session).unwrap()).or_default().push(received);
         let none = Attributes::default();
         Some(request.answer(Code::AccountingResponse, &none, &self.secret).unwrap())
     }
 }
 
-/// What a question is about.
-enum Asked {
+/// The subject of an outstanding request.
+enum Subject {
     Logged(AccountingKey),
     Interim { session: SessionId, until: Tick },
 }
 
-/// The part of a node that speaks to accounting servers.
-struct Speaker {
+/// The accounting side of a node.
+struct AccountingNode {
     me: NodeId,
-    courier: Courier,
+    sender: AccountingSender,
     client: Client,
-    asked: BTreeMap<Token, Asked>,
-    questions: u64,
-    /// When it next looks at the log though nothing happens.
-    look_at: Option<Tick>,
+    outstanding: BTreeMap<Token, Subject>,
+    request_count: u64,
+    /// When it next polls the Raft log.
+    poll_at: Option<Tick>,
 }
 
-impl Speaker {
-    fn new(me: u64, server: &Accountant) -> Self {
+impl AccountingNode {
+    fn new(me: u64, server: &MockServer) -> Self {
         let server = Server { address: server.address, secret: server.secret.clone() };
         let client = Client::new(Config::accounting(vec![server]));
-        let (courier, asked) = (Courier::default(), BTreeMap::new());
-        Self { me: NodeId(me), courier, client, asked, questions: 0, look_at: Some(Tick::ZERO) }
+        let (sender, outstanding) = (AccountingSender::default(), BTreeMap::new());
+        Self {
+            me: NodeId(me),
+            sender,
+            client,
+            outstanding,
+            request_count: 0,
+            poll_at: Some(Tick::ZERO),
+        }
     }
 
-    fn ask(&mut self, about: Asked, request: Request, now: Tick, server: &mut Accountant) {
-        self.questions += 1;
-        let token = Token(self.questions);
-        self.asked.insert(token, about);
-        let random = [self.questions.to_be_bytes(), now.as_ms().to_be_bytes()].concat();
+    fn send(&mut self, subject: Subject, request: Request, now: Tick, server: &mut MockServer) {
+        self.request_count += 1;
+        let token = Token(self.request_count);
+        self.outstanding.insert(token, subject);
+        let random = [self.request_count.to_be_bytes(), now.as_ms().to_be_bytes()].concat();
         let random = random.try_into().unwrap();
         self.step(Event::Submit { token, request, random }, now, server);
     }
 
-    fn step(&mut self, event: Event<'_>, now: Tick, server: &mut Accountant) {
+    fn step(&mut self, event: Event<'_>, now: Tick, server: &mut MockServer) {
         let mut actions = VecDeque::from(self.client.step(event, now));
         while let Some(action) = actions.pop_front() {
             match action {
                 Action::Send { socket, payload, .. } => {
-                    let Some(octets) = server.hear(&payload, now.as_ms()) else { continue };
+                    let Some(octets) = server.receive(&payload, now.as_ms()) else { continue };
                     let answer = Event::Datagram { socket, from: server.address, octets: &octets };
                     actions.extend(self.client.step(answer, now));
                 }
@@ -123,32 +130,34 @@ impl Speaker {
     }
 
     fn over(&mut self, token: Token, outcome: &Outcome, now: Tick) {
-        if let Some(Asked::Logged(key)) = self.asked.remove(&token) {
-            self.courier.answered(key, outcome, now);
-            self.look_at = Some(now);
+        if let Some(Subject::Logged(key)) = self.outstanding.remove(&token) {
+            self.sender.answered(key, outcome, now);
+            self.poll_at = Some(now);
         }
     }
 
-    /// Takes back interim updates that are no news any more.
-    fn forget_interims(&mut self, state: &State, now: Tick, server: &mut Accountant) {
-        let is_over = |asked: &Asked| match asked {
-            Asked::Logged(_) => false,
-            Asked::Interim { session, until } => *until <= now || state.session(*session).is_none(),
+    /// Cancels interim updates that are obsolete.
+    fn cancel_interims(&mut self, state: &State, now: Tick, server: &mut MockServer) {
+        let is_over = |outstanding: &Subject| match outstanding {
+            Subject::Logged(_) => false,
+            Subject::Interim { session, until } => {
+                *until <= now || state.session(*session).is_none()
+            }
         };
         let over: Vec<Token> = self
-            .asked
+            .outstanding
             .iter()
-            .filter(|(_, asked)| is_over(asked))
+            .filter(|(_, outstanding)| is_over(outstanding))
             .map(|(token, _)| *token)
             .collect();
         for token in over {
-            self.asked.remove(&token);
+            self.outstanding.remove(&token);
             self.step(Event::Cancel(token), now, server);
         }
     }
 }
 
-/// A subscriber as it really was.
+/// The ground truth about a subscriber.
 struct Subscriber {
     name: String,
     id: SessionId,
@@ -161,15 +170,15 @@ struct World {
     state: State,
     revision: u64,
     epoch: Epoch,
-    server: Accountant,
+    server: MockServer,
     /// The node that owns the group.
-    owner: Speaker,
+    owner: AccountingNode,
     subscribers: Vec<Subscriber>,
-    /// Most records that waited at one time.
-    waited: usize,
+    /// Peak length of the accounting queue.
+    queue_peak: usize,
 }
 
-fn carried(session: SessionId) -> Usage {
+fn usage_of(session: SessionId) -> Usage {
     Usage { octets_up: session.0 % 1_000_000, ..Usage::default() }
 }
 
@@ -228,16 +237,16 @@ impl World {
     fn new() -> Self {
         let address = "192.0.2.10:1813".parse().unwrap();
         let secret = Secret::new("shared with it");
-        let server = Accountant { address, secret, answers: true, told: BTreeMap::new() };
+        let server = MockServer { address, secret, answers: true, received: BTreeMap::new() };
         let mut world = Self {
             now_ms: 0,
             state: State::new(),
             revision: 0,
             epoch: Epoch(0),
-            owner: Speaker::new(0, &server),
+            owner: AccountingNode::new(0, &server),
             server,
             subscribers: vec![],
-            waited: 0,
+            queue_peak: 0,
         };
         world.commit(Command::Bootstrap(Box::new(bootstrap())));
         world.take_over(1);
@@ -257,15 +266,15 @@ impl World {
         let entry = Entry { at: self.wall(), client: None, trace: None, command };
         let (reply, _) = self.state.apply(Revision(self.revision), &entry);
         assert!(!matches!(reply, Reply::Refused(_)), "{reply:?}");
-        self.waited = self.waited.max(self.state.accounting_len());
-        self.owner.look_at = Some(self.now());
+        self.queue_peak = self.queue_peak.max(self.state.accounting_len());
+        self.owner.poll_at = Some(self.now());
         reply
     }
 
-    /// The owner is gone with all that it had under way, and another node goes on.
+    /// Fails the owner, losing its in-flight requests, and makes `node` the owner.
     fn take_over(&mut self, node: u64) {
         self.epoch.0 += 1;
-        self.owner = Speaker::new(node, &self.server);
+        self.owner = AccountingNode::new(node, &self.server);
         self.commit(Command::Acquire { group: GROUP, node: NodeId(node), epoch: self.epoch });
     }
 
@@ -278,7 +287,7 @@ impl World {
         replies.remove(0)
     }
 
-    fn dial(&mut self) {
+    fn connect(&mut self) {
         let n = u16::try_from(self.subscribers.len() + 1).unwrap();
         let [high, low] = n.to_be_bytes();
         let authorisation = Authorisation {
@@ -301,7 +310,7 @@ impl World {
         self.subscribers.push(Subscriber { name, id, began_ms: self.now_ms, ended_ms: None });
     }
 
-    fn hang_up(&mut self, n: usize) {
+    fn disconnect(&mut self, n: usize) {
         let (session, reason) = (self.subscribers[n].id, DownReason::UserRequest);
         assert_eq!(self.op(SessionOp::Down { session, reason }), OpReply::Done);
         self.subscribers[n].ended_ms = Some(self.now_ms);
@@ -314,40 +323,40 @@ impl World {
         }
     }
 
-    /// What the driver in `accounting.rs` does in a tenth of a second, and that in `sessions.rs` when it is time. Returns
-    /// what is to go into the log.
+    /// Runs one step of the drivers in `accounting.rs` and `sessions.rs`. Returns the update to commit.
     fn work(&mut self) -> AccountingUpdate {
         self.now_ms += STEP_MS;
         let (now, wall) = (self.now(), self.wall());
         let Self { state, owner, server, .. } = self;
-        owner.forget_interims(state, now, server);
+        owner.cancel_interims(state, now, server);
         if owner.client.deadline().is_some_and(|at| at <= now) {
             owner.step(Event::Deadline, now, server);
         }
-        if self.now_ms.is_multiple_of(INTERIM_LOOK_MS) {
-            let span = (UnixMs(wall.0 - INTERIM_LOOK_MS), wall);
-            for session in due(state, GROUP, INTERIM_S, span) {
-                let Some(request) = interim(state, session, carried(session.id), wall) else {
+        if self.now_ms.is_multiple_of(INTERIM_CHECK_MS) {
+            let window = Window { after: UnixMs(wall.0 - INTERIM_CHECK_MS), until: wall };
+            for session in due(state, GROUP, INTERIM_S, window) {
+                let Some(request) = interim(state, session, usage_of(session.id), wall) else {
                     continue;
                 };
-                let about = Asked::Interim { session: session.id, until: now + WORTH_TELLING };
-                owner.ask(about, request, now, server);
+                let subject =
+                    Subject::Interim { session: session.id, until: now + INTERIM_TIMEOUT };
+                owner.send(subject, request, now, server);
             }
         }
-        if owner.look_at.is_none_or(|at| now < at) {
+        if owner.poll_at.is_none_or(|at| now < at) {
             return AccountingUpdate::default();
         }
-        owner.courier.follow(state);
-        let count = |record: &Arc<AccountingRecord>| (record.key(), carried(record.session.id));
+        owner.sender.follow(state);
+        let count = |record: &Arc<AccountingRecord>| (record.key(), usage_of(record.session.id));
         let mut counted: Vec<_> = own_uncounted(state, owner.me).map(count).collect();
-        if owner.courier.delivers(true, now) {
+        if owner.sender.delivers(true, now) {
             counted.extend(late(state, wall).map(count));
-            for (key, request) in owner.courier.tell(state, now, wall) {
-                owner.ask(Asked::Logged(key), request, now, server);
+            for (key, request) in owner.sender.next_requests(state, now, wall) {
+                owner.send(Subject::Logged(key), request, now, server);
             }
         }
-        owner.look_at = owner.courier.wake(state, now);
-        AccountingUpdate { delivered: owner.courier.delivered(), counted, day: None }
+        owner.poll_at = owner.sender.wake(state, now);
+        AccountingUpdate { delivered: owner.sender.delivered(), counted, day: None }
     }
 
     fn pass(&mut self, ms: u64) {
@@ -357,33 +366,33 @@ impl World {
         }
     }
 
-    /// Lets time pass in which one subscriber comes and one goes every now and then: an old one, or one that the server has
-    /// never heard of.
+    /// Advances time while subscribers connect and disconnect. Some that disconnect are old, and some were never
+    /// reported.
     fn churn(&mut self, ms: u64) {
         for n in 0..ms / CHURN_MS {
-            self.dial();
+            self.connect();
             let oldest = usize::try_from(self.now_ms / CHURN_MS).unwrap();
             let leaves = if n % 4 == 3 { self.subscribers.len() - 2 } else { oldest };
             if self.subscribers[leaves].ended_ms.is_none() {
-                self.hang_up(leaves);
+                self.disconnect(leaves);
             }
             self.pass(CHURN_MS);
         }
     }
 
-    /// Compares what the server was told of a subscriber with what happened; returns how many records came twice.
+    /// Checks a subscriber's records against the ground truth. Returns the number of duplicates.
     fn check(&self, subscriber: &Subscriber) -> usize {
         let Subscriber { name, id, began_ms, ended_ms } = subscriber;
-        let told = &self.server.told[name];
+        let received = &self.server.received[name];
         let second = |ms: u64| u32::try_from((WALL_MS + ms) / 1000).unwrap();
-        let mut stages: Vec<u32> = told.iter().map(|t| t.status).collect();
+        let mut stages: Vec<u32> = received.iter().map(|t| t.status).collect();
         stages.dedup();
-        // Start, interim updates, Stop: each record behind those that happened before it.
+        // Start, Interim-Update and Stop must arrive in that order.
         let want: &[u32] = if ended_ms.is_some() { &[1, 3, 2] } else { &[1, 3] };
         let expected: Vec<u32> =
             want.iter().copied().filter(|stage| *stage != 3 || stages.contains(&3)).collect();
-        assert_eq!(stages, expected, "{name}: {told:?}");
-        for t in told {
+        assert_eq!(stages, expected, "{name}: {received:?}");
+        for t in received {
             let arrived = second(t.at_ms);
             assert!(arrived.abs_diff(t.event_s + t.delay_s) <= 1, "{name}: {t:?}");
             match t.status {
@@ -393,13 +402,13 @@ impl World {
                     assert_eq!(t.event_s, second(ended_ms), "{name}: {t:?}");
                     let lasted = u32::try_from((ended_ms - began_ms) / 1000).unwrap();
                     assert_eq!(t.time_s, Some(lasted), "{name}: {t:?}");
-                    let octets = u32::try_from(carried(*id).octets_up).unwrap();
+                    let octets = u32::try_from(usage_of(*id).octets_up).unwrap();
                     assert_eq!(t.octets, Some(octets), "{name}: {t:?}");
                 }
                 _ => {}
             }
         }
-        let records = told.iter().filter(|t| t.status != 3).count();
+        let records = received.iter().filter(|t| t.status != 3).count();
         records - if ended_ms.is_some() { 2 } else { 1 }
     }
 }
@@ -408,21 +417,25 @@ impl World {
 fn an_hour_without_a_server_and_two_takeovers_lose_no_record_and_no_session() {
     let mut world = World::new();
     for _ in 0..SESSIONS {
-        world.dial();
+        world.connect();
     }
     world.pass(MINUTE_MS);
-    assert_eq!(world.state.accounting_len(), 0, "all beginnings are told");
+    assert_eq!(world.state.accounting_len(), 0, "all Starts are delivered");
 
     world.server.answers = false;
-    world.waited = 0;
+    world.queue_peak = 0;
     world.churn(HOUR_MS / 2);
     world.take_over(2);
     world.churn(HOUR_MS / 2);
-    let had = world.subscribers.len() - usize::try_from(SESSIONS).unwrap();
+    let added = world.subscribers.len() - usize::try_from(SESSIONS).unwrap();
     let ended = world.subscribers.iter().filter(|s| s.ended_ms.is_some()).count();
-    assert_eq!(world.waited, had + ended, "one record each, and interim updates take no room");
+    assert_eq!(
+        world.queue_peak,
+        added + ended,
+        "one record each, and interim updates take no room"
+    );
 
-    // This owner dies when the server has some of them, and the log does not know it yet.
+    // This owner fails after the server acknowledged some records but before that is committed.
     world.server.answers = true;
     while world.work().delivered.is_empty() {}
     world.take_over(1);
@@ -430,7 +443,7 @@ fn an_hour_without_a_server_and_two_takeovers_lose_no_record_and_no_session() {
     world.pass(MINUTE_MS);
     assert_eq!((world.state.accounting_len(), world.state.accounting_dropped()), (0, 0));
     let on = world.subscribers.iter().filter(|s| s.ended_ms.is_none()).count();
-    assert_eq!(world.state.sessions().len(), on, "nobody was thrown out");
+    assert_eq!(world.state.sessions().len(), on, "no session was dropped");
     let twice: usize = world.subscribers.iter().map(|s| world.check(s)).sum();
     assert!((1..1_000).contains(&twice), "{twice} records came twice");
 }

@@ -1,11 +1,11 @@
-//! Subscribers whose sessions operators end, and whom they keep out.
+//! Tests disconnects and suspensions by operators.
 
-use super::ipv6::{bench as dual, dial_in};
+use super::ipv6::{connect_subscriber, fixture as dual};
 use super::*;
 use ::dhcp::client::{Client, Config, Event};
 
-impl Bench {
-    /// Ends a session, and lets the engine do what follows from it.
+impl Fixture {
+    /// Ends a session and executes the engine's outputs.
     fn end(&mut self, session: &Session, reason: DownReason) {
         self.run(Command::Disconnect { session: session.id, reason });
         self.settle();
@@ -20,34 +20,34 @@ impl Bench {
         self.run(Command::PutSubscriber(Subscriber { is_suspended, ..user }));
     }
 
-    /// Names and reasons of those who were refused, the newest first.
+    /// Returns the refused usernames and reasons, newest first.
     fn refused(&self) -> Vec<(String, String)> {
         self.counters.refused.list().into_iter().map(|r| (r.username, r.reason)).collect()
     }
 }
 
-/// The session of a new IPoE client, if it gets one.
-fn ipoe(bench: &mut Bench) -> Option<Arc<Session>> {
+/// Connects an IPoE client and returns its session, if any.
+fn ipoe(fixture: &mut Fixture) -> Option<Arc<Session>> {
     let mut client = Client::new(Config::new(MAC), 7);
-    let actions = client.step(Event::Start, bench.now);
-    dhcp_exchange(bench, &mut client, actions);
-    client.address().and_then(|address| bench.state.session_by_address(address).cloned())
+    let actions = client.step(Event::Start, fixture.now);
+    dhcp_exchange(fixture, &mut client, actions);
+    client.address().and_then(|address| fixture.state.session_by_address(address).cloned())
 }
 
 #[test]
-fn an_ipoe_client_whose_session_is_ended_is_back_soon_with_its_leases() {
-    let mut bench = dual();
-    let (_, _, before) = dial_in(&mut bench, false);
-    bench.end(&before, DownReason::AdminReset);
-    assert_eq!(bench.state.sessions().len(), 0, "its pool can go now");
-    // A commit makes another engine.
-    let clients = bench.engine.take_clients();
-    bench.take_over();
-    bench.engine.set_clients(clients, &bench.state, bench.now);
-    bench.until(2_000);
-    assert_eq!(bench.state.sessions().len(), 0);
-    bench.until(4_000);
-    let after = bench.state.sessions().next().expect("it is back").clone();
+fn disconnected_ipoe_client_is_reconnected_with_its_leases() {
+    let mut fixture = dual();
+    let (_, _, before) = connect_subscriber(&mut fixture, false);
+    fixture.end(&before, DownReason::AdminReset);
+    assert_eq!(fixture.state.sessions().len(), 0, "the pool could be deleted now");
+    // A configuration commit recreates the engine.
+    let clients = fixture.engine.take_clients();
+    fixture.take_over();
+    fixture.engine.set_clients(clients, &fixture.state, fixture.now);
+    fixture.until(2_000);
+    assert_eq!(fixture.state.sessions().len(), 0);
+    fixture.until(4_000);
+    let after = fixture.state.sessions().next().expect("reconnected").clone();
     assert_ne!(after.id, before.id);
     assert_eq!((after.address, &after.ipv6), (before.address, &before.ipv6));
     let ends = |session: &Session| match &session.kind {
@@ -56,44 +56,44 @@ fn an_ipoe_client_whose_session_is_ended_is_back_soon_with_its_leases() {
     };
     let later_ms = ends(&after).0 - ends(&before).0;
     assert!(later_ms <= 3_000, "{later_ms} ms later than its client has it");
-    // Whose lease an operator ends has to ask.
-    bench.end(&after, DownReason::Expired);
-    bench.until(10_000);
-    assert_eq!(bench.state.sessions().len(), 0);
+    // A revoked lease is not reconnected automatically.
+    fixture.end(&after, DownReason::Expired);
+    fixture.until(10_000);
+    assert_eq!(fixture.state.sessions().len(), 0);
 }
 
 #[test]
-fn who_is_suspended_stays_out_until_that_ends() {
-    let mut bench = Bench::new(10);
-    let session = ipoe(&mut bench).expect("bound");
-    bench.suspend(&MAC.to_string().replace(':', "").to_uppercase(), true);
-    bench.end(&session, DownReason::AdminReset);
-    bench.until(20_000);
-    assert_eq!(bench.state.sessions().len(), 0, "it does not come back by itself");
-    assert_eq!(ipoe(&mut bench), None);
-    assert_eq!(bench.refused()[0], (MAC.to_string(), "suspended".to_owned()));
+fn suspended_customer_is_refused_until_resumed() {
+    let mut fixture = Fixture::new(10);
+    let session = ipoe(&mut fixture).expect("bound");
+    fixture.suspend(&MAC.to_string().replace(':', "").to_uppercase(), true);
+    fixture.end(&session, DownReason::AdminReset);
+    fixture.until(20_000);
+    assert_eq!(fixture.state.sessions().len(), 0, "no automatic reconnection");
+    assert_eq!(ipoe(&mut fixture), None);
+    assert_eq!(fixture.refused()[0], (MAC.to_string(), "suspended".to_owned()));
 
-    bench.suspend("user", true);
-    let mut dialler = Dialler::new("right");
-    dialler.dial(&mut bench);
-    assert!(dialler.address.is_none() && dialler.down);
-    assert_eq!(bench.refused()[0], ("user".to_owned(), "suspended".to_owned()));
+    fixture.suspend("user", true);
+    let mut ppp_client = PppoeClient::new("right");
+    ppp_client.connect(&mut fixture);
+    assert!(ppp_client.address.is_none() && ppp_client.down);
+    assert_eq!(fixture.refused()[0], ("user".to_owned(), "suspended".to_owned()));
 
-    // Its client still has its lease, and asks for nothing.
-    bench.suspend(&MAC.to_string().replace(':', "").to_uppercase(), false);
-    bench.until(25_000);
-    let back = bench.state.sessions().next().expect("it is back");
+    // The client still holds its lease and sends no DHCP.
+    fixture.suspend(&MAC.to_string().replace(':', "").to_uppercase(), false);
+    fixture.until(25_000);
+    let back = fixture.state.sessions().next().expect("reconnected");
     assert_eq!(back.address, session.address);
-    bench.suspend("user", false);
-    Dialler::new("right").dial(&mut bench);
-    assert_eq!(bench.state.sessions().len(), 2);
+    fixture.suspend("user", false);
+    PppoeClient::new("right").connect(&mut fixture);
+    assert_eq!(fixture.state.sessions().len(), 2);
 }
 
 #[test]
-fn a_wrong_password_is_on_the_list_of_the_refused() {
-    let mut bench = Bench::new(10);
-    Dialler::new("wrong").dial(&mut bench);
-    let refused = bench.counters.refused.list();
+fn wrong_password_is_listed_as_a_refusal() {
+    let mut fixture = Fixture::new(10);
+    PppoeClient::new("wrong").connect(&mut fixture);
+    let refused = fixture.counters.refused.list();
     let [one] = &refused[..] else { panic!("{refused:?}") };
     assert_eq!((one.username.as_str(), one.mac, one.times), ("user", MAC, 1));
     assert!(one.reason.contains("password"), "{one:?}");

@@ -1,4 +1,4 @@
-//! Logins that a RADIUS server decides. The server is the test: what it is asked leaves as an output.
+//! Tests RADIUS logins. The test acts as the server and receives requests as engine outputs.
 
 use super::users::put;
 use super::*;
@@ -6,16 +6,16 @@ use model::{Authorisation, Collection, Terms};
 use ppp::{AuthProtocol, Credentials};
 use serde_json::json;
 
-impl Bench {
-    /// With a RADIUS server for `login`, as the configuration names it.
+impl Fixture {
+    /// Creates a fixture with a RADIUS server and the login order `login`.
     fn with_radius(login: &str) -> Self {
         Self::with(&radius(login))
     }
 
     fn with(radius: &serde_json::Value) -> Self {
-        let mut bench = Self::new(10);
-        bench.set_radius(radius);
-        bench
+        let mut fixture = Self::new(10);
+        fixture.set_radius(radius);
+        fixture
     }
 
     pub(super) fn set_radius(&mut self, radius: &serde_json::Value) {
@@ -27,10 +27,10 @@ impl Bench {
         self.take_over();
     }
 
-    /// The only question that is open.
-    pub(super) fn question(&mut self) -> (LoginId, LoginRequest) {
-        assert_eq!(self.asked.len(), 1);
-        self.asked.remove(0)
+    /// Takes the single outstanding RADIUS request.
+    pub(super) fn take_login(&mut self) -> (LoginId, LoginRequest) {
+        assert_eq!(self.logins.len(), 1);
+        self.logins.remove(0)
     }
 }
 
@@ -43,13 +43,13 @@ fn radius(login: &str) -> serde_json::Value {
     })
 }
 
-impl Dialler {
-    /// Lets a server answer, and both sides go on.
-    fn answered(&mut self, bench: &mut Bench, id: LoginId, outcome: LoginOutcome) {
-        bench.engine.on_login(id, outcome, &bench.state, bench.now);
-        let frames = bench.settle();
-        let replies = frames.iter().flat_map(|frame| self.on_frame(frame, bench.now)).collect();
-        self.talk(bench, replies);
+impl PppoeClient {
+    /// Delivers a RADIUS outcome and continues the PPP exchange.
+    fn answered(&mut self, fixture: &mut Fixture, id: LoginId, outcome: LoginOutcome) {
+        fixture.engine.on_login(id, outcome, &fixture.state, fixture.now);
+        let frames = fixture.settle();
+        let replies = frames.iter().flat_map(|frame| self.on_frame(frame, fixture.now)).collect();
+        self.exchange_frames(fixture, replies);
     }
 }
 
@@ -59,12 +59,12 @@ fn accepted(request: &LoginRequest) -> LoginOutcome {
 }
 
 #[test]
-fn a_subscriber_waits_for_the_server_and_gets_what_it_gives() {
-    let mut bench = Bench::with_radius("radius");
-    let mut dialler = Dialler::new("only the server knows it");
-    dialler.dial(&mut bench);
-    assert!(dialler.address.is_none() && !dialler.down, "it waits");
-    let (id, request) = bench.question();
+fn subscriber_waits_for_radius_and_gets_its_attributes() {
+    let mut fixture = Fixture::with_radius("radius");
+    let mut ppp_client = PppoeClient::new("only the server knows it");
+    ppp_client.connect(&mut fixture);
+    assert!(ppp_client.address.is_none() && !ppp_client.down, "it waits");
+    let (id, request) = fixture.take_login();
     assert!(matches!(request.credentials, Credentials::Chap { .. }), "{request:?}");
     let Authorisation { username, nas_identifier, is_accounted, .. } = &request.names;
     assert_eq!((username.as_str(), nas_identifier.as_str()), ("user", "bng"));
@@ -81,9 +81,9 @@ fn a_subscriber_waits_for_the_server_and_gets_what_it_gives() {
         mtu: Some(1400),
         ..Grant::default()
     };
-    dialler.answered(&mut bench, id, LoginOutcome::Accepted(Box::new(grant)));
-    assert_eq!(dialler.address, address);
-    let session = bench.state.session_by_pppoe(GROUP, dialler.sid).expect("committed");
+    ppp_client.answered(&mut fixture, id, LoginOutcome::Accepted(Box::new(grant)));
+    assert_eq!(ppp_client.address, address);
+    let session = fixture.state.session_by_pppoe(GROUP, ppp_client.sid).expect("committed");
     assert_eq!(session.authorisation.as_deref(), Some(&authorisation));
     assert_eq!(
         session.rate,
@@ -92,90 +92,98 @@ fn a_subscriber_waits_for_the_server_and_gets_what_it_gives() {
     );
     let SessionKind::Pppoe(link) = &session.kind else { panic!("{session:?}") };
     assert_eq!(link.mtu, 1400);
-    assert_eq!(bench.state.accounting_len(), 1, "its beginning is to be told");
+    assert_eq!(fixture.state.accounting_len(), 1, "an accounting Start is queued");
 }
 
 #[test]
-fn a_question_of_a_subscriber_that_hung_up_is_forgotten_and_its_answer_is_nobodys() {
-    let mut bench = Bench::with_radius("radius");
-    let mut dialler = Dialler::new("x");
-    dialler.dial(&mut bench);
-    let (id, request) = bench.question();
-    let padt = ::pppoe::padt(dialler.sid, None);
-    bench.frame(&dialler.emit(dialler.server, ethertype::PPPOE_DISCOVERY, &padt));
-    assert_eq!(bench.forgotten, [id]);
-    bench.engine.on_login(id, accepted(&request), &bench.state, bench.now);
-    assert_eq!(bench.settle(), Vec::<Vec<u8>>::new());
+fn disconnect_cancels_the_radius_request_and_ignores_its_response() {
+    let mut fixture = Fixture::with_radius("radius");
+    let mut ppp_client = PppoeClient::new("x");
+    ppp_client.connect(&mut fixture);
+    let (id, request) = fixture.take_login();
+    let padt = ::pppoe::padt(ppp_client.sid, None);
+    fixture.frame(&ppp_client.emit(ppp_client.server, ethertype::PPPOE_DISCOVERY, &padt));
+    assert_eq!(fixture.cancelled, [id]);
+    fixture.engine.on_login(id, accepted(&request), &fixture.state, fixture.now);
+    assert_eq!(fixture.settle(), Vec::<Vec<u8>>::new());
 
     // The next link may have the same SESSION_ID.
-    let mut again = Dialler::new("x");
-    again.dial(&mut bench);
-    let (next, request) = bench.question();
+    let mut again = PppoeClient::new("x");
+    again.connect(&mut fixture);
+    let (next, request) = fixture.take_login();
     let stale = LoginId { sid: next.sid, ..id };
-    again.answered(&mut bench, stale, accepted(&request));
+    again.answered(&mut fixture, stale, accepted(&request));
     assert_eq!(again.address, None);
-    again.answered(&mut bench, next, accepted(&request));
+    again.answered(&mut fixture, next, accepted(&request));
     assert!(again.address.is_some());
 }
 
 #[test]
-fn a_host_that_was_refused_does_not_leave_its_former_session_in_its_own_way() {
-    let mut bench = Bench::with_radius("radius");
-    let mut dialler = Dialler::new("x");
-    dialler.dial(&mut bench);
-    let (id, request) = bench.question();
-    dialler.answered(&mut bench, id, accepted(&request));
-    assert!(dialler.address.is_some());
+fn rejection_ends_the_users_stale_session() {
+    let mut fixture = Fixture::with_radius("radius");
+    let mut ppp_client = PppoeClient::new("x");
+    ppp_client.connect(&mut fixture);
+    let (id, request) = fixture.take_login();
+    ppp_client.answered(&mut fixture, id, accepted(&request));
+    assert!(ppp_client.address.is_some());
 
-    // A preset of the same router, and then its user after a power cut. The server lets each user in once.
-    for (username, left) in [("preset", 1), ("user", 0)] {
-        // Else its PADR would be a copy of the first.
-        bench.until(bench.now.as_ms() + 1_000);
-        let mut again = Dialler::new("x");
+    // The router first uses its factory username, then the real one after a power cut. The server allows one session
+    // per user.
+    for (username, remaining) in [("preset", 1), ("user", 0)] {
+        // Otherwise the PADR would count as a retransmission.
+        fixture.until(fixture.now.as_ms() + 1_000);
+        let mut again = PppoeClient::new("x");
         again.cfg.username = username.into();
-        again.dial(&mut bench);
-        let (id, _) = bench.question();
-        assert_eq!(bench.state.sessions().len(), 1);
-        again.answered(&mut bench, id, LoginOutcome::Rejected { message: "no".into() });
-        assert_eq!((again.address, bench.state.sessions().len()), (None, left), "{username}");
+        again.connect(&mut fixture);
+        let (id, _) = fixture.take_login();
+        assert_eq!(fixture.state.sessions().len(), 1);
+        again.answered(&mut fixture, id, LoginOutcome::Rejected { message: "no".into() });
+        assert_eq!(
+            (again.address, fixture.state.sessions().len()),
+            (None, remaining),
+            "{username}"
+        );
     }
 }
 
 #[test]
-fn of_a_router_with_two_dial_ins_each_ends_only_its_own_former_session() {
-    let mut bench = Bench::new(10);
-    bench.configure(&json!({"radius": radius("radius"), "pppoe": {"sessions": {"per_host": 2}}}));
-    // Both are up; after a power cut the server refuses one, and lets it in at its next try.
+fn rejection_spares_other_users_on_the_same_host() {
+    let mut fixture = Fixture::new(10);
+    fixture.configure(&json!({"radius": radius("radius"), "pppoe": {"sessions": {"per_host": 2}}}));
+    // Both connect. After a power cut the server rejects one, then accepts its retry.
     let steps = [("net", true, 1), ("phone", true, 2), ("net", false, 1), ("net", true, 2)];
-    for (username, comes_in, left) in steps {
-        bench.until(bench.now.as_ms() + 1_000);
-        let mut dialler = Dialler::new("x");
-        dialler.cfg.username = username.into();
-        dialler.dial(&mut bench);
-        let (id, request) = bench.question();
+    for (username, is_accepted, remaining) in steps {
+        fixture.until(fixture.now.as_ms() + 1_000);
+        let mut ppp_client = PppoeClient::new("x");
+        ppp_client.cfg.username = username.into();
+        ppp_client.connect(&mut fixture);
+        let (id, request) = fixture.take_login();
         let no = LoginOutcome::Rejected { message: "no".into() };
-        dialler.answered(&mut bench, id, if comes_in { accepted(&request) } else { no });
-        assert_eq!((dialler.address.is_some(), bench.state.sessions().len()), (comes_in, left));
-        assert!(bench.state.sessions().any(|s| s.username == "phone") || left == 1);
+        ppp_client.answered(&mut fixture, id, if is_accepted { accepted(&request) } else { no });
+        assert_eq!(
+            (ppp_client.address.is_some(), fixture.state.sessions().len()),
+            (is_accepted, remaining)
+        );
+        assert!(fixture.state.sessions().any(|s| s.username == "phone") || remaining == 1);
     }
 }
 
 #[test]
-fn whoever_waits_for_a_server_when_the_settings_change_is_hung_up_on_and_dials_anew() {
-    let mut bench = Bench::with_radius("radius");
-    let mut dialler = Dialler::new("x");
-    dialler.dial(&mut bench);
-    let (id, _) = bench.question();
-    bench.engine.end_begun();
-    let frames = bench.settle();
-    frames.iter().for_each(|frame| drop(dialler.on_frame(frame, bench.now)));
-    assert!(dialler.down && bench.forgotten == [id]);
+fn settings_change_terminates_links_waiting_for_radius() {
+    let mut fixture = Fixture::with_radius("radius");
+    let mut ppp_client = PppoeClient::new("x");
+    ppp_client.connect(&mut fixture);
+    let (id, _) = fixture.take_login();
+    fixture.engine.abort_setups();
+    let frames = fixture.settle();
+    frames.iter().for_each(|frame| drop(ppp_client.on_frame(frame, fixture.now)));
+    assert!(ppp_client.down && fixture.cancelled == [id]);
 }
 
 #[test]
-fn the_order_says_who_decides() {
+fn login_order_selects_local_or_radius() {
     let no = || LoginOutcome::Rejected { message: "no".into() };
-    // order, user, what the server says if it is asked, comes in
+    // login order, user, RADIUS result if queried, whether accepted
     let rows = [
         ("local", "user", None, true),
         ("local", "stranger", None, false),
@@ -186,51 +194,59 @@ fn the_order_says_who_decides() {
         ("radius-then-local", "user", Some(false), false),
         ("radius", "user", Some(false), false),
     ];
-    for (order, username, says, comes_in) in rows {
-        let mut bench = Bench::with_radius(order);
-        let mut dialler = Dialler::new("right");
-        dialler.cfg.username = username.into();
-        dialler.dial(&mut bench);
-        assert_eq!(bench.asked.len(), usize::from(says.is_some()), "{order} {username}");
-        if let Some(yes) = says {
-            let (id, request) = bench.question();
+    for (order, username, radius_accepts, is_accepted) in rows {
+        let mut fixture = Fixture::with_radius(order);
+        let mut ppp_client = PppoeClient::new("right");
+        ppp_client.cfg.username = username.into();
+        ppp_client.connect(&mut fixture);
+        assert_eq!(
+            fixture.logins.len(),
+            usize::from(radius_accepts.is_some()),
+            "{order} {username}"
+        );
+        if let Some(yes) = radius_accepts {
+            let (id, request) = fixture.take_login();
             let outcome = if yes { accepted(&request) } else { no() };
-            dialler.answered(&mut bench, id, outcome);
+            ppp_client.answered(&mut fixture, id, outcome);
         }
-        assert_eq!(dialler.address.is_some(), comes_in, "{order} {username} {says:?}");
-        assert_eq!(bench.state.accounting_len(), usize::from(comes_in), "{order} {username}");
+        assert_eq!(
+            ppp_client.address.is_some(),
+            is_accepted,
+            "{order} {username} {radius_accepts:?}"
+        );
+        assert_eq!(fixture.state.accounting_len(), usize::from(is_accepted), "{order} {username}");
     }
 }
 
 #[test]
-fn when_no_server_answers_the_clusters_own_users_come_in_if_the_order_says_so() {
-    for (order, password, comes_in) in [
+fn radius_outage_falls_back_to_local_users_if_configured() {
+    for (order, password, is_accepted) in [
         ("radius", "right", false),
         ("radius-then-local", "right", true),
         ("radius-then-local", "wrong", false),
     ] {
-        let mut bench = Bench::with_radius(order);
-        let mut dialler = Dialler::new(password);
-        dialler.dial(&mut bench);
-        let (id, _) = bench.question();
-        dialler.answered(&mut bench, id, LoginOutcome::Silence);
-        assert_eq!(dialler.address.is_some(), comes_in, "{order} {password}");
+        let mut fixture = Fixture::with_radius(order);
+        let mut ppp_client = PppoeClient::new(password);
+        ppp_client.connect(&mut fixture);
+        let (id, _) = fixture.take_login();
+        ppp_client.answered(&mut fixture, id, LoginOutcome::Timeout);
+        assert_eq!(ppp_client.address.is_some(), is_accepted, "{order} {password}");
     }
 }
 
 #[test]
-fn nobody_is_told_that_a_password_is_wrong_because_no_server_answers() {
-    let mut bench = Bench::with_radius("radius");
-    let mut dialler = Dialler::new("right");
-    dialler.dial(&mut bench);
-    let (id, _) = bench.question();
-    bench.engine.on_login(id, LoginOutcome::Silence, &bench.state, bench.now);
-    assert_eq!(ppp_protocols(&bench.settle()), [[0xc0, 0x21]], "LCP's farewell alone");
+fn radius_outage_sends_no_authentication_failure() {
+    let mut fixture = Fixture::with_radius("radius");
+    let mut ppp_client = PppoeClient::new("right");
+    ppp_client.connect(&mut fixture);
+    let (id, _) = fixture.take_login();
+    fixture.engine.on_login(id, LoginOutcome::Timeout, &fixture.state, fixture.now);
+    assert_eq!(ppp_protocols(&fixture.settle()), [[0xc0, 0x21]], "only an LCP Terminate-Request");
 }
 
 fn ppp_protocols(frames: &[Vec<u8>]) -> Vec<Vec<u8>> {
-    let protocol = |octets: &Vec<u8>| {
-        let frame = Frame::parse(octets).unwrap();
+    let protocol = |bytes: &Vec<u8>| {
+        let frame = Frame::parse(bytes).unwrap();
         let is_ppp = frame.ethertype == ethertype::PPPOE_SESSION;
         is_ppp.then(|| ::pppoe::parse_session(frame.payload).unwrap().1[..2].to_vec())
     };
@@ -238,32 +254,36 @@ fn ppp_protocols(frames: &[Vec<u8>]) -> Vec<Vec<u8>> {
 }
 
 #[test]
-fn whoever_is_refused_because_of_a_former_session_is_not_told_that_its_password_is_wrong() {
-    let mut bench = Bench::with_radius("radius");
-    let mut dialler = Dialler::new("x");
-    dialler.dial(&mut bench);
-    let (id, request) = bench.question();
-    dialler.answered(&mut bench, id, accepted(&request));
-    // First the server knows of the session, then not yet of its end.
-    for left in [1, 0] {
-        bench.until(bench.now.as_ms() + 1_000);
-        assert_eq!(bench.state.sessions().len(), left);
-        let mut again = Dialler::new("x");
-        again.dial(&mut bench);
-        let (id, _) = bench.question();
+fn rejection_for_a_stale_session_sends_no_authentication_failure() {
+    let mut fixture = Fixture::with_radius("radius");
+    let mut ppp_client = PppoeClient::new("x");
+    ppp_client.connect(&mut fixture);
+    let (id, request) = fixture.take_login();
+    ppp_client.answered(&mut fixture, id, accepted(&request));
+    // First the session exists. Then it has ended, but the server has no Stop yet.
+    for remaining in [1, 0] {
+        fixture.until(fixture.now.as_ms() + 1_000);
+        assert_eq!(fixture.state.sessions().len(), remaining);
+        let mut again = PppoeClient::new("x");
+        again.connect(&mut fixture);
+        let (id, _) = fixture.take_login();
         let no = LoginOutcome::Rejected { message: "You are already logged in".into() };
-        bench.engine.on_login(id, no, &bench.state, bench.now);
-        assert_eq!(ppp_protocols(&bench.settle()), [[0xc0, 0x21]], "LCP's farewell alone");
+        fixture.engine.on_login(id, no, &fixture.state, fixture.now);
+        assert_eq!(
+            ppp_protocols(&fixture.settle()),
+            [[0xc0, 0x21]],
+            "only an LCP Terminate-Request"
+        );
     }
 }
 
 #[test]
-fn a_client_may_ask_for_ms_chap_v2() {
-    let mut bench = Bench::with_radius("local");
-    let mut dialler = Dialler::new("right");
-    dialler.cfg.auth = vec![AuthProtocol::MsChapV2];
-    dialler.dial(&mut bench);
-    assert!(dialler.address.is_some());
+fn client_can_negotiate_ms_chap_v2() {
+    let mut fixture = Fixture::with_radius("local");
+    let mut ppp_client = PppoeClient::new("right");
+    ppp_client.cfg.auth = vec![AuthProtocol::MsChapV2];
+    ppp_client.connect(&mut fixture);
+    assert!(ppp_client.address.is_some());
 }
 
 fn offers(
@@ -281,16 +301,16 @@ fn offers(
 }
 
 #[test]
-fn a_dhcp_client_is_asked_about_once_and_leases_what_the_server_gives() {
-    let mut bench = Bench::with(&json!({
+fn dhcp_client_is_authorised_once_and_gets_the_radius_attributes() {
+    let mut fixture = Fixture::with(&json!({
         "dhcp": "mac", "nas_address": "192.0.2.1",
         "authentication": {"servers": {"a": {"address": "192.0.2.10", "secret": "shared with it"}}},
     }));
     let mut client = ::dhcp::client::Client::new(::dhcp::client::Config::new(MAC), 7);
-    let actions = client.step(::dhcp::client::Event::Start, bench.now);
-    dhcp_exchange(&mut bench, &mut client, actions.clone());
-    dhcp_exchange(&mut bench, &mut client, actions);
-    let (id, request) = bench.question();
+    let actions = client.step(::dhcp::client::Event::Start, fixture.now);
+    dhcp_exchange(&mut fixture, &mut client, actions.clone());
+    dhcp_exchange(&mut fixture, &mut client, actions);
+    let (id, request) = fixture.take_login();
     let Credentials::Pap { username, password } = &request.credentials else {
         panic!("{request:?}")
     };
@@ -306,65 +326,68 @@ fn a_dhcp_client_is_asked_about_once_and_leases_what_the_server_gives() {
         ..Grant::default()
     };
     let outcome = LoginOutcome::Accepted(Box::new(grant));
-    bench.engine.on_login(id, outcome, &bench.state, bench.now);
-    let frames = bench.settle();
-    let actions = offers(&mut client, &frames, bench.now);
-    dhcp_exchange(&mut bench, &mut client, actions);
-    let session =
-        bench.state.session_by_address(address).expect("the address that the server gave").clone();
+    fixture.engine.on_login(id, outcome, &fixture.state, fixture.now);
+    let frames = fixture.settle();
+    let actions = offers(&mut client, &frames, fixture.now);
+    dhcp_exchange(&mut fixture, &mut client, actions);
+    let session = fixture
+        .state
+        .session_by_address(address)
+        .expect("the address that the server gave")
+        .clone();
     let SessionKind::Dhcp(lease) = &session.kind else { panic!("{session:?}") };
     assert_eq!(lease.expires_at, session.started_at.plus_secs(300));
     assert_eq!(session.rate.down_bps, 5_000_000);
-    assert!(bench.asked.is_empty(), "one question for DISCOVER and REQUEST");
+    assert!(fixture.logins.is_empty(), "one RADIUS request for DISCOVER and REQUEST");
 
-    // Its time is bounded, so that the server is asked for more of it at each renewal.
-    bench.take_over();
+    // With a Session-Timeout, each renewal is reauthorised.
+    fixture.take_over();
     let terms = Terms { session_timeout_s: Some(120), ..Terms::default() };
     let authorisation = Authorisation { terms, ..request.names };
     let shorter = Grant { authorisation, address: Some(address), ..Grant::default() };
-    // The answer, and the lease that the client is told: without an answer the one that it was let in with.
+    // RADIUS outcome and resulting lease time. Without a response, the original lease time applies.
     let outcomes = [
         (LoginOutcome::Accepted(Box::new(shorter)), Some(120)),
-        (LoginOutcome::Silence, Some(300)),
+        (LoginOutcome::Timeout, Some(300)),
         (LoginOutcome::Rejected { message: String::new() }, None),
     ];
     for (outcome, lease_s) in outcomes {
-        // What was said of it before is forgotten by then.
-        bench.until(client.deadline().expect("T1").as_ms());
+        // The cached result has expired by then.
+        fixture.until(client.deadline().expect("T1").as_ms());
         let what = format!("{outcome:?}");
-        let ends = |bench: &Bench| {
-            let session = bench.state.session(session.id).expect("it goes on");
+        let ends = |fixture: &Fixture| {
+            let session = fixture.state.session(session.id).expect("the session exists");
             let SessionKind::Dhcp(lease) = &session.kind else { panic!("{session:?}") };
             lease.expires_at
         };
-        let before = ends(&bench);
-        let actions = client.step(::dhcp::client::Event::Deadline, bench.now);
-        dhcp_exchange(&mut bench, &mut client, actions);
-        let (id, _) = bench.question();
-        bench.engine.on_login(id, outcome, &bench.state, bench.now);
-        let frames = bench.settle();
-        let told = offers(&mut client, &frames, bench.now).into_iter().find_map(|did| {
-            let ::dhcp::client::Action::Bound { lease_s, .. } = did else { return None };
+        let before = ends(&fixture);
+        let actions = client.step(::dhcp::client::Event::Deadline, fixture.now);
+        dhcp_exchange(&mut fixture, &mut client, actions);
+        let (id, _) = fixture.take_login();
+        fixture.engine.on_login(id, outcome, &fixture.state, fixture.now);
+        let frames = fixture.settle();
+        let granted = offers(&mut client, &frames, fixture.now).into_iter().find_map(|action| {
+            let ::dhcp::client::Action::Bound { lease_s, .. } = action else { return None };
             Some(lease_s)
         });
-        assert_eq!((told, ends(&bench) != before), (lease_s, lease_s.is_some()), "{what}");
+        assert_eq!((granted, ends(&fixture) != before), (lease_s, lease_s.is_some()), "{what}");
     }
 }
 
 #[test]
 fn a_dhcp_client_that_the_server_refuses_gets_no_offer() {
-    let mut bench = Bench::with(&json!({
+    let mut fixture = Fixture::with(&json!({
         "dhcp": "mac", "nas_address": "192.0.2.1",
         "authentication": {"servers": {"a": {"address": "192.0.2.10", "secret": "shared with it"}}},
     }));
     let mut client = ::dhcp::client::Client::new(::dhcp::client::Config::new(MAC), 7);
-    let actions = client.step(::dhcp::client::Event::Start, bench.now);
-    dhcp_exchange(&mut bench, &mut client, actions.clone());
-    let (id, _) = bench.question();
+    let actions = client.step(::dhcp::client::Event::Start, fixture.now);
+    dhcp_exchange(&mut fixture, &mut client, actions.clone());
+    let (id, _) = fixture.take_login();
     let outcome = LoginOutcome::Rejected { message: String::new() };
-    bench.engine.on_login(id, outcome, &bench.state, bench.now);
-    assert!(bench.settle().is_empty());
-    dhcp_exchange(&mut bench, &mut client, actions);
-    assert!(bench.asked.is_empty(), "not again at once");
-    assert_eq!(bench.state.sessions().len(), 0);
+    fixture.engine.on_login(id, outcome, &fixture.state, fixture.now);
+    assert!(fixture.settle().is_empty());
+    dhcp_exchange(&mut fixture, &mut client, actions);
+    assert!(fixture.logins.is_empty(), "the rejection is cached");
+    assert_eq!(fixture.state.sessions().len(), 0);
 }

@@ -1,15 +1,15 @@
-//! DHCPv6 clients that renew when they are asked to.
+//! Tests DHCPv6 Reconfigure.
 
-use super::ipv6::{DUID, Line, bench, dial_in, link_local};
+use super::ipv6::{DUID, Line, connect_subscriber, fixture, link_local};
 use super::*;
 use dhcp::v6::client::{Action, Client, Config, Event};
 use dhcp::v6::wire::{ALL_SERVERS, CLIENT_PORT, Message, MessageType, SERVER_PORT, code};
 use ether::Udp6;
 
-/// Renews the lease of a client, which says that it takes a RECONFIGURE; returns the answer.
-fn renew(bench: &mut Bench, line: Line, client: &mut Client) -> Message {
-    bench.now = client.deadline().expect("T1");
-    let actions = client.step(Event::Deadline, bench.now);
+/// Renews a client's lease with the Reconfigure Accept option and returns the reply.
+fn renew(fixture: &mut Fixture, line: Line, client: &mut Client) -> Message {
+    fixture.now = client.deadline().expect("T1");
+    let actions = client.step(Event::Deadline, fixture.now);
     let [Action::Send(payload)] = &actions[..] else { panic!("{actions:?}") };
     let mut message = Message::decode(payload).unwrap();
     message.options.push(code::RECONFIGURE_ACCEPT, &[]);
@@ -21,11 +21,11 @@ fn renew(bench: &mut Bench, line: Line, client: &mut Client) -> Message {
         hop_limit: 1,
         payload: &message.encode(),
     };
-    let frames = bench.frame(&line.frame(&packet.emit()));
+    let frames = fixture.frame(&line.frame(&packet.emit()));
     messages(line, &frames).pop().expect("an answer")
 }
 
-/// The DHCPv6 messages to the client.
+/// Extracts the DHCPv6 messages to the client.
 fn messages(line: Line, frames: &[Vec<u8>]) -> Vec<Message> {
     let packets = frames.iter().filter_map(|frame| line.packet(frame));
     let read = |packet: Vec<u8>| {
@@ -37,36 +37,36 @@ fn messages(line: Line, frames: &[Vec<u8>]) -> Vec<Message> {
 }
 
 #[test]
-fn a_dhcpv6_client_is_asked_to_renew_when_its_pool_changes_if_it_has_said_that_it_can_be() {
+fn pool_change_sends_reconfigure_to_clients_that_accept_it() {
     for (is_ppp, name) in [(true, "pppoe"), (false, "dhcp")] {
-        let mut bench = bench();
-        let (line, _, _) = dial_in(&mut bench, is_ppp);
+        let mut fixture = fixture();
+        let (line, _, _) = connect_subscriber(&mut fixture, is_ppp);
         let mut client = Client::new(Config::new(DUID.to_vec()), 7);
-        line.lease(&mut bench, &mut client, Event::Start).expect("bound");
-        // The first look notes what the pools tell.
-        let next = |bench: &mut Bench, dns: &str| {
-            let mut pool = bench.state.pool(name).unwrap().clone();
+        line.lease(&mut fixture, &mut client, Event::Start).expect("bound");
+        // The first call only records the pool's settings.
+        let next = |fixture: &mut Fixture, dns: &str| {
+            let mut pool = fixture.state.pool(name).unwrap().clone();
             pool.ipv6.as_mut().unwrap().dns = vec![dns.parse().unwrap()];
-            bench.revision += 1;
-            commit(&mut bench.state, bench.revision, Command::PutPool(pool));
-            let clients = bench.engine.take_clients();
-            bench.take_over();
-            bench.engine.set_clients(clients, &bench.state, bench.now);
-            bench.engine.on_time(&bench.state, bench.now);
-            let frames = bench.settle();
+            fixture.revision += 1;
+            commit(&mut fixture.state, fixture.revision, Command::PutPool(pool));
+            let clients = fixture.engine.take_clients();
+            fixture.take_over();
+            fixture.engine.set_clients(clients, &fixture.state, fixture.now);
+            fixture.engine.on_time(&fixture.state, fixture.now);
+            let frames = fixture.settle();
             messages(line, &frames)
         };
-        next(&mut bench, "2001:db8::53");
-        assert_eq!(next(&mut bench, "2001:db8::54"), [], "it has not said that it can be asked");
+        next(&mut fixture, "2001:db8::53");
+        assert_eq!(next(&mut fixture, "2001:db8::54"), [], "no Reconfigure Accept yet");
 
-        let answer = renew(&mut bench, line, &mut client);
+        let answer = renew(&mut fixture, line, &mut client);
         assert_eq!(answer.options.get(code::RECONFIGURE_ACCEPT), Some(&[][..]));
         assert_eq!(answer.options.get(code::AUTHENTICATION).map(<[u8]>::len), Some(28), "a key");
-        assert_eq!(next(&mut bench, "2001:db8::54"), [], "nothing is new");
-        let asked = next(&mut bench, "2001:db8::55");
-        let [asked] = &asked[..] else { panic!("{asked:?}") };
-        assert_eq!(asked.kind, MessageType::Reconfigure);
-        assert_eq!(asked.options.get(code::CLIENT_ID), Some(&DUID[..]));
-        assert_eq!(asked.options.get(code::SERVER_ID), answer.options.get(code::SERVER_ID));
+        assert_eq!(next(&mut fixture, "2001:db8::54"), [], "the pool is unchanged");
+        let sent = next(&mut fixture, "2001:db8::55");
+        let [sent] = &sent[..] else { panic!("{sent:?}") };
+        assert_eq!(sent.kind, MessageType::Reconfigure);
+        assert_eq!(sent.options.get(code::CLIENT_ID), Some(&DUID[..]));
+        assert_eq!(sent.options.get(code::SERVER_ID), answer.options.get(code::SERVER_ID));
     }
 }

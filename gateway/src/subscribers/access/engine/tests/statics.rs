@@ -1,3 +1,5 @@
+//! Tests attachment learning for static subscribers and admission of unknown hosts.
+
 use super::*;
 use crate::subscribers::pending_hosts::allow;
 use model::{Line, StaticSession};
@@ -6,9 +8,9 @@ use raft_store::{LeaseGrant, PutStatic, StaticEdit};
 const ADDRESS: Ipv4Addr = Ipv4Addr::new(100, 65, 0, 77);
 const GATEWAY: Ipv4Addr = Ipv4Addr::new(100, 65, 0, 1);
 const OTHER_MAC: MacAddr = MacAddr([2, 0, 0, 0, 0, 0x66]);
-const FREE: StaticSession = StaticSession { mac: None, line: None, allowed: true };
+const UNBOUND: StaticSession = StaticSession { mac: None, line: None, allowed: true };
 
-fn place(mac: MacAddr) -> Attachment {
+fn attachment(mac: MacAddr) -> Attachment {
     Attachment { port: PORT, vlans: Vlans::NONE, mac }
 }
 
@@ -32,7 +34,7 @@ pub(super) fn arp(mac: MacAddr, sender: Ipv4Addr, target: Ipv4Addr) -> Vec<u8> {
     .emit()
 }
 
-impl Bench {
+impl Fixture {
     pub(super) fn run(&mut self, command: Command) {
         self.revision += 1;
         let entry = Entry { at: UnixMs(1_700_000_000_000), client: None, trace: None, command };
@@ -48,20 +50,20 @@ impl Bench {
         self.run(Command::PutStatic(put));
     }
 
-    /// A packet that the kernel found no session for.
-    pub(super) fn heard(&mut self, address: Ipv4Addr, attachment: Attachment) {
+    /// Reports a packet for which the kernel found no session.
+    pub(super) fn unknown_source(&mut self, address: Ipv4Addr, attachment: Attachment) {
         let wall = UnixMs(1_700_000_000_000);
         let sources = [UnknownSource { address, attachment }];
         self.engine.on_unknown(&sources, &self.state, self.now, wall);
         self.settle();
     }
 
-    fn place(&self) -> Attachment {
+    fn attachment(&self) -> Attachment {
         self.state.static_by_address(ADDRESS).unwrap().attachment
     }
 
-    fn waiting(&self) -> Vec<(Ipv4Addr, Attachment)> {
-        let list = self.waiting.list(GROUP, self.now);
+    fn pending_hosts(&self) -> Vec<(Ipv4Addr, Attachment)> {
+        let list = self.pending_hosts.list(GROUP, self.now);
         list.into_iter().map(|w| (w.address, w.attachment)).collect()
     }
 
@@ -73,63 +75,63 @@ impl Bench {
 
 #[test]
 fn a_static_subscriber_is_learnt_from_its_arp_and_from_its_packets() {
-    let mut bench = Bench::new(254);
-    bench.put(FREE);
-    let replies = bench.frame(&arp(MAC, ADDRESS, GATEWAY));
+    let mut fixture = Fixture::new(254);
+    fixture.put(UNBOUND);
+    let replies = fixture.frame(&arp(MAC, ADDRESS, GATEWAY));
     assert_eq!(replies.len(), 1, "the gateway answers");
-    assert_eq!(bench.place(), place(MAC));
-    let tagged = Attachment { vlans: Vlans { outer: 7, inner: 0 }, ..place(MAC) };
-    bench.heard(ADDRESS, tagged);
-    assert_eq!(bench.place(), tagged);
-    assert_eq!(bench.counted("static", "learnt"), 2);
-    assert_eq!(bench.waiting(), []);
-    // What is known already costs the log nothing, at the next owner neither.
-    let revision = bench.revision;
-    bench.heard(ADDRESS, tagged);
-    bench.take_over();
-    bench.heard(ADDRESS, tagged);
-    assert_eq!(bench.revision, revision);
+    assert_eq!(fixture.attachment(), attachment(MAC));
+    let tagged = Attachment { vlans: Vlans { outer: 7, inner: 0 }, ..attachment(MAC) };
+    fixture.unknown_source(ADDRESS, tagged);
+    assert_eq!(fixture.attachment(), tagged);
+    assert_eq!(fixture.counted("static", "learnt"), 2);
+    assert_eq!(fixture.pending_hosts(), []);
+    // A known attachment causes no proposal, even after a failover.
+    let revision = fixture.revision;
+    fixture.unknown_source(ADDRESS, tagged);
+    fixture.take_over();
+    fixture.unknown_source(ADDRESS, tagged);
+    assert_eq!(fixture.revision, revision);
 }
 
 #[test]
-fn a_station_that_an_address_is_not_bound_to_is_refused_and_counted() {
-    let mut bench = Bench::new(254);
-    bench.put(StaticSession { mac: Some(MAC), ..FREE });
-    bench.frame(&arp(OTHER_MAC, ADDRESS, GATEWAY));
-    bench.heard(ADDRESS, place(OTHER_MAC));
-    assert!(!bench.place().is_known());
-    assert_eq!(bench.counted("source_refused", "bound_elsewhere"), 2);
-    bench.frame(&arp(MAC, ADDRESS, GATEWAY));
-    assert_eq!(bench.place(), place(MAC));
-    bench.heard(ADDRESS, place(OTHER_MAC));
-    assert_eq!(bench.place(), place(MAC));
+fn host_that_violates_a_binding_is_refused_and_counted() {
+    let mut fixture = Fixture::new(254);
+    fixture.put(StaticSession { mac: Some(MAC), ..UNBOUND });
+    fixture.frame(&arp(OTHER_MAC, ADDRESS, GATEWAY));
+    fixture.unknown_source(ADDRESS, attachment(OTHER_MAC));
+    assert!(!fixture.attachment().is_known());
+    assert_eq!(fixture.counted("source_refused", "bound_elsewhere"), 2);
+    fixture.frame(&arp(MAC, ADDRESS, GATEWAY));
+    assert_eq!(fixture.attachment(), attachment(MAC));
+    fixture.unknown_source(ADDRESS, attachment(OTHER_MAC));
+    assert_eq!(fixture.attachment(), attachment(MAC));
 
     let line = Line { port: PortId(9), vlans: Vlans::NONE };
-    bench.put(StaticSession { line: Some(line), ..FREE });
-    bench.heard(ADDRESS, place(MAC));
-    assert!(!bench.place().is_known(), "the line is another");
-    assert_eq!(bench.waiting(), [], "nobody waits for an address that is somebody's");
+    fixture.put(StaticSession { line: Some(line), ..UNBOUND });
+    fixture.unknown_source(ADDRESS, attachment(MAC));
+    assert!(!fixture.attachment().is_known(), "the line differs");
+    assert_eq!(fixture.pending_hosts(), [], "an assigned address is never pending");
 }
 
 #[test]
 fn two_stations_that_claim_one_address_do_not_fill_the_log() {
-    let mut bench = Bench::new(254);
-    bench.put(FREE);
-    let before = bench.revision;
+    let mut fixture = Fixture::new(254);
+    fixture.put(UNBOUND);
+    let before = fixture.revision;
     for n in 0..1_000 {
-        bench.now = Tick::from_ms(1_000 + n * 10);
-        bench.frame(&arp(if n % 2 == 0 { MAC } else { OTHER_MAC }, ADDRESS, GATEWAY));
+        fixture.now = Tick::from_ms(1_000 + n * 10);
+        fixture.frame(&arp(if n % 2 == 0 { MAC } else { OTHER_MAC }, ADDRESS, GATEWAY));
     }
-    // First heard at 1.0 s, moved at 1.01 s and 6.02 s.
-    assert_eq!(bench.revision - before, 3);
-    // Every frame of the one that it is not with.
-    assert_eq!(bench.counted("source_refused", "moves_too_often"), 499);
+    // Learned at 1.0 s, moved at 1.01 s and 6.02 s.
+    assert_eq!(fixture.revision - before, 3);
+    // Every frame from the host that does not currently hold the address.
+    assert_eq!(fixture.counted("source_refused", "moves_too_often"), 499);
 }
 
 #[test]
-fn a_frame_that_does_not_say_who_sends_it_teaches_nothing() {
-    let mut bench = Bench::new(254);
-    bench.put(FREE);
+fn nothing_is_learnt_from_an_unreliable_sender() {
+    let mut fixture = Fixture::new(254);
+    fixture.put(UNBOUND);
     let mut proxied = arp(MAC, ADDRESS, GATEWAY);
     proxied[6..12].copy_from_slice(&OTHER_MAC.0);
     let other = Ipv4Addr::new(100, 65, 0, 5);
@@ -140,42 +142,42 @@ fn a_frame_that_does_not_say_who_sends_it_teaches_nothing() {
         arp(group().virtual_mac(), ADDRESS, GATEWAY),
         arp(MAC, ADDRESS, other),
     ] {
-        bench.frame(&frame);
-        assert!(!bench.place().is_known(), "{frame:02x?}");
+        fixture.frame(&frame);
+        assert!(!fixture.attachment().is_known(), "{frame:02x?}");
     }
 }
 
 #[test]
-fn a_stranger_waits_until_an_operator_lets_it_in() {
-    let mut bench = Bench::new(254);
-    bench.frame(&arp(MAC, ADDRESS, GATEWAY));
-    assert_eq!(bench.waiting(), [(ADDRESS, place(MAC))]);
-    // Not in an IPoE network: of PPPoE, of nobody, the gateway's own.
+fn unknown_host_is_pending_until_admitted() {
+    let mut fixture = Fixture::new(254);
+    fixture.frame(&arp(MAC, ADDRESS, GATEWAY));
+    assert_eq!(fixture.pending_hosts(), [(ADDRESS, attachment(MAC))]);
+    // Not valid IPoE host addresses: PPPoE pool, foreign, gateway and broadcast.
     for address in [[100, 64, 0, 9], [192, 0, 2, 1], GATEWAY.octets(), [100, 65, 0, 255]] {
-        bench.heard(address.into(), place(OTHER_MAC));
+        fixture.unknown_source(address.into(), attachment(OTHER_MAC));
     }
-    assert_eq!(bench.waiting().len(), 1);
-    assert_eq!(bench.counted("source_refused", "outside"), 4);
+    assert_eq!(fixture.pending_hosts().len(), 1);
+    assert_eq!(fixture.counted("source_refused", "outside"), 4);
 
-    let heard = bench.waiting.list(GROUP, bench.now);
-    let command = allow(&bench.state, ADDRESS, true, heard.first()).unwrap();
-    bench.run(command);
-    assert_eq!(bench.place(), place(MAC), "it flows at once, on the standby too");
-    assert_eq!(bench.waiting(), []);
-    assert!(allow(&bench.state, GATEWAY, true, None).is_err());
+    let pending = fixture.pending_hosts.list(GROUP, fixture.now);
+    let command = allow(&fixture.state, ADDRESS, true, pending.first()).unwrap();
+    fixture.run(command);
+    assert_eq!(fixture.attachment(), attachment(MAC), "the attachment is replicated immediately");
+    assert_eq!(fixture.pending_hosts(), []);
+    assert!(allow(&fixture.state, GATEWAY, true, None).is_err());
 
-    bench.run(Command::EditStatic { address: ADDRESS, edit: StaticEdit::Allow(false) });
-    let again = allow(&bench.state, ADDRESS, true, None).unwrap();
-    bench.run(again);
-    let session = bench.state.static_by_address(ADDRESS).unwrap();
-    assert_eq!(session.kind, SessionKind::Static(FREE));
-    assert_eq!(session.attachment, place(MAC));
+    fixture.run(Command::EditStatic { address: ADDRESS, edit: StaticEdit::Allow(false) });
+    let again = allow(&fixture.state, ADDRESS, true, None).unwrap();
+    fixture.run(again);
+    let session = fixture.state.static_by_address(ADDRESS).unwrap();
+    assert_eq!(session.kind, SessionKind::Static(UNBOUND));
+    assert_eq!(session.attachment, attachment(MAC));
 }
 
 #[test]
-fn a_place_that_did_not_get_into_the_log_is_proposed_again() {
-    let mut bench = Bench::new(254);
-    bench.put(FREE);
+fn uncommitted_attachment_is_proposed_again() {
+    let mut fixture = Fixture::new(254);
+    fixture.put(UNBOUND);
     let wall = UnixMs(1_700_000_000_000);
     for outcome in [
         OpOutcome::Unknown,
@@ -183,42 +185,54 @@ fn a_place_that_did_not_get_into_the_log_is_proposed_again() {
             current: Epoch(9),
         })),
     ] {
-        bench.engine.on_frame(PORT, &arp(MAC, ADDRESS, GATEWAY), &bench.state, bench.now, wall);
-        // While it is under way, it is not proposed twice.
-        bench.engine.on_frame(PORT, &arp(MAC, ADDRESS, GATEWAY), &bench.state, bench.now, wall);
-        let proposals: Vec<_> = bench
+        fixture.engine.on_frame(
+            PORT,
+            &arp(MAC, ADDRESS, GATEWAY),
+            &fixture.state,
+            fixture.now,
+            wall,
+        );
+        // It is not proposed again while in flight.
+        fixture.engine.on_frame(
+            PORT,
+            &arp(MAC, ADDRESS, GATEWAY),
+            &fixture.state,
+            fixture.now,
+            wall,
+        );
+        let proposals: Vec<_> = fixture
             .engine
             .take_output()
             .into_iter()
             .filter_map(|output| match output {
                 Output::Propose { pending, .. } => Some(pending),
-                Output::Send { .. } | Output::Login { .. } | Output::ForgetLogin(_) => None,
+                Output::Send { .. } | Output::Login { .. } | Output::CancelLogin(_) => None,
             })
             .collect();
         assert_eq!(proposals, [Pending::StaticSeen { address: ADDRESS }]);
-        bench.engine.on_outcome(proposals[0].clone(), &outcome, &bench.state, bench.now);
+        fixture.engine.on_outcome(proposals[0].clone(), &outcome, &fixture.state, fixture.now);
     }
-    bench.frame(&arp(MAC, ADDRESS, GATEWAY));
-    assert_eq!(bench.place(), place(MAC));
+    fixture.frame(&arp(MAC, ADDRESS, GATEWAY));
+    assert_eq!(fixture.attachment(), attachment(MAC));
 }
 
 #[test]
-fn a_leased_address_is_learnt_from_nobody_and_its_holder_is_no_intruder() {
-    let mut bench = Bench::new(254);
+fn leased_address_never_moves_and_only_other_hosts_are_counted() {
+    let mut fixture = Fixture::new(254);
     let op = SessionOp::LeaseGrant(LeaseGrant {
         address: Some(ADDRESS),
-        ..LeaseGrant::new(place(MAC), 60)
+        ..LeaseGrant::new(attachment(MAC), 60)
     });
-    bench.run(Command::Sessions(SessionBatch {
+    fixture.run(Command::Sessions(SessionBatch {
         group: GROUP,
         node: ME,
         epoch: EPOCH,
         ops: vec![op],
     }));
-    bench.frame(&arp(MAC, ADDRESS, GATEWAY));
-    assert_eq!(bench.counted("source_refused", "held_by_another"), 0);
-    bench.frame(&arp(OTHER_MAC, ADDRESS, GATEWAY));
-    assert_eq!(bench.counted("source_refused", "held_by_another"), 1);
-    assert_eq!(bench.state.session_by_address(ADDRESS).unwrap().attachment, place(MAC));
-    assert_eq!(bench.waiting(), []);
+    fixture.frame(&arp(MAC, ADDRESS, GATEWAY));
+    assert_eq!(fixture.counted("source_refused", "held_by_another"), 0);
+    fixture.frame(&arp(OTHER_MAC, ADDRESS, GATEWAY));
+    assert_eq!(fixture.counted("source_refused", "held_by_another"), 1);
+    assert_eq!(fixture.state.session_by_address(ADDRESS).unwrap().attachment, attachment(MAC));
+    assert_eq!(fixture.pending_hosts(), []);
 }

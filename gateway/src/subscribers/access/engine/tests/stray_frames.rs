@@ -1,10 +1,10 @@
-//! Frames of no session.
+//! Tests frames that belong to no session.
 
 use super::*;
 
 #[test]
-fn arp_for_the_gateway_is_answered_from_the_virtual_mac_and_for_others_not() {
-    let mut bench = Bench::new(10);
+fn only_arp_for_the_gateway_is_answered() {
+    let mut fixture = Fixture::new(10);
     for (target, answered) in [("100.65.0.1", true), ("100.65.0.9", false), ("100.64.0.1", false)] {
         let arp = Arp {
             operation: ArpOperation::Request,
@@ -21,7 +21,7 @@ fn arp_for_the_gateway_is_answered_from_the_virtual_mac_and_for_others_not() {
             ethertype: ethertype::ARP,
             payload: &arp.emit(),
         };
-        let answers = bench.frame(&frame.emit());
+        let answers = fixture.frame(&frame.emit());
         assert_eq!(answers.len(), usize::from(answered), "{target}");
         if let Some(answer) = answers.first() {
             let frame = Frame::parse(answer).unwrap();
@@ -31,19 +31,20 @@ fn arp_for_the_gateway_is_answered_from_the_virtual_mac_and_for_others_not() {
 }
 
 #[test]
-fn garbage_is_counted_and_answered_by_nothing() {
-    let mut bench = Bench::new(10);
-    for octets in [&[][..], &[0xff; 13], &[0x02; 60]] {
-        assert!(bench.frame(octets).is_empty(), "{octets:?}");
+fn malformed_frames_are_counted_and_ignored() {
+    let mut fixture = Fixture::new(10);
+    for bytes in [&[][..], &[0xff; 13], &[0x02; 60]] {
+        assert!(fixture.frame(bytes).is_empty(), "{bytes:?}");
     }
-    assert!(bench.counters.all().iter().map(|(_, _, n)| n).sum::<u64>() >= 3);
+    assert!(fixture.counters.all().iter().map(|(_, _, n)| n).sum::<u64>() >= 3);
 
-    let mut dialler = Dialler::new("right");
-    dialler.dial(&mut bench);
-    // An LCP packet that ends before its length.
-    let cut = ::pppoe::emit_session(dialler.sid, &[0xc0, 0x21, 9]);
-    let frame = dialler.emit(dialler.server, ethertype::PPPOE_SESSION, &cut);
-    assert!(bench.frame(&frame).is_empty());
-    let is_counted = bench.counters.all().iter().any(|(name, _, n)| (*name, *n) == ("ppp_drop", 1));
-    assert!(is_counted, "{:?}", bench.counters.all());
+    let mut ppp_client = PppoeClient::new("right");
+    ppp_client.connect(&mut fixture);
+    // A truncated LCP packet.
+    let cut = ::pppoe::emit_session(ppp_client.sid, &[0xc0, 0x21, 9]);
+    let frame = ppp_client.emit(ppp_client.server, ethertype::PPPOE_SESSION, &cut);
+    assert!(fixture.frame(&frame).is_empty());
+    let is_counted =
+        fixture.counters.all().iter().any(|(name, _, n)| (*name, *n) == ("ppp_drop", 1));
+    assert!(is_counted, "{:?}", fixture.counters.all());
 }

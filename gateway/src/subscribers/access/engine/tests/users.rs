@@ -1,66 +1,71 @@
-//! Users of a batch, who are documents, dial in like the subscribers that the cluster began with.
+//! Tests logins of local users, including batch-created ones.
 
 use super::*;
 use model::Collection;
 use raft_store::{DocKey, DocumentOp, Expect};
 use serde_json::{Value, json};
 
-pub(super) fn put(bench: &mut Bench, collection: Collection, key: &str, value: &Value) -> Revision {
-    bench.revision += 1;
+pub(super) fn put(
+    fixture: &mut Fixture,
+    collection: Collection,
+    key: &str,
+    value: &Value,
+) -> Revision {
+    fixture.revision += 1;
     let (key, value) = (DocKey::Named(key.to_owned()), value.to_string().into_bytes());
     let op = DocumentOp::Put { collection, key, value, expect: Expect::Any };
-    let reply = commit(&mut bench.state, bench.revision, Command::Documents(vec![op].into()));
+    let reply = commit(&mut fixture.state, fixture.revision, Command::Documents(vec![op].into()));
     assert!(!matches!(reply, Reply::Refused(_)), "{reply:?}");
-    Revision(bench.revision)
+    Revision(fixture.revision)
 }
 
 #[test]
-fn a_user_of_a_batch_dials_in_until_it_is_shut_out_or_expires() {
-    // The log's time is 22:13 on the 14th.
-    for (is_active, last_day, comes_in) in [
+fn batch_user_logs_in_until_disabled_or_expired() {
+    // Cluster time is 22:13 on the 14th.
+    for (is_active, last_day, is_accepted) in [
         (true, None, true),
         (false, None, false),
         (true, Some("2023-11-14"), true),
         (true, Some("2023-11-13"), false),
     ] {
-        let mut bench = Bench::new(10);
+        let mut fixture = Fixture::new(10);
         let batch = json!({
             "strategy": "prefix", "file": null, "prefix": "wifi", "expiration_date": last_day,
             "users": 1, "is_complete": true
         });
-        let begun = put(&mut bench, Collection::RadiusBatch, "b", &batch);
+        let created = put(&mut fixture, Collection::RadiusBatch, "b", &batch);
         let user = json!({
             "password": "made up", "email": "", "first_name": "", "last_name": "",
-            "is_active": is_active, "batch": "b", "begun": begun
+            "is_active": is_active, "batch": "b", "begun": created
         });
-        put(&mut bench, Collection::RadiusUser, "wifi1", &user);
-        let mut dialler = Dialler::new("made up");
-        dialler.cfg.username = "wifi1".into();
-        dialler.dial(&mut bench);
-        assert_eq!(dialler.address.is_some(), comes_in, "{is_active} {last_day:?}");
+        put(&mut fixture, Collection::RadiusUser, "wifi1", &user);
+        let mut ppp_client = PppoeClient::new("made up");
+        ppp_client.cfg.username = "wifi1".into();
+        ppp_client.connect(&mut fixture);
+        assert_eq!(ppp_client.address.is_some(), is_accepted, "{is_active} {last_day:?}");
     }
 }
 
 #[test]
-fn a_changed_rate_holds_from_the_next_login_on() {
-    let mut bench = Bench::new(10);
-    Dialler::new("right").dial(&mut bench);
+fn changed_rate_applies_from_the_next_login() {
+    let mut fixture = Fixture::new(10);
+    PppoeClient::new("right").connect(&mut fixture);
     let rate = Rate { down_bps: 50_000_000, up_bps: 10_000_000 };
-    let user = bench.state.subscriber("user").unwrap().clone();
-    bench.revision += 1;
+    let user = fixture.state.subscriber("user").unwrap().clone();
+    fixture.revision += 1;
     let changed = Command::PutSubscriber(Subscriber { rate: Some(rate), ..user });
-    assert_eq!(commit(&mut bench.state, bench.revision, changed), Reply::Done);
-    let mut other = Dialler::new("right");
+    assert_eq!(commit(&mut fixture.state, fixture.revision, changed), Reply::Done);
+    let mut other = PppoeClient::new("right");
     other.mac = MacAddr([2, 0, 0, 0, 0, 10]);
-    other.dial(&mut bench);
-    let rates: Vec<_> = bench.state.sessions().map(|session| session.rate).collect();
+    other.connect(&mut fixture);
+    let rates: Vec<_> = fixture.state.sessions().map(|session| session.rate).collect();
     assert_eq!(rates, [Rate::default(), rate]);
 }
 
 #[test]
-fn a_dhcp_client_gets_the_address_of_its_user_unless_that_rests() {
-    for rests in [false, true] {
-        let mut bench = Bench::new(200);
+fn dhcp_client_gets_its_static_address_unless_declined() {
+    for is_declined in [false, true] {
+        let mut fixture = Fixture::new(200);
         let address = Ipv4Addr::new(100, 65, 0, 90);
         let (username, password) = (MAC.to_string(), Secret::new("unused"));
         let user =
@@ -68,15 +73,15 @@ fn a_dhcp_client_gets_the_address_of_its_user_unless_that_rests() {
         let decline = SessionOp::Decline { address, pool: "dhcp".into() };
         let batch = SessionBatch { group: GROUP, node: ME, epoch: EPOCH, ops: vec![decline] };
         let commands = [Command::PutSubscriber(user), Command::Sessions(batch)];
-        for command in commands.into_iter().take(if rests { 2 } else { 1 }) {
-            bench.revision += 1;
-            let reply = commit(&mut bench.state, bench.revision, command);
+        for command in commands.into_iter().take(if is_declined { 2 } else { 1 }) {
+            fixture.revision += 1;
+            let reply = commit(&mut fixture.state, fixture.revision, command);
             assert!(!matches!(reply, Reply::Refused(_)), "{reply:?}");
         }
         let mut client = dhcp::client::Client::new(dhcp::client::Config::new(MAC), 7);
-        let actions = client.step(dhcp::client::Event::Start, bench.now);
-        dhcp_exchange(&mut bench, &mut client, actions);
+        let actions = client.step(dhcp::client::Event::Start, fixture.now);
+        dhcp_exchange(&mut fixture, &mut client, actions);
         let got = client.address().expect("bound");
-        assert_eq!(got == address, !rests, "{got}");
+        assert_eq!(got == address, !is_declined, "{got}");
     }
 }
