@@ -3,11 +3,11 @@
 use crate::config::{AccessConfig, Config};
 use crate::eligibility::Eligibility;
 use crate::lease;
-use crate::peer::{Candidate, Request, Status};
+use crate::peer::{Candidate, PeerRequest, RequestError, Status, request};
 use dataplane::Dataplane;
 use model::{GroupId, NodeId, Revision};
 use raft_store::Store;
-use serde::de::DeserializeOwned;
+
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::watch;
@@ -38,7 +38,7 @@ pub struct NodeContext {
     pub programmed: Option<watch::Receiver<Revision>>,
     /// The faults that prevent this node from owning groups.
     pub eligibility: Eligibility,
-    /// Groups, by name, that have a port here.
+    /// Names of the groups that have an access port on this node.
     pub served: Arc<Vec<String>>,
     /// The node's `bngd.toml`.
     pub config: Arc<Config>,
@@ -142,41 +142,39 @@ impl NodeContext {
         }
     }
 
-    /// Asks `to`, or this node itself without the network.
+    /// Sends a request to node `to` and returns its response. A request to this node bypasses the network.
     ///
     /// # Errors
-    /// The peer's words, or why it could not be asked.
-    pub async fn ask<T: DeserializeOwned>(
+    /// [`RequestError`].
+    pub async fn request<R: PeerRequest>(
         &self,
         to: NodeId,
-        request: &Request,
-        within: Duration,
-    ) -> Result<T, String> {
-        let payload = serde_json::to_vec(request).map_err(|e| e.to_string())?;
-        let answer = self.store.request(to, "node", payload);
-        let bytes = tokio::time::timeout(within, answer)
+        request: &R,
+        timeout: Duration,
+    ) -> Result<R::Response, RequestError> {
+        let call = self.store.request(to, "node", request.encode()?);
+        let response = tokio::time::timeout(timeout, call)
             .await
-            .map_err(|_| format!("node {to} did not answer within {} ms", within.as_millis()))?
-            .map_err(|e| e.to_string())?;
-        serde_json::from_slice(&bytes).map_err(|e| e.to_string())
+            .map_err(|_| RequestError::Timeout { node: to, timeout })??;
+        Ok(serde_json::from_slice(&response)?)
     }
 
     /// Queries a node's eligibility for a group. For this node, no request is sent.
     ///
     /// # Errors
     /// The request failed.
-    pub async fn ask_candidate(
+    pub async fn query_candidate(
         &self,
         node: NodeId,
         group: GroupId,
         revision: Revision,
-    ) -> Result<Candidate, String> {
+    ) -> Result<Candidate, RequestError> {
         if node == self.me {
             return Ok(self.candidate(group, revision).await);
         }
-        self.ask(
+        self.request(
             node,
-            &Request::Candidate { group, revision },
+            &request::Candidate { group, revision },
             CATCH_UP_TIMEOUT + Duration::from_millis(100),
         )
         .await

@@ -241,7 +241,7 @@ impl Member {
         };
         let manager = Manager::new(context.clone(), timing);
         let counters = Arc::new(EventCounters::default());
-        let ca = ca.map_or_else(OnceLock::new, OnceLock::from);
+
         let last = LastCounts::default();
         let echo_source = counters.clone();
         let line_history = LineHistory::start(context.clone(), move || echo_source.take_echoes());
@@ -252,7 +252,7 @@ impl Member {
             context: context.clone(),
             manager: manager.clone(),
             identity,
-            ca,
+            ca: ca.map_or_else(OnceLock::new, OnceLock::from),
             counters,
             traffic,
             line_history,

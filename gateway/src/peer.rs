@@ -1,148 +1,149 @@
 //! Node-to-node requests outside Raft: their JSON wire format, response types and errors.
+//!
+//! Senders pass a [`PeerRequest`] to `NodeContext::request`, which returns its response type. Receivers match on
+//! [`Request`]. The JSON is frozen for rolling upgrades, see `peer/frozen.rs`.
 
 pub mod counters;
 pub mod mappings;
 pub mod pending_hosts;
+pub mod request;
 
-use counters::Frame;
-use model::{Epoch, GroupId, MoveReason, NodeId, Revision, SessionId};
+use api::types::uplinks::{PreviewRequest, SlaWindow};
+use model::{Epoch, GroupId, NodeId, Revision};
+use raft_store::CallError;
+use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
+use std::time::Duration;
 
-/// A request to another node.
+/// A request to another node, tied to the type of its response.
+pub trait PeerRequest: Clone + Into<Request> + Send + Sync {
+    /// The body of a successful response.
+    type Response: Serialize + DeserializeOwned + Send;
+
+    /// Encodes the request for the wire.
+    ///
+    /// # Errors
+    /// The request cannot be represented as JSON.
+    fn encode(&self) -> serde_json::Result<Vec<u8>> {
+        serde_json::to_vec::<Request>(&self.clone().into())
+    }
+
+    /// Encodes a response for the wire.
+    ///
+    /// # Errors
+    /// The response cannot be represented as JSON.
+    fn encode_response(response: &Self::Response) -> serde_json::Result<Vec<u8>> {
+        serde_json::to_vec(response)
+    }
+}
+
+/// Error of a request to another node.
+#[derive(Debug, thiserror::Error)]
+pub enum RequestError {
+    /// The node did not respond in time.
+    #[error("node {node} did not answer within {} ms", timeout.as_millis())]
+    Timeout {
+        /// The node.
+        node: NodeId,
+        /// The timeout that expired.
+        timeout: Duration,
+    },
+    /// The node is unknown or unreachable, or it rejected the request.
+    #[error(transparent)]
+    Call(#[from] CallError),
+    /// The request could not be encoded, or the response could not be decoded.
+    #[error(transparent)]
+    Json(#[from] serde_json::Error),
+}
+
+/// Any request, as it appears on the wire.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(tag = "kind", rename_all = "snake_case")]
 pub enum Request {
-    /// Would you take this group, programmed at least up to this revision?
-    Candidate {
-        /// The group.
-        group: GroupId,
-        /// Its replicated revision.
-        revision: Revision,
-    },
-    /// To the leader: move this group by plan.
-    Failover {
-        /// The group.
-        group: GroupId,
-        /// The target, or the best one.
-        to: Option<NodeId>,
-        /// Why. Earlier builds do not say, and then the log does not either.
-        #[serde(default)]
-        reason: MoveReason,
-    },
-    /// Would this configuration work on you, once you have applied everything up to `revision`?
-    DryRun {
-        /// The whole tree.
-        tree: serde_json::Value,
-        /// What the asking node had applied.
-        revision: Revision,
-    },
-    /// The same of changes of what runs. The answer is `null` from a node that has to see the whole tree.
-    TryChanges {
-        /// The changes, as the configuration has them.
-        changes: serde_json::Value,
-        /// What runs on the asking node.
-        version: u64,
-        /// What it had applied.
-        revision: Revision,
-    },
-    /// From the owner of a group: what its sessions have carried.
-    Counters(Frame),
-    /// To the owner of a session's group: what has it carried?
-    Traffic {
-        /// The session.
-        session: SessionId,
-    },
-    /// To the owner of a session's group: how do you deal with its packets? Answered with a [`crate::subscribers::forwarding_status::ForwardingStatus`] or `null`.
-    Serving {
-        /// The session.
-        session: SessionId,
-    },
-    /// What had these sessions carried, which have ended? Answered with a list of
-    /// [`counters::Record`] of those that the node knows.
-    LastCounts {
-        /// The sessions.
-        sessions: Vec<SessionId>,
-    },
-    /// From the owner of a group: what has become of the echoes that it sent.
-    Echoes {
-        /// Since it told last.
-        echoes: Vec<counters::Echo>,
-    },
-    /// What do you know of this customer's line? Answered with a [`crate::subscribers::line_history::Day`] or `null`.
-    Line {
-        /// What accounting calls it.
-        name: String,
-    },
-    /// The same of the next customers. Answered with pairs of name and day; with none after the last.
-    Lines {
-        /// The last name so far.
-        after: String,
-    },
-    /// How many packets has each of the operators' rules decided in your kernel? Answered with [`dataplane::RuleHits`].
-    Hits,
-    /// Which packets have rules logged there? Answered with a list of [`api::types::firewall::LoggedPacket`], the newest first.
-    Logged {
-        /// At most so many.
-        limit: usize,
-    },
-    /// How is this tunnel? Answered with an [`api::types::vpn::TunnelStatus`], or `null` where it is not to be.
-    Tunnel {
-        /// Its device.
-        name: String,
-    },
-    /// How are your tunnels of IPsec? Answered with an [`api::types::vpn::IpsecState`] for each id.
-    Ipsec,
-    /// Something about your ways out.
-    Uplinks {
-        /// What.
-        about: AboutUplinks,
-    },
-    /// Whom have you refused? Answered with a list of [`crate::subscribers::access::Refused`].
-    Refused,
-    /// Which RADIUS servers answer you? Answered with a list of [`api::types::radius::RadiusServerStatus`].
-    Radius,
-    /// Which interfaces has your machine? Answered with an [`api::types::interface::InterfaceDetailList`].
-    Interfaces,
-    /// How are you?
+    /// See [`request::Candidate`].
+    Candidate(request::Candidate),
+    /// See [`request::Failover`].
+    Failover(request::Failover),
+    /// See [`request::Status`].
     Status,
-    /// To the owner of this group: which sources wait to be let in? Answered with a list of
-    /// [`pending_hosts::PendingHost`].
-    Waiting {
-        /// The group.
-        group: GroupId,
-    },
-    /// From the owner of a group: which sources wait.
-    WaitingTold(pending_hosts::PendingHostsReport),
-    /// From a data node: ports that subscribers behind NAT have there. Answered with the number of the process.
+    /// See [`request::Resync`].
+    #[serde(rename = "recheck")]
+    Resync,
+    /// See [`request::DryRun`].
+    DryRun(request::DryRun),
+    /// See [`request::TryChanges`].
+    TryChanges(request::TryChanges),
+    /// See [`request::Interfaces`].
+    Interfaces,
+    /// See [`request::Rejoin`].
+    #[serde(rename = "return")]
+    Rejoin,
+    /// See [`request::ClusterCa`].
+    #[serde(rename = "authority")]
+    ClusterCa,
+    /// Replicates session counters from an owner.
+    Counters(counters::Frame),
+    /// See [`request::Traffic`].
+    Traffic(request::Traffic),
+    /// See [`request::LastCounts`].
+    LastCounts(request::LastCounts),
+    /// See [`request::Echoes`].
+    Echoes(request::Echoes),
+    /// See [`request::Line`].
+    Line(request::Line),
+    /// See [`request::Lines`].
+    Lines(request::Lines),
+    /// See [`request::Forwarding`].
+    #[serde(rename = "serving")]
+    Forwarding(request::Forwarding),
+    /// See [`request::Refusals`].
+    #[serde(rename = "refused")]
+    Refusals,
+    /// See [`request::RadiusServers`].
+    #[serde(rename = "radius")]
+    RadiusServers,
+    /// See [`request::PendingHosts`].
+    #[serde(rename = "waiting")]
+    PendingHosts(request::PendingHosts),
+    /// Replicates pending hosts from an owner.
+    #[serde(rename = "waiting_told")]
+    PendingHostsReport(pending_hosts::PendingHostsReport),
+    /// Replicates CGNAT port mappings from a data node.
     Mappings(mappings::MappingBatch),
-    /// To a data node: compare your kernel with the replicated state, and answer when it holds it.
-    Recheck,
-    /// Which daemons of others run beside yours? Answered with a list of [`api::types::service::ServiceInfo`].
+    /// See [`request::RuleHits`].
+    #[serde(rename = "hits")]
+    RuleHits,
+    /// See [`request::LoggedPackets`].
+    #[serde(rename = "logged")]
+    LoggedPackets(request::LoggedPackets),
+    /// See [`request::Tunnel`].
+    Tunnel(request::Tunnel),
+    /// See [`request::Ipsec`].
+    Ipsec,
+    /// See [`request::Services`].
     Services,
-    /// To a data node: start one of them anew. Answered with whether it is installed, or `null` where none runs.
-    RestartService {
-        /// Its section of the configuration.
-        name: String,
+    /// See [`request::RestartService`].
+    RestartService(request::RestartService),
+    /// One of the multi-WAN requests.
+    Uplinks {
+        /// The request.
+        about: UplinkQuery,
     },
-    /// From a member whose store is lost: a join token with which it takes its own place.
-    Return,
-    /// Certificate and key of the cluster's authority, for a member that has just joined.
-    Authority,
 }
 
-/// What [`Request::Uplinks`] asks. The answers are types of [`api::types::uplinks`].
+/// The wire form of the multi-WAN requests.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub enum AboutUplinks {
-    /// How are they? `NodeUplinks`.
+pub enum UplinkQuery {
+    /// See [`request::UplinkStatus`].
     Status,
-    /// What have you seen of this gateway? `GatewayHistory`.
-    History(String, api::types::uplinks::SlaWindow),
-    /// Probe it now. `GatewayHealth`.
+    /// See [`request::UplinkHistory`].
+    History(String, SlaWindow),
+    /// See [`request::UplinkProbe`].
     Probe(String),
-    /// Which way do your flows take, and would they with these policies? `UplinkFlowList`.
-    Flows(Option<api::types::uplinks::PreviewRequest>),
+    /// See [`request::UplinkFlows`].
+    Flows(Option<PreviewRequest>),
 }
 
 /// A node's eligibility for a group.

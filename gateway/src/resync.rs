@@ -37,7 +37,7 @@ impl Resync {
     }
 
     /// Waits for a request with a higher number than `number`.
-    pub(crate) async fn asked_after(&self, number: u64) {
+    pub(crate) async fn requested_after(&self, number: u64) {
         let _ = self.0.subscribe().wait_for(|p| p.requested > number).await;
     }
 

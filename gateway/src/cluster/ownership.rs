@@ -12,7 +12,7 @@ mod voters;
 use crate::clock;
 use crate::context::NodeContext;
 use crate::eligibility::Fault;
-use crate::peer;
+use crate::peer::{self, request};
 use candidates::{Verdicts, collect_verdicts, last_resort, no_candidate, pick, verdict_of};
 use futures::future::join_all;
 use model::{Epoch, Group, GroupId, MoveReason, NodeId, NodeRole, Revision, Tick};
@@ -327,10 +327,10 @@ impl Manager {
         let mut guard = Some(self.begin_move(group).ok_or(SwitchError::Busy)?);
         let target = match to {
             Some(node) => {
-                let answer = self.context.ask_candidate(node, group, record.revision).await;
+                let answer = self.context.query_candidate(node, group, record.revision).await;
                 let why = match answer {
                     Ok(peer::Candidate { refusal, .. }) => refusal,
-                    Err(why) => Some(why),
+                    Err(error) => Some(error.to_string()),
                 };
                 match why {
                     None => node,
@@ -345,8 +345,8 @@ impl Manager {
         if target == self.context.me && self.transfer_before_owning(&state, &record).await {
             // Let the new leader move the group, so that owner and leader are different nodes.
             drop(guard.take());
-            let request = peer::Request::Failover { group, to: Some(target), reason };
-            return self.ask_leader(&request).await.map_err(SwitchError::Propose);
+            let request = request::Failover { group, to: Some(target), reason };
+            return self.request_switch(&request).await.map_err(SwitchError::Propose);
         }
         let seen =
             self.context.lease.status().borrow().seen.get(&group).copied().unwrap_or_default();
@@ -379,7 +379,7 @@ impl Manager {
         let data = state.nodes().filter(|n| n.role == NodeRole::Data).map(|n| n.id);
         let nodes: Vec<NodeId> = data.filter(is_included).collect();
         let requests = nodes.into_iter().map(|node| async move {
-            (node, verdict_of(self.context.ask_candidate(node, group, revision).await))
+            (node, verdict_of(self.context.query_candidate(node, group, revision).await))
         });
         collect_verdicts(requests.collect()).await
     }
@@ -449,12 +449,12 @@ impl Manager {
         if self.context.store.status().borrow().leader == Some(self.context.me) {
             return self.switch(group, None, reason).await.map_err(|e| e.to_string());
         }
-        self.ask_leader(&peer::Request::Failover { group, to: None, reason }).await
+        self.request_switch(&request::Failover { group, to: None, reason }).await
     }
 
-    async fn ask_leader(&self, request: &peer::Request) -> Result<peer::Failover, String> {
+    async fn request_switch(&self, request: &request::Failover) -> Result<peer::Failover, String> {
         let leader = self.context.store.status().borrow().leader.ok_or("no leader")?;
-        self.context.ask(leader, request, HANDOVER).await
+        self.context.request(leader, request, HANDOVER).await.map_err(|e| e.to_string())
     }
 
     fn moving(&self) -> MutexGuard<'_, BTreeSet<GroupId>> {
@@ -557,7 +557,7 @@ pub async fn statuses(
         let status = if node == context.me {
             Some(context.status())
         } else {
-            context.ask(node, &peer::Request::Status, within).await.ok()
+            context.request(node, &request::Status, within).await.ok()
         };
         status.map(|s| (node, s))
     });

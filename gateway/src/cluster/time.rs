@@ -36,7 +36,7 @@ const STEP_MAX_MS: u64 = 10 * 365 * 86_400_000;
 /// Key of [`Plan`] in [`Collection::Setting`].
 const KEY: &str = "clock";
 /// Key in [`Collection::Config`] of a commit that rolls back unless confirmed in time.
-const CONFIRM: &str = "confirm";
+const CONFIRM_KEY: &str = "confirm";
 
 /// Correction state of cluster time. Replicated, so that the next leader can continue.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -294,7 +294,7 @@ impl Timekeeper {
         }
         let mut done = Plan { requested: false, ..plan };
         if offset > TOLERANCE_MS {
-            if state.document(Collection::Config, CONFIRM).is_some() {
+            if state.document(Collection::Config, CONFIRM_KEY).is_some() {
                 // A step would expire the commit's confirmation deadline.
                 return Ok(());
             }

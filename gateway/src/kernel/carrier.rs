@@ -6,7 +6,7 @@ use crate::eligibility::Fault;
 use std::time::Duration;
 
 /// Polls the carrier of all interfaces for the life of the daemon.
-pub async fn watch(context: NodeContext) {
+pub(crate) async fn watch(context: NodeContext) {
     /// Each poll costs one system call per interface.
     const POLL_INTERVAL: Duration = Duration::from_millis(10);
     let Some(dataplane) = context.dataplane.clone() else { return };

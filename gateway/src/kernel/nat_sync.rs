@@ -9,7 +9,7 @@ pub mod queue;
 
 use crate::clock;
 use crate::context::NodeContext;
-use crate::peer::Request;
+use crate::peer::RequestError;
 use crate::peer::mappings::MappingBatch;
 use dataplane::{Dataplane, Mapping, MappingsAt};
 use model::{GroupId, NodeId, NodeRole};
@@ -210,6 +210,10 @@ impl NatSync {
     }
 }
 
-async fn send(context: &NodeContext, to: NodeId, mappings: &[Mapping]) -> Result<u64, String> {
-    context.ask(to, &Request::Mappings(MappingBatch::new(mappings)), SEND_TIMEOUT).await
+async fn send(
+    context: &NodeContext,
+    to: NodeId,
+    mappings: &[Mapping],
+) -> Result<u64, RequestError> {
+    context.request(to, &MappingBatch::new(mappings), SEND_TIMEOUT).await
 }

@@ -189,7 +189,7 @@ impl<P: Plane> Programmer<P> {
             };
             tokio::select! {
                 () = clock::until(Some(clock::now() + pause)) => {}
-                () = self.resync.asked_after(requested) => {}
+                () = self.resync.requested_after(requested) => {}
             }
         }
     }

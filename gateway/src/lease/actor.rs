@@ -332,6 +332,19 @@ impl Actor {
     fn on_event(&mut self, event: Event) {
         match event {
             Event::Deadline { group, epoch, until } => {
+                debug_assert_eq!(
+                    self.holder.epoch(group),
+                    Some(epoch),
+                    "a fence opens only under this node's quorum lease"
+                );
+                debug_assert!(
+                    until <= clock::now() + self.timing.lease,
+                    "a fence never outlasts its quorum lease"
+                );
+                debug_assert!(
+                    self.open.get(&group).is_none_or(|(open, _)| *open <= epoch),
+                    "the epoch of an open fence only grows"
+                );
                 (self.fence)(group, until);
                 if self.open.insert(group, (epoch, until)).is_none_or(|(e, _)| e != epoch) {
                     self.gaps.opened(group, epoch, clock::now());

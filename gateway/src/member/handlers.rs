@@ -1,8 +1,8 @@
 //! Handles requests from other nodes.
 
 use super::{ManagementHandler, Member};
-use crate::peer;
 use crate::peer::counters::Record;
+use crate::peer::{self, PeerRequest, Request, UplinkQuery, request};
 use crate::resync::RESYNC_TIMEOUT;
 use crate::subscribers::forwarding_status::ForwardingStatus;
 use crate::subscribers::pending_hosts::sync;
@@ -11,6 +11,15 @@ use raft_store::State;
 use std::sync::Arc;
 use tracing::info;
 
+/// The error for requests that need a data plane.
+const NO_DATAPLANE: &str = "it has no data plane";
+
+/// Encodes a response. The request is passed so that the compiler checks the response type.
+fn respond<R: PeerRequest>(_request: &R, response: &R::Response) -> Result<Vec<u8>, String> {
+    R::encode_response(response).map_err(|e| e.to_string())
+}
+
+/// Makes the store pass peer requests to `member`.
 pub(super) fn register(member: &Arc<Member>, management: ManagementHandler) {
     let weak = Arc::downgrade(member);
     member.context.store.on_request(Arc::new(
@@ -40,90 +49,80 @@ impl Member {
     async fn handle(
         self: Arc<Self>,
         from: NodeId,
-        request: peer::Request,
+        request: Request,
         management: &ManagementHandler,
     ) -> Result<Vec<u8>, String> {
-        let encoded = match request {
-            peer::Request::Candidate { group, revision } => {
-                serde_json::to_vec(&self.context.candidate(group, revision).await)
+        let (context, history) = (&self.context, &self.line_history);
+        match request {
+            Request::DryRun(_) | Request::TryChanges(_) | Request::Interfaces | Request::Rejoin => {
+                management(self, from, request).await
             }
-            peer::Request::Failover { group, to, reason } => {
-                info!(%from, %group, ?to, "planned switchover requested");
-                let switched = self.manager.switch(group, to, reason).await;
-                let switched = switched.map_err(|e| e.to_string())?;
-                serde_json::to_vec(&switched)
+            Request::Candidate(r) => respond(&r, &context.candidate(r.group, r.revision).await),
+            Request::Failover(r) => respond(&r, &self.switch_for(from, &r).await?),
+            Request::Status => respond(&request::Status, &context.status()),
+            Request::Resync => respond(&request::Resync, &self.resync_kernel().await?),
+            Request::ClusterCa => respond(&request::ClusterCa, &self.cluster_ca()?),
+            Request::Counters(r) => respond(&r, &self.traffic.on_frame(from, &r).await?),
+            Request::Traffic(r) => {
+                respond(&r, &Record::new(r.session, self.traffic.confirmed(r.session).await?))
             }
-            peer::Request::DryRun { .. }
-            | peer::Request::TryChanges { .. }
-            | peer::Request::Interfaces
-            | peer::Request::Return => return management(self, from, request).await,
-            peer::Request::Counters(frame) => {
-                serde_json::to_vec(&self.traffic.on_frame(from, &frame).await?)
+            Request::LastCounts(r) => respond(&r, &self.radius.last_counts(&r.sessions)),
+            Request::Echoes(r) => {
+                history.on_echoes(&r.echoes);
+                respond(&r, &())
             }
-            peer::Request::Traffic { session } => {
-                let total = self.traffic.confirmed(session).await?;
-                serde_json::to_vec(&Record::new(session, total))
+            Request::Line(r) => respond(&r, &history.local_day(&r.name)),
+            Request::Lines(r) => respond(&r, &history.days_after(&r.after)),
+            Request::Forwarding(r) => respond(&r, &ForwardingStatus::local(context, r.session)),
+            Request::Refusals => respond(&request::Refusals, &self.counters.refused.list()),
+            Request::RadiusServers => respond(&request::RadiusServers, &self.radius.status()),
+            Request::PendingHosts(r) => respond(&r, &self.local_pending_hosts(r.group)?),
+            Request::PendingHostsReport(r) => {
+                sync::on_report(context, &self.pending_hosts, &r);
+                respond(&r, &())
             }
-            peer::Request::Serving { session } => {
-                serde_json::to_vec(&ForwardingStatus::here(&self.context, session))
+            Request::Mappings(r) => respond(&r, &self.nat_sync.on_batch(context, &r)?),
+            Request::RuleHits => {
+                let plane = context.dataplane.as_ref().ok_or(NO_DATAPLANE)?;
+                respond(&request::RuleHits, &plane.rule_hits().await.map_err(|e| e.to_string())?)
             }
-            peer::Request::LastCounts { sessions } => {
-                serde_json::to_vec(&self.radius.last_counts(&sessions))
-            }
-            peer::Request::Echoes { echoes } => {
-                self.line_history.on_echoes(&echoes);
-                serde_json::to_vec(&())
-            }
-            peer::Request::Line { name } => serde_json::to_vec(&self.line_history.day_here(&name)),
-            peer::Request::Lines { after } => {
-                serde_json::to_vec(&self.line_history.days_after(&after))
-            }
-            peer::Request::Hits => {
-                let plane = self.context.dataplane.as_ref().ok_or("it has no packet side")?;
-                serde_json::to_vec(&plane.rule_hits().await.map_err(|e| e.to_string())?)
-            }
-            peer::Request::Logged { limit } => serde_json::to_vec(&self.firewall_log.newest(limit)),
-            peer::Request::Tunnel { name } => {
-                serde_json::to_vec(&self.tunnels.status(&name, &self.context).await)
-            }
-            peer::Request::Ipsec => serde_json::to_vec(&self.tunnels.ipsec(&self.context).await),
-            peer::Request::Uplinks { about } => return self.handle_uplinks(about).await,
-            peer::Request::Refused => serde_json::to_vec(&self.counters.refused.list()),
-            peer::Request::Radius => serde_json::to_vec(&self.radius.status()),
-            peer::Request::Waiting { group } => {
-                serde_json::to_vec(&self.local_pending_hosts(group)?)
-            }
-            peer::Request::WaitingTold(report) => {
-                sync::on_report(&self.context, &self.pending_hosts, &report);
-                serde_json::to_vec(&())
-            }
-            peer::Request::Mappings(report) => {
-                serde_json::to_vec(&self.nat_sync.on_batch(&self.context, &report)?)
-            }
-            peer::Request::Recheck => serde_json::to_vec(&self.resync_kernel().await?),
-            peer::Request::Services => serde_json::to_vec(&self.services.list().await),
-            peer::Request::RestartService { name } => {
-                serde_json::to_vec(&self.services.restart(&name))
-            }
-            peer::Request::Status => serde_json::to_vec(&self.context.status()),
-            peer::Request::Authority => serde_json::to_vec(&self.authority()?),
-        };
-        encoded.map_err(|e| e.to_string())
+            Request::LoggedPackets(r) => respond(&r, &self.firewall_log.newest(r.limit)),
+            Request::Tunnel(r) => respond(&r, &self.tunnels.status(&r.name, context).await),
+            Request::Ipsec => respond(&request::Ipsec, &self.tunnels.ipsec(context).await),
+            Request::Services => respond(&request::Services, &self.services.list().await),
+            Request::RestartService(r) => respond(&r, &self.services.restart(&r.name)),
+            Request::Uplinks { about } => self.handle_uplinks(about).await,
+        }
     }
 
-    fn authority(&self) -> Result<(&str, &str), String> {
-        let ca = self.ca.get().ok_or("this node does not hold the cluster's authority")?;
-        Ok((&ca.cert_pem, ca.key_pem.expose()))
+    async fn switch_for(
+        &self,
+        from: NodeId,
+        request: &request::Failover,
+    ) -> Result<peer::Failover, String> {
+        let request::Failover { group, to, reason } = *request;
+        info!(%from, %group, ?to, "planned switchover requested");
+        self.manager.switch(group, to, reason).await.map_err(|e| e.to_string())
     }
 
-    async fn handle_uplinks(&self, about: peer::AboutUplinks) -> Result<Vec<u8>, String> {
-        use peer::AboutUplinks::{Flows, History, Probe, Status};
+    fn cluster_ca(&self) -> Result<(String, String), String> {
+        let ca = self.ca.get().ok_or("this node does not hold the cluster CA")?;
+        Ok((ca.cert_pem.clone(), ca.key_pem.expose().to_owned()))
+    }
+
+    async fn handle_uplinks(&self, query: UplinkQuery) -> Result<Vec<u8>, String> {
         let (uplinks, context) = (&self.uplinks, &self.context);
-        let encoded = match about {
-            Status => serde_json::to_vec(&uplinks.status(context)),
-            History(id, window) => serde_json::to_vec(&uplinks.history(context, &id, window)),
-            Probe(id) => serde_json::to_vec(&uplinks.probe_now(context, &id).await),
-            Flows(preview) => serde_json::to_vec(&uplinks.flows(context, preview).await?),
+        let encoded = match query {
+            UplinkQuery::Status => request::UplinkStatus::encode_response(&uplinks.status(context)),
+            UplinkQuery::History(id, window) => {
+                request::UplinkHistory::encode_response(&uplinks.history(context, &id, window))
+            }
+            UplinkQuery::Probe(id) => {
+                request::UplinkProbe::encode_response(&uplinks.probe_now(context, &id).await)
+            }
+            UplinkQuery::Flows(preview) => {
+                request::UplinkFlows::encode_response(&uplinks.flows(context, preview).await?)
+            }
         };
         encoded.map_err(|e| e.to_string())
     }
@@ -134,7 +133,7 @@ impl Member {
     /// The node has no data plane, or the resync failed or timed out.
     pub async fn resync_kernel(&self) -> Result<(), String> {
         if self.context.programmed.is_none() {
-            return Err("it has no packet side".to_owned());
+            return Err(NO_DATAPLANE.to_owned());
         }
         if self.resync.request(RESYNC_TIMEOUT).await {
             return Ok(());

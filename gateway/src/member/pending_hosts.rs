@@ -2,8 +2,8 @@
 
 use super::Member;
 use crate::clock;
-use crate::peer::Request;
 use crate::peer::pending_hosts::PendingHost;
+use crate::peer::request;
 use model::GroupId;
 use std::time::Duration;
 
@@ -22,7 +22,9 @@ impl Member {
             None => Err(format!("group {group} has no active node")),
             Some(owner) if owner == self.context.me => self.local_pending_hosts(group),
             Some(owner) => {
-                self.context.ask(owner, &Request::Waiting { group }, REQUEST_TIMEOUT).await
+                let request = request::PendingHosts { group };
+                let response = self.context.request(owner, &request, REQUEST_TIMEOUT).await;
+                response.map_err(|e| e.to_string())
             }
         }
     }

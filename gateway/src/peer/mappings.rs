@@ -5,7 +5,7 @@ use base64::engine::general_purpose::STANDARD;
 use dataplane::Mapping;
 use serde::{Deserialize, Serialize};
 
-/// A batch of mappings from the active node.
+/// A batch of mappings from the active node. The response is the receiver's incarnation.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MappingBatch {
     /// Concatenated [`Mapping::to_octets`] values in base64.

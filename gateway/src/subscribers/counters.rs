@@ -15,8 +15,8 @@ pub mod outbox;
 
 use crate::clock::{self, AFTER_MOVE};
 use crate::context::NodeContext;
-use crate::peer::Request;
 use crate::peer::counters::{Ack, Frame, RECORDS_MAX, Record};
+use crate::peer::{RequestError, request};
 use crate::subscribers::line_history::LineHistory;
 use api::ReadLevel;
 use dataplane::{Counters, Dataplane};
@@ -302,8 +302,8 @@ impl Traffic {
         let _ = self.held.subscribe().wait_for(|held| !held.contains(&group)).await;
     }
 
-    async fn send(&self, to: NodeId, frame: &Frame) -> Result<Ack, String> {
-        self.context.ask(to, &Request::Counters(frame.clone()), FRAME_TIMEOUT).await
+    async fn send(&self, to: NodeId, frame: &Frame) -> Result<Ack, RequestError> {
+        self.context.request(to, frame, FRAME_TIMEOUT).await
     }
 
     fn others(&self) -> BTreeSet<NodeId> {
@@ -479,11 +479,10 @@ impl Traffic {
             let answer = match owner {
                 Some(me) if me == self.context.me => self.confirmed(session.id).await,
                 Some(other) => {
-                    let request = Request::Traffic { session: session.id };
+                    let request = request::Traffic { session: session.id };
                     let timeout = CONFIRM_TIMEOUT + CONFIRM_TIMEOUT / 2;
-                    let record: Result<Record, String> =
-                        self.context.ask(other, &request, timeout).await;
-                    record.map(|r| r.read().1)
+                    let record = self.context.request(other, &request, timeout).await;
+                    record.map(|r| r.read().1).map_err(|e| e.to_string())
                 }
                 None => Err("the group has no owner".to_owned()),
             };

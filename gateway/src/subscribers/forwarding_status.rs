@@ -1,7 +1,7 @@
 //! Reports how the active node's kernel forwards and shapes a session.
 
 use crate::context::NodeContext;
-use crate::peer::Request;
+use crate::peer::{PeerRequest, request};
 use api::ReadLevel;
 use dataplane::Overhead;
 use model::{Session, SessionId};
@@ -24,10 +24,14 @@ pub struct ForwardingStatus {
     pub refused: u64,
 }
 
+impl PeerRequest for request::Forwarding {
+    type Response = Option<ForwardingStatus>;
+}
+
 impl ForwardingStatus {
     /// Reads a session's state from this node's kernel.
     #[must_use]
-    pub fn here(context: &NodeContext, session: SessionId) -> Option<Self> {
+    pub fn local(context: &NodeContext, session: SessionId) -> Option<Self> {
         let plane = context.dataplane.as_ref()?;
         let forwarding = plane.forwarding(session)?;
         let shaped = plane.shaped(session);
@@ -44,11 +48,11 @@ impl ForwardingStatus {
     pub async fn of(context: &NodeContext, session: &Session, level: ReadLevel) -> Option<Self> {
         let owner = context.store.state().group(session.group)?.owner;
         match owner.filter(|owner| *owner != context.me && level != ReadLevel::Local) {
-            None => Self::here(context, session.id),
+            None => Self::local(context, session.id),
             Some(owner) => {
-                let request = Request::Serving { session: session.id };
+                let request = request::Forwarding { session: session.id };
                 // A node of another version may not support the request.
-                context.ask::<Option<Self>>(owner, &request, REQUEST_TIMEOUT).await.ok().flatten()
+                context.request(owner, &request, REQUEST_TIMEOUT).await.ok().flatten()
             }
         }
     }

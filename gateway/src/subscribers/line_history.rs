@@ -11,8 +11,8 @@ pub use day::{Day, STEP_S, Step};
 
 use crate::clock;
 use crate::context::NodeContext;
-use crate::peer::Request;
 use crate::peer::counters::Echo;
+use crate::peer::{PeerRequest, RequestError, request};
 use crate::subscribers::counters::INTERVAL;
 use dataplane::Counters;
 use futures::future::join_all;
@@ -35,6 +35,14 @@ const COPY_DELAY: Duration = Duration::from_secs(5);
 const COPY_PAGE_DELAY: Duration = Duration::from_millis(20);
 /// Interval between sweeps for expired histories.
 const SWEEP_INTERVAL: Duration = Duration::from_secs(3600);
+
+impl PeerRequest for request::Line {
+    type Response = Option<Day>;
+}
+
+impl PeerRequest for request::Lines {
+    type Response = Vec<(String, Day)>;
+}
 
 /// This node's history of all subscriber lines.
 pub struct LineHistory {
@@ -98,8 +106,8 @@ impl LineHistory {
 
     async fn send_echoes(&self, to: NodeId, echoes: &[Echo]) {
         for chunk in echoes.chunks(ECHOES_PER_MESSAGE) {
-            let request = Request::Echoes { echoes: chunk.to_vec() };
-            if let Err(error) = self.context.ask::<()>(to, &request, REQUEST_TIMEOUT).await {
+            let request = request::Echoes { echoes: chunk.to_vec() };
+            if let Err(error) = self.context.request(to, &request, REQUEST_TIMEOUT).await {
                 return debug!(%to, %error, "cannot send echoes");
             }
         }
@@ -135,8 +143,14 @@ impl LineHistory {
         }
     }
 
-    async fn fetch_page(&self, node: NodeId, after: &str) -> Result<Vec<(String, Day)>, String> {
-        self.context.ask(node, &Request::Lines { after: after.to_owned() }, REQUEST_TIMEOUT).await
+    async fn fetch_page(
+        &self,
+        node: NodeId,
+        after: &str,
+    ) -> Result<Vec<(String, Day)>, RequestError> {
+        self.context
+            .request(node, &request::Lines { after: after.to_owned() }, REQUEST_TIMEOUT)
+            .await
     }
 
     /// Returns the next page of histories, by customer name after `name`.
@@ -149,18 +163,17 @@ impl LineHistory {
 
     /// Returns this node's history of a customer.
     #[must_use]
-    pub fn day_here(&self, name: &str) -> Option<Day> {
+    pub fn local_day(&self, name: &str) -> Option<Day> {
         self.history().day(name).cloned()
     }
 
     /// Returns the merged history of a customer, by accounting name. With `local_only`, queries no peers.
     pub async fn steps(&self, name: &str, local_only: bool) -> Vec<Step> {
-        let request = Request::Line { name: name.to_owned() };
+        let request = request::Line { name: name.to_owned() };
         let others = self.others().into_iter().filter(|_| !local_only);
-        let responses =
-            others.map(|node| self.context.ask::<Option<Day>>(node, &request, READ_TIMEOUT));
+        let responses = others.map(|node| self.context.request(node, &request, READ_TIMEOUT));
         let responses = join_all(responses).await;
-        let (mut day, now) = (self.day_here(name).unwrap_or_default(), self.context.store.now());
+        let (mut day, now) = (self.local_day(name).unwrap_or_default(), self.context.store.now());
         for other in responses.into_iter().flatten().flatten() {
             day.merge(other, now);
         }

@@ -103,7 +103,7 @@ fn only_idle_slow_disk_is_probed_once_per_period() {
 
 #[test]
 fn fast_profile_error_names_cause_measurement_and_remedy() {
-    // real-time, p99 in microseconds, words that must and must not stand there
+    // real-time, p99 in microseconds, required text, forbidden text
     let rows: &[(bool, u64, &[&str], &[&str])] = &[
         (true, 4_999, &[], &[]),
         (false, 900, &["SCHED_FIFO", "CAP_SYS_NICE", "\"default\""], &["flushes"]),

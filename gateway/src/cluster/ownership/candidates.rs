@@ -20,13 +20,13 @@ pub(super) struct Ineligible {
 pub(super) type Verdict = Result<(), Ineligible>;
 pub(super) type Verdicts = BTreeMap<NodeId, Verdict>;
 
-pub(super) fn verdict_of(response: Result<peer::Candidate, String>) -> Verdict {
+pub(super) fn verdict_of(response: Result<peer::Candidate, peer::RequestError>) -> Verdict {
     match response {
         Ok(peer::Candidate { refusal: None, .. }) => Ok(()),
         Ok(peer::Candidate { refusal: Some(why), last_resort, programmed, .. }) => {
             Err(Ineligible { why, last_resort: last_resort.then_some(programmed) })
         }
-        Err(why) => Err(Ineligible { why, last_resort: None }),
+        Err(error) => Err(Ineligible { why: error.to_string(), last_resort: None }),
     }
 }
 

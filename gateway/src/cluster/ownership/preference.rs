@@ -54,7 +54,7 @@ impl Manager {
         timers: &mut HoldDownTimers,
     ) -> Option<NodeId> {
         let requests = preferred_over_owner(group).map(|node| async move {
-            (node, self.context.ask_candidate(node, group.id, group.revision).await)
+            (node, self.context.query_candidate(node, group.id, group.revision).await)
         });
         let hold_down = Duration::from_secs(group.placement.hold_down_s.into());
         let answers = join_all(requests).await;

@@ -415,13 +415,8 @@ impl PppoeAccess {
                 self.setups.end(sid);
                 let has_free = || state.free_address(&session.pool, None, &|_| false).is_some();
                 self.exhausted.granted(&session.pool, has_free);
-                self.step(
-                    wire,
-                    sid,
-                    Event::Session(SessionOutcome::GrantedNetworks(networks)),
-                    state,
-                    now,
-                );
+                let granted = Event::Session(SessionOutcome::GrantedNetworks(networks));
+                self.step(wire, sid, granted, state, now);
             }
             OpOutcome::Committed(OpReply::Refused(refusal)) => {
                 self.count("session_refused", refusal.label());
@@ -430,13 +425,8 @@ impl PppoeAccess {
                 }
                 self.log_refusal(sid, refusal, state);
                 let message = refusal.to_string();
-                self.step(
-                    wire,
-                    sid,
-                    Event::Session(SessionOutcome::Refused { message }),
-                    state,
-                    now,
-                );
+                let refused = Event::Session(SessionOutcome::Refused { message });
+                self.step(wire, sid, refused, state, now);
             }
             OpOutcome::Committed(OpReply::Done) | OpOutcome::Unknown => {
                 self.count("session_refused", "no_answer");

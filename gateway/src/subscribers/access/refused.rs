@@ -1,5 +1,6 @@
 //! Recently refused subscribers, with location and reason, for support staff.
 
+use crate::peer::{PeerRequest, request};
 use model::{AgentIds, Attachment, MacAddr, UnixMs};
 use serde::{Deserialize, Serialize};
 use std::collections::VecDeque;
@@ -27,6 +28,10 @@ pub struct Refused {
     pub circuit_id: String,
     /// The refusal reason.
     pub reason: String,
+}
+
+impl PeerRequest for request::Refusals {
+    type Response = Vec<Refused>;
 }
 
 impl Refused {

@@ -155,7 +155,7 @@ fn alive(ids: impl IntoIterator<Item = u64>) -> Alive {
 }
 
 /// Creates three nodes, with A as owner at epoch 1.
-fn three(alive: &Alive) -> [Node; 3] {
+fn three_nodes(alive: &Alive) -> [Node; 3] {
     let mut nodes = [A, B, W].map(|id| Node::new(id, alive));
     for node in &mut nodes {
         node.own(A, 1, alive);
@@ -171,7 +171,7 @@ fn an_unplanned_takeover_loses_at_most_the_last_interval() {
     // The second in which the owner dies.
     for died_s in 1..=4 * interval_s {
         let alive = alive([S.0]);
-        let [a, mut b, _] = three(&alive);
+        let [a, mut b, _] = three_nodes(&alive);
         let mut reported = Counters::default();
         for second in 1..=died_s {
             a.kernel.count(S, RATE_PER_S);
@@ -195,7 +195,7 @@ fn after_a_planned_move_nothing_is_missing_and_nothing_is_counted_twice() {
     // Packets that the new owner counts before the final report arrives, and how often it arrives.
     for (early, times) in [(0, 1), (3, 1), (3, 2), (500, 3)] {
         let alive = alive([S.0]);
-        let [mut a, mut b, _] = three(&alive);
+        let [mut a, mut b, _] = three_nodes(&alive);
         a.kernel.count(S, 100);
         b.receive(A, &a.frames(1, &alive), &alive);
         a.kernel.count(S, 40);
@@ -225,7 +225,7 @@ fn after_a_planned_move_nothing_is_missing_and_nothing_is_counted_twice() {
 #[test]
 fn the_new_owners_first_report_does_not_overtake_the_former_owners_last_counts() {
     let alive = alive([S.0]);
-    let [mut a, mut b, _] = three(&alive);
+    let [mut a, mut b, _] = three_nodes(&alive);
     a.kernel.count(S, 100);
     a.own(B, 2, &alive);
     b.own(B, 2, &alive);
@@ -248,7 +248,7 @@ fn the_new_owners_first_report_does_not_overtake_the_former_owners_last_counts()
 fn own_reports_echoed_by_peers_are_not_added() {
     for restarted in [false, true] {
         let alive = alive([S.0]);
-        let [mut a, mut b, _] = three(&alive);
+        let [mut a, mut b, _] = three_nodes(&alive);
         a.kernel.count(S, 60);
         let early = a.frames(1, &alive);
         a.kernel.count(S, 40);
@@ -267,7 +267,7 @@ fn own_reports_echoed_by_peers_are_not_added() {
 #[test]
 fn restarted_peer_contributes_only_values_above_the_total() {
     let alive = alive([S.0]);
-    let [mut a, mut b, _] = three(&alive);
+    let [mut a, mut b, _] = three_nodes(&alive);
     // B takes over without these counters. A restarts its daemon and keeps its kernel.
     a.kernel.count(S, 100);
     a.ledger = Ledger::new(A, 78, &a.kernel);
@@ -285,7 +285,7 @@ fn restarted_peer_contributes_only_values_above_the_total() {
 #[test]
 fn reacquiring_owner_does_not_count_itself_twice() {
     let alive = alive([S.0]);
-    let [mut a, mut b, _] = three(&alive);
+    let [mut a, mut b, _] = three_nodes(&alive);
     a.kernel.count(S, 50);
     b.receive(A, &a.frames(1, &alive), &alive);
     // A's lease expired, and no other node took over.
@@ -302,7 +302,7 @@ fn reacquiring_owner_does_not_count_itself_twice() {
 #[test]
 fn reports_of_an_ended_epoch_are_rejected() {
     let alive = alive([S.0]);
-    let [mut a, mut b, mut w] = three(&alive);
+    let [mut a, mut b, mut w] = three_nodes(&alive);
     a.kernel.count(S, 100);
     let late = a.frames(1, &alive);
     let stale = vec![Ack::Stale { epoch: Epoch(2) }];
@@ -329,7 +329,7 @@ fn reports_of_an_ended_epoch_are_rejected() {
 #[test]
 fn counts_of_a_session_that_is_not_programmed_yet_are_added_later() {
     let alive = alive([S.0]);
-    let [a, mut b, _] = three(&alive);
+    let [a, mut b, _] = three_nodes(&alive);
     b.kernel.remove(S);
     a.kernel.count(S, 100);
     b.receive(A, &a.frames(1, &alive), &alive);
@@ -348,7 +348,7 @@ fn counts_of_a_session_that_is_not_programmed_yet_are_added_later() {
 fn restarted_standby_recovers_from_its_kernel_or_the_owner() {
     for kernel_kept in [true, false] {
         let alive = alive([S.0]);
-        let [a, mut b, _] = three(&alive);
+        let [a, mut b, _] = three_nodes(&alive);
         a.kernel.count(S, 100);
         b.receive(A, &a.frames(1, &alive), &alive);
         if !kernel_kept {
@@ -365,7 +365,7 @@ fn restarted_standby_recovers_from_its_kernel_or_the_owner() {
 #[test]
 fn reprogrammed_session_regains_its_counters_at_takeover() {
     let alive = alive([S.0]);
-    let [a, mut b, _] = three(&alive);
+    let [a, mut b, _] = three_nodes(&alive);
     a.kernel.count(S, 100);
     b.receive(A, &a.frames(1, &alive), &alive);
     b.kernel.program(S);
@@ -378,7 +378,7 @@ fn reprogrammed_session_regains_its_counters_at_takeover() {
 #[test]
 fn replayed_epoch_sends_no_final_report() {
     let alive = alive([S.0]);
-    let [mut a, mut b, _] = three(&alive);
+    let [mut a, mut b, _] = three_nodes(&alive);
     a.kernel.count(S, 100);
     b.own(B, 2, &alive);
     b.open(2);
@@ -397,7 +397,7 @@ fn replayed_epoch_sends_no_final_report() {
 #[test]
 fn ended_session_is_removed_and_stays_removed() {
     let mut living = alive(1..=50);
-    let [a, mut b, _] = three(&living);
+    let [a, mut b, _] = three_nodes(&living);
     for id in 1..=50 {
         a.kernel.count(SessionId(id), id);
     }
@@ -418,7 +418,7 @@ fn ended_session_is_removed_and_stays_removed() {
 #[test]
 fn a_frame_that_is_too_large_is_refused() {
     let alive = alive([S.0]);
-    let [_, mut b, _] = three(&alive);
+    let [_, mut b, _] = three_nodes(&alive);
     let records = vec![Record::new(S, packets(1)); RECORDS_MAX + 1];
     let frame =
         Frame { group: GROUP, epoch: Epoch(1), revision: Revision(0), last: false, records };

@@ -43,7 +43,7 @@ pub fn allow(
     }
     let pool = state.ipoe_pool_of(address);
     let pool =
-        pool.ok_or_else(|| ApiError::conflict(format!("{address} is not in any IPoE network")))?;
+        pool.ok_or_else(|| ApiError::conflict(format!("{address} is in no IPoE network")))?;
     let seen = pending.map(|source| source.attachment);
     let fixed = StaticSession { mac: None, line: None, allowed: true };
     Ok(Command::PutStatic(PutStatic { group: pool.group, address, fixed, rate: None, seen }))

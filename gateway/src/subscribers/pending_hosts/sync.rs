@@ -4,7 +4,7 @@
 use super::PendingHosts;
 use crate::clock;
 use crate::context::NodeContext;
-use crate::peer::Request;
+
 use crate::peer::pending_hosts::PendingHostsReport;
 use futures::future::join_all;
 use model::{Epoch, GroupId, NodeRole};
@@ -51,13 +51,12 @@ pub async fn send_list(
     epoch: Epoch,
 ) {
     let sources = pending_hosts.list(group, clock::now());
-    let report =
-        Request::WaitingTold(PendingHostsReport { group, epoch, now: clock::wall(), sources });
+    let report = PendingHostsReport { group, epoch, now: clock::wall(), sources };
     let state = context.store.state();
     let others = state.nodes().filter(|node| node.id != context.me && node.role == NodeRole::Data);
     let report = &report;
     let requests = others.map(|node| async move {
-        if let Err(error) = context.ask::<()>(node.id, report, REQUEST_TIMEOUT).await {
+        if let Err(error) = context.request(node.id, report, REQUEST_TIMEOUT).await {
             debug!(to = %node.id, %group, %error, "cannot send the pending hosts");
         }
     });

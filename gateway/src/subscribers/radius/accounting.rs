@@ -9,7 +9,7 @@
 
 use super::client::Outcome;
 use super::daily_usage::of_one_day;
-use super::sender::{AccountingSender, SCAN_MAX, late, own_uncounted};
+use super::sender::{AccountingSender, SCAN_MAX, overdue, own_uncounted};
 use super::{Radius, attributes};
 use crate::clock;
 use crate::peer;
@@ -51,13 +51,13 @@ pub(super) async fn run(radius: Arc<Radius>) {
             changed = applied.changed() => if changed.is_err() { return },
             changed = lease.changed() => if changed.is_err() { return },
             Some((key, outcome)) = driver.answers.next(), if !driver.answers.is_empty() => {
-                driver.answered(key, &outcome);
+                driver.on_outcome(key, &outcome);
             }
             () = radius.last.changed() => {}
             () = clock::until(wake) => {}
         }
         while let Some(Some((key, outcome))) = driver.answers.next().now_or_never() {
-            driver.answered(key, &outcome);
+            driver.on_outcome(key, &outcome);
         }
     }
 }
@@ -75,9 +75,9 @@ impl Driver {
         let state = self.radius.context.store.state();
         self.sender.follow(&state);
         self.log_dropped(&state);
-        let mut counted = self.count_own(&state);
-        if self.sender.delivers(self.owns(&state), clock::now()) {
-            counted.extend(self.radius.count_for_others(&state).await);
+        let mut counted = self.local_final_counts(&state);
+        if self.sender.may_send(self.is_responsible(&state), clock::now()) {
+            counted.extend(self.radius.estimate_overdue(&state).await);
             self.send_records(&state);
         } else if self.sender.hand_over(clock::now()) {
             self.answers.clear();
@@ -102,7 +102,7 @@ impl Driver {
     }
 
     /// Returns whether this node is responsible for delivery.
-    fn owns(&self, state: &State) -> bool {
+    fn is_responsible(&self, state: &State) -> bool {
         let lease = self.radius.context.lease.status();
         let lease = lease.borrow();
         // Skip groups whose owner is gone.
@@ -113,7 +113,7 @@ impl Driver {
     }
 
     /// Returns the final counters of ended sessions that this node forwarded.
-    fn count_own(&self, state: &State) -> Vec<(AccountingKey, Usage)> {
+    fn local_final_counts(&self, state: &State) -> Vec<(AccountingKey, Usage)> {
         let last = &self.radius.last;
         let open: BTreeSet<SessionId> = state.uncounted().map(|r| r.session.id).collect();
         // The state may lag behind the recorded counters, so keep live sessions too.
@@ -134,20 +134,20 @@ impl Driver {
         }
     }
 
-    fn answered(&mut self, key: AccountingKey, outcome: &Outcome) {
-        let label = self.sender.answered(key, outcome, clock::now());
+    fn on_outcome(&mut self, key: AccountingKey, outcome: &Outcome) {
+        let label = self.sender.on_outcome(key, outcome, clock::now());
         self.radius.counters.add("radius_accounting", label);
     }
 }
 
 impl Radius {
     /// Collects the best known counters of sessions whose node has not reported in time.
-    async fn count_for_others(&self, state: &State) -> Vec<(AccountingKey, Usage)> {
-        let late: Vec<_> = late(state, self.context.store.now()).take(RECORDS_MAX).collect();
-        if late.is_empty() {
+    async fn estimate_overdue(&self, state: &State) -> Vec<(AccountingKey, Usage)> {
+        let overdue: Vec<_> = overdue(state, self.context.store.now()).take(RECORDS_MAX).collect();
+        if overdue.is_empty() {
             return Vec::new();
         }
-        let sessions: Vec<SessionId> = late.iter().map(|record| record.session.id).collect();
+        let sessions: Vec<SessionId> = overdue.iter().map(|record| record.session.id).collect();
         let mut known: BTreeMap<SessionId, Counters> = BTreeMap::new();
         for record in self.collect_final_counts(state, &sessions).await {
             let (id, total) = record.read();
@@ -156,11 +156,11 @@ impl Radius {
         }
         warn!(
             event = "TANDEM-ACCOUNTING-ESTIMATED",
-            sessions = late.len(),
+            sessions = overdue.len(),
             "sessions ended on a failed node; accounting uses the counters replicated to other nodes"
         );
         let total = |id| known.get(&id).copied().unwrap_or_default();
-        late.iter().map(|r| (r.key(), attributes::usage(total(r.session.id)))).collect()
+        overdue.iter().map(|r| (r.key(), attributes::usage(total(r.session.id)))).collect()
     }
 
     /// Commits an accounting update. If that fails, the next poll repeats it.
@@ -190,8 +190,8 @@ impl Radius {
             if node == self.context.me {
                 return self.last_counts(sessions);
             }
-            let request = peer::Request::LastCounts { sessions: sessions.to_vec() };
-            self.context.ask(node, &request, PEER_TIMEOUT).await.unwrap_or_default()
+            let request = peer::request::LastCounts { sessions: sessions.to_vec() };
+            self.context.request(node, &request, PEER_TIMEOUT).await.unwrap_or_default()
         });
         join_all(answers).await.concat()
     }

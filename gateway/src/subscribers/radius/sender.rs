@@ -61,10 +61,10 @@ impl AccountingSender {
         self.retry_at.retain(|key, _| state.has_accounting(key));
     }
 
-    /// Returns whether this node may send now. After it becomes responsible (`owns`), it waits for the previous sender
+    /// Returns whether this node may send now. After it becomes responsible (`is_responsible`), it waits for the previous sender
     /// to finish.
-    pub(super) fn delivers(&mut self, owns: bool, now: Tick) -> bool {
-        if !owns {
+    pub(super) fn may_send(&mut self, is_responsible: bool, now: Tick) -> bool {
+        if !is_responsible {
             self.active_since = None;
             return false;
         }
@@ -121,7 +121,7 @@ impl AccountingSender {
     }
 
     /// Handles the outcome of a record and returns its counter label.
-    pub(super) fn answered(
+    pub(super) fn on_outcome(
         &mut self,
         key: AccountingKey,
         outcome: &Outcome,
@@ -165,7 +165,7 @@ pub(super) fn own_uncounted(
 }
 
 /// Returns the Stops whose counters are overdue.
-pub(super) fn late(
+pub(super) fn overdue(
     state: &State,
     wall: UnixMs,
 ) -> impl Iterator<Item = &Arc<AccountingRecord>> + '_ {

@@ -21,7 +21,7 @@ use std::sync::Arc;
 /// Length of the enterprise number that precedes a Remote-Id. RFC 4649 §3.
 const ENTERPRISE_OCTETS: usize = 4;
 /// Maximum number of IPv6-only sessions being committed at once.
-const COMING_MAX: usize = 256;
+const PENDING_MAX: usize = 256;
 
 /// An IPv6 host without a session.
 #[derive(Debug, PartialEq, Eq)]
@@ -184,7 +184,7 @@ impl DhcpAccess {
             return self.counters.add("ipv6_drop", "no_address");
         }
         // Replies are not matched to probes, so limit what spoofed ones can write to the Raft log.
-        if self.pending_ipv6.len() >= COMING_MAX || !self.pending_ipv6.insert(from) {
+        if self.pending_ipv6.len() >= PENDING_MAX || !self.pending_ipv6.insert(from) {
             return self.counters.add("ipv6_drop", "busy");
         }
         let host = HostUp {

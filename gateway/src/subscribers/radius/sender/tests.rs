@@ -122,16 +122,16 @@ impl AccountingNode {
                     let answer = Event::Datagram { socket, from: server.address, octets: &octets };
                     actions.extend(self.client.step(answer, now));
                 }
-                Action::Answered { token, answer } => self.over(token, &Ok(answer), now),
-                Action::GaveUp { token, why } => self.over(token, &Err(why), now),
+                Action::Answered { token, answer } => self.finish(token, &Ok(answer), now),
+                Action::GaveUp { token, why } => self.finish(token, &Err(why), now),
                 Action::ServerDown(_) | Action::ServerUp(_) | Action::Drop(_) => {}
             }
         }
     }
 
-    fn over(&mut self, token: Token, outcome: &Outcome, now: Tick) {
+    fn finish(&mut self, token: Token, outcome: &Outcome, now: Tick) {
         if let Some(Subject::Logged(key)) = self.outstanding.remove(&token) {
-            self.sender.answered(key, outcome, now);
+            self.sender.on_outcome(key, outcome, now);
             self.poll_at = Some(now);
         }
     }
@@ -144,13 +144,13 @@ impl AccountingNode {
                 *until <= now || state.session(*session).is_none()
             }
         };
-        let over: Vec<Token> = self
+        let obsolete: Vec<Token> = self
             .outstanding
             .iter()
             .filter(|(_, outstanding)| is_over(outstanding))
             .map(|(token, _)| *token)
             .collect();
-        for token in over {
+        for token in obsolete {
             self.outstanding.remove(&token);
             self.step(Event::Cancel(token), now, server);
         }
@@ -349,8 +349,8 @@ impl World {
         owner.sender.follow(state);
         let count = |record: &Arc<AccountingRecord>| (record.key(), usage_of(record.session.id));
         let mut counted: Vec<_> = own_uncounted(state, owner.me).map(count).collect();
-        if owner.sender.delivers(true, now) {
-            counted.extend(late(state, wall).map(count));
+        if owner.sender.may_send(true, now) {
+            counted.extend(overdue(state, wall).map(count));
             for (key, request) in owner.sender.next_requests(state, now, wall) {
                 owner.send(Subject::Logged(key), request, now, server);
             }

@@ -1,0 +1,283 @@
+//! The typed peer requests.
+//!
+//! A request whose response type belongs to `subscribers` implements [`PeerRequest`] next to that type.
+
+use super::counters::{Ack, Echo, Frame, Record};
+use super::mappings::MappingBatch;
+use super::pending_hosts::{PendingHost, PendingHostsReport};
+use super::{PeerRequest, Request, UplinkQuery};
+use api::types::FieldError;
+use api::types::firewall::LoggedPacket;
+use api::types::interface::InterfaceDetailList;
+use api::types::radius::RadiusServerStatus;
+use api::types::service::ServiceInfo;
+use api::types::uplinks::{
+    GatewayHealth, GatewayHistory, NodeUplinks, PreviewRequest, SlaWindow, UplinkFlowList,
+};
+use api::types::vpn::{IpsecState, TunnelStatus};
+use model::{GroupId, MoveReason, NodeId, Revision, SessionId};
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+
+/// Queries a node's eligibility to take over a group.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct Candidate {
+    /// The group.
+    pub group: GroupId,
+    /// The revision up to which its kernel must be programmed.
+    pub revision: Revision,
+}
+
+/// Requests a planned switchover from the leader.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct Failover {
+    /// The group.
+    pub group: GroupId,
+    /// The target node; `None` selects the best one.
+    pub to: Option<NodeId>,
+    /// The reason to record. Older builds omit it.
+    #[serde(default)]
+    pub reason: MoveReason,
+}
+
+/// Queries a node's status.
+#[derive(Clone, Copy, Debug)]
+pub struct Status;
+
+/// Resyncs a data node's kernel with the replicated state, and responds when that is done.
+#[derive(Clone, Copy, Debug)]
+pub struct Resync;
+
+/// Validates a whole configuration on a node.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct DryRun {
+    /// The configuration tree.
+    pub tree: serde_json::Value,
+    /// The revision to apply first: the sender's last applied one.
+    pub revision: Revision,
+}
+
+/// Validates changes to the running configuration on a node. The response is `None` if the node needs a [`DryRun`].
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct TryChanges {
+    /// The changes to validate.
+    pub changes: serde_json::Value,
+    /// The version of the sender's running configuration.
+    pub version: u64,
+    /// The revision to apply first: the sender's last applied one.
+    pub revision: Revision,
+}
+
+/// Lists a node's network interfaces.
+#[derive(Clone, Copy, Debug)]
+pub struct Interfaces;
+
+/// Requests a join token with which a member that lost its store replaces itself.
+#[derive(Clone, Copy, Debug)]
+pub struct Rejoin;
+
+/// Requests the certificate and key of the cluster CA, in PEM, for a member that has just joined.
+#[derive(Clone, Copy, Debug)]
+pub struct ClusterCa;
+
+/// Queries a session's quorum-confirmed counters from its owner.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct Traffic {
+    /// The session.
+    pub session: SessionId,
+}
+
+/// Queries the final counters of ended sessions. The response omits unknown sessions.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct LastCounts {
+    /// The sessions.
+    pub sessions: Vec<SessionId>,
+}
+
+/// Replicates LCP echo results from an owner.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct Echoes {
+    /// The echoes completed since the last report.
+    pub echoes: Vec<Echo>,
+}
+
+/// Queries a customer's 24-hour line history.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct Line {
+    /// The customer's accounting name.
+    pub name: String,
+}
+
+/// Queries the next page of line histories. The page after the last one is empty.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct Lines {
+    /// The last name of the previous page.
+    pub after: String,
+}
+
+/// Queries a session's forwarding state from its owner.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct Forwarding {
+    /// The session.
+    pub session: SessionId,
+}
+
+/// Lists the subscribers that a node recently refused.
+#[derive(Clone, Copy, Debug)]
+pub struct Refusals;
+
+/// Queries the status of the RADIUS servers as seen from a node.
+#[derive(Clone, Copy, Debug)]
+pub struct RadiusServers;
+
+/// Lists a group's pending hosts, from its owner.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct PendingHosts {
+    /// The group.
+    pub group: GroupId,
+}
+
+/// Queries a node's firewall and NAT rule counters.
+#[derive(Clone, Copy, Debug)]
+pub struct RuleHits;
+
+/// Lists the packets that a node's firewall rules logged, newest first.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct LoggedPackets {
+    /// Maximum number of packets.
+    pub limit: usize,
+}
+
+/// Queries a WireGuard tunnel's status. The response is `None` if it does not run on that node.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct Tunnel {
+    /// The device name.
+    pub name: String,
+}
+
+/// Queries the state of a node's IPsec tunnels, by ID.
+#[derive(Clone, Copy, Debug)]
+pub struct Ipsec;
+
+/// Lists a node's managed services.
+#[derive(Clone, Copy, Debug)]
+pub struct Services;
+
+/// Restarts a managed service. The response is whether it is installed, or `None` if the node does not manage it.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct RestartService {
+    /// The service name.
+    pub name: String,
+}
+
+/// Queries the status of a node's uplinks.
+#[derive(Clone, Copy, Debug)]
+pub struct UplinkStatus;
+
+/// Queries a node's probe history of a gateway.
+#[derive(Clone, Debug)]
+pub struct UplinkHistory {
+    /// The gateway.
+    pub id: String,
+    /// The period to return.
+    pub window: SlaWindow,
+}
+
+/// Makes a node probe a gateway immediately.
+#[derive(Clone, Debug)]
+pub struct UplinkProbe {
+    /// The gateway.
+    pub id: String,
+}
+
+/// Lists a node's flows with the uplink that each uses.
+#[derive(Clone, Debug)]
+pub struct UplinkFlows {
+    /// Policies to preview. If set, only the flows that they would move are listed.
+    pub preview: Option<PreviewRequest>,
+}
+
+/// Implements [`PeerRequest`] for each `request => response` pair.
+macro_rules! responses {
+    ($($request:ty => $response:ty,)*) => {
+        $(impl PeerRequest for $request {
+            type Response = $response;
+        })*
+    };
+}
+
+responses! {
+    Candidate => super::Candidate,
+    Failover => super::Failover,
+    Status => super::Status,
+    Resync => (),
+    DryRun => Vec<FieldError>,
+    TryChanges => Option<Vec<FieldError>>,
+    Interfaces => InterfaceDetailList,
+    Rejoin => String,
+    ClusterCa => (String, String),
+    Traffic => Record,
+    LastCounts => Vec<Record>,
+    Echoes => (),
+    RadiusServers => Vec<RadiusServerStatus>,
+    PendingHosts => Vec<PendingHost>,
+    RuleHits => dataplane::RuleHits,
+    LoggedPackets => Vec<LoggedPacket>,
+    Tunnel => Option<TunnelStatus>,
+    Ipsec => BTreeMap<String, IpsecState>,
+    Services => Vec<ServiceInfo>,
+    RestartService => Option<bool>,
+    Frame => Ack,
+    PendingHostsReport => (),
+    MappingBatch => u64,
+    UplinkStatus => NodeUplinks,
+    UplinkHistory => GatewayHistory,
+    UplinkProbe => GatewayHealth,
+    UplinkFlows => UplinkFlowList,
+}
+
+/// Implements the conversion of each request to its wire form.
+macro_rules! wire_forms {
+    ($($request:ty => |$value:pat_param| $wire:expr,)*) => {
+        $(impl From<$request> for Request {
+            fn from($value: $request) -> Self {
+                $wire
+            }
+        })*
+    };
+}
+
+wire_forms! {
+    Candidate => |request| Request::Candidate(request),
+    Failover => |request| Request::Failover(request),
+    Status => |_| Request::Status,
+    Resync => |_| Request::Resync,
+    DryRun => |request| Request::DryRun(request),
+    TryChanges => |request| Request::TryChanges(request),
+    Interfaces => |_| Request::Interfaces,
+    Rejoin => |_| Request::Rejoin,
+    ClusterCa => |_| Request::ClusterCa,
+    Frame => |request| Request::Counters(request),
+    Traffic => |request| Request::Traffic(request),
+    LastCounts => |request| Request::LastCounts(request),
+    Echoes => |request| Request::Echoes(request),
+    Line => |request| Request::Line(request),
+    Lines => |request| Request::Lines(request),
+    Forwarding => |request| Request::Forwarding(request),
+    Refusals => |_| Request::Refusals,
+    RadiusServers => |_| Request::RadiusServers,
+    PendingHosts => |request| Request::PendingHosts(request),
+    PendingHostsReport => |request| Request::PendingHostsReport(request),
+    MappingBatch => |request| Request::Mappings(request),
+    RuleHits => |_| Request::RuleHits,
+    LoggedPackets => |request| Request::LoggedPackets(request),
+    Tunnel => |request| Request::Tunnel(request),
+    Ipsec => |_| Request::Ipsec,
+    Services => |_| Request::Services,
+    RestartService => |request| Request::RestartService(request),
+    UplinkStatus => |_| UplinkQuery::Status.into(),
+    UplinkHistory => |request| UplinkQuery::History(request.id, request.window).into(),
+    UplinkProbe => |request| UplinkQuery::Probe(request.id).into(),
+    UplinkFlows => |request| UplinkQuery::Flows(request.preview).into(),
+    UplinkQuery => |about| Request::Uplinks { about },
+}
