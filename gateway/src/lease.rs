@@ -5,9 +5,11 @@
 mod actor;
 mod fence_gaps;
 mod net;
+mod watchdog;
 
 pub use actor::{Handle, LeaseStatus, Settings, spawn};
 pub use net::Peers;
+pub use watchdog::watchdog;
 
 /// Converts a Raft membership to the quorum lease's type.
 pub(crate) fn membership(raft: &raft_store::Membership) -> quorum_lease::Membership {

@@ -1,7 +1,5 @@
-//! Process supervision: systemd notifications (readiness, status, watchdog) and aborting when a vital task panics.
+//! Process supervision: systemd notifications (readiness, status) and aborting when a vital task panics.
 
-use crate::clock;
-use crate::lease;
 use futures::FutureExt as _;
 use sd_notify::NotifyState;
 use std::panic::AssertUnwindSafe;
@@ -24,28 +22,6 @@ pub fn stopping() {
     notify(&[NotifyState::Stopping, NotifyState::Status("handing its groups over")]);
 }
 
-/// Feeds the systemd watchdog while both the runtime and the lease thread respond. `lease` returns `None` until the
-/// node is a member. Returns immediately if no watchdog is set.
-pub async fn watchdog(lease: impl Fn() -> Option<lease::Handle>) {
-    let Some(timeout) = sd_notify::watchdog_enabled() else { return };
-    // Allow one third for the sleep and one third for the lease thread, so that a slow round is still in time.
-    let interval = timeout / 3;
-    loop {
-        notify(&[NotifyState::Watchdog]);
-        clock::until(Some(clock::now() + interval)).await;
-        if let Some(lease) = lease()
-            && tokio::time::timeout(interval, lease.ping()).await.is_err()
-        {
-            error!(
-                event = "TANDEM-LEASE-THREAD-STUCK",
-                patience_s = timeout.as_secs(),
-                "the lease thread is not responding; the watchdog will end this process"
-            );
-            return;
-        }
-    }
-}
-
 /// Runs a task that subscribers depend on, and aborts the process if it panics. Another node then takes over and
 /// systemd restarts this one. Otherwise the node would keep its groups without serving them.
 pub async fn vital(task: impl Future<Output = ()>) {
@@ -63,7 +39,7 @@ pub fn spawn_vital(task: impl Future<Output = ()> + Send + 'static) -> AbortHand
     tokio::spawn(vital(task)).abort_handle()
 }
 
-fn notify(states: &[NotifyState]) {
+pub(crate) fn notify(states: &[NotifyState]) {
     // A missing supervisor must not stop the gateway.
     if let Err(error) = sd_notify::notify(states) {
         debug!(%error, "cannot notify systemd");
