@@ -1,0 +1,144 @@
+//! Handles requests from other nodes.
+
+use super::{ManagementHandler, Member};
+use crate::peer::counters::Record;
+use crate::peer::{self, PeerRequest, Request, UplinkQuery, request};
+use crate::resync::RESYNC_TIMEOUT;
+use crate::subscribers::forwarding_status::ForwardingStatus;
+use crate::subscribers::pending_hosts::sync;
+use model::{NodeId, Revision};
+use raft_store::State;
+use std::sync::Arc;
+use tracing::info;
+
+/// The error for requests that need a data plane.
+const NO_DATAPLANE: &str = "it has no data plane";
+
+/// Encodes a response. The request is passed so that the compiler checks the response type.
+fn respond<R: PeerRequest>(_request: &R, response: &R::Response) -> Result<Vec<u8>, String> {
+    R::encode_response(response).map_err(|e| e.to_string())
+}
+
+/// Makes the store pass peer requests to `member`.
+pub(super) fn register(member: &Arc<Member>, management: ManagementHandler) {
+    let weak = Arc::downgrade(member);
+    member.context.store.on_request(Arc::new(
+        move |from: NodeId, _kind: String, payload: Vec<u8>| {
+            let (member, management) = (weak.upgrade(), management.clone());
+            Box::pin(async move {
+                let member = member.ok_or_else(|| "the node is stopping".to_owned())?;
+                let request = serde_json::from_slice(&payload).map_err(|e| e.to_string())?;
+                member.handle(from, request, &management).await
+            })
+        },
+    ));
+}
+
+impl Member {
+    /// Waits until `revision` is applied and returns the state.
+    ///
+    /// # Errors
+    /// The node is stopping.
+    pub async fn state_at(&self, revision: Revision) -> Result<Arc<State>, String> {
+        let mut applied = self.context.store.applied();
+        // The requester's timeout bounds this wait.
+        applied.wait_for(|at| *at >= revision).await.map_err(|e| e.to_string())?;
+        Ok(self.context.store.state())
+    }
+
+    async fn handle(
+        self: Arc<Self>,
+        from: NodeId,
+        request: Request,
+        management: &ManagementHandler,
+    ) -> Result<Vec<u8>, String> {
+        let (context, history) = (&self.context, &self.line_history);
+        match request {
+            Request::DryRun(_) | Request::TryChanges(_) | Request::Interfaces | Request::Rejoin => {
+                management(self, from, request).await
+            }
+            Request::Candidate(r) => respond(&r, &context.candidate(r.group, r.revision).await),
+            Request::Failover(r) => respond(&r, &self.switch_for(from, &r).await?),
+            Request::Status => respond(&request::Status, &context.status()),
+            Request::Resync => respond(&request::Resync, &self.resync_kernel().await?),
+            Request::ClusterCa => respond(&request::ClusterCa, &self.cluster_ca()?),
+            Request::Counters(r) => respond(&r, &self.traffic.on_frame(from, &r).await?),
+            Request::Traffic(r) => {
+                respond(&r, &Record::new(r.session, self.traffic.confirmed(r.session).await?))
+            }
+            Request::LastCounts(r) => respond(&r, &self.radius.last_counts(&r.sessions)),
+            Request::Echoes(r) => {
+                history.on_echoes(&r.echoes);
+                respond(&r, &())
+            }
+            Request::Line(r) => respond(&r, &history.local_day(&r.name)),
+            Request::Lines(r) => respond(&r, &history.days_after(&r.after)),
+            Request::Forwarding(r) => respond(&r, &ForwardingStatus::local(context, r.session)),
+            Request::Refusals => respond(&request::Refusals, &self.counters.refused.list()),
+            Request::RadiusServers => respond(&request::RadiusServers, &self.radius.status()),
+            Request::PendingHosts(r) => respond(&r, &self.local_pending_hosts(r.group)?),
+            Request::PendingHostsReport(r) => {
+                sync::on_report(context, &self.pending_hosts, &r);
+                respond(&r, &())
+            }
+            Request::Mappings(r) => respond(&r, &self.nat_sync.on_batch(context, &r)?),
+            Request::RuleHits => {
+                let plane = context.dataplane.as_ref().ok_or(NO_DATAPLANE)?;
+                respond(&request::RuleHits, &plane.rule_hits().await.map_err(|e| e.to_string())?)
+            }
+            Request::LoggedPackets(r) => respond(&r, &self.firewall_log.newest(r.limit)),
+            Request::Tunnel(r) => respond(&r, &self.tunnels.status(&r.name, context).await),
+            Request::Ipsec => respond(&request::Ipsec, &self.tunnels.ipsec(context).await),
+            Request::Services => respond(&request::Services, &self.services.list().await),
+            Request::RestartService(r) => respond(&r, &self.services.restart(&r.name)),
+            Request::Uplinks { about } => self.handle_uplinks(about).await,
+        }
+    }
+
+    async fn switch_for(
+        &self,
+        from: NodeId,
+        request: &request::Failover,
+    ) -> Result<peer::Failover, String> {
+        let request::Failover { group, to, reason } = *request;
+        info!(%from, %group, ?to, "planned switchover requested");
+        self.manager.switch(group, to, reason).await.map_err(|e| e.to_string())
+    }
+
+    fn cluster_ca(&self) -> Result<(String, String), String> {
+        let ca = self.ca.get().ok_or("this node does not hold the cluster CA")?;
+        Ok((ca.cert_pem.clone(), ca.key_pem.expose().to_owned()))
+    }
+
+    async fn handle_uplinks(&self, query: UplinkQuery) -> Result<Vec<u8>, String> {
+        let (uplinks, context) = (&self.uplinks, &self.context);
+        let encoded = match query {
+            UplinkQuery::Status => request::UplinkStatus::encode_response(&uplinks.status(context)),
+            UplinkQuery::History(id, window) => {
+                request::UplinkHistory::encode_response(&uplinks.history(context, &id, window))
+            }
+            UplinkQuery::Probe(id) => {
+                request::UplinkProbe::encode_response(&uplinks.probe_now(context, &id).await)
+            }
+            UplinkQuery::Flows(preview) => {
+                request::UplinkFlows::encode_response(&uplinks.flows(context, preview).await?)
+            }
+        };
+        encoded.map_err(|e| e.to_string())
+    }
+
+    /// Resyncs this node's kernel with the replicated state.
+    ///
+    /// # Errors
+    /// The node has no data plane, or the resync failed or timed out.
+    pub async fn resync_kernel(&self) -> Result<(), String> {
+        if self.context.programmed.is_none() {
+            return Err(NO_DATAPLANE.to_owned());
+        }
+        if self.resync.request(RESYNC_TIMEOUT).await {
+            return Ok(());
+        }
+        let why = self.context.eligibility.refusal();
+        Err(why.unwrap_or_else(|| format!("not done within {} s", RESYNC_TIMEOUT.as_secs())))
+    }
+}

@@ -1,0 +1,215 @@
+//! Compiles policies, instances and route leaks into ordered policy routing rules, used by both the kernel and the
+//! preview.
+
+use api::types::config::{DEFAULT_INSTANCE, LeakDirection, Packets, UplinkProtocol, UplinksConfig};
+use api::types::firewall::IpVersion;
+use dataplane::uplinks::Rule;
+use ipnet::IpNet;
+use model::firewall::PortRange;
+use std::collections::BTreeSet;
+use std::net::SocketAddr;
+
+/// Rank of the first policy. Lower ranks are for probes and exempt networks.
+const FIRST_RANK: u32 = 2;
+/// Ranks per policy: leaks, target and fallback.
+const RANKS: u32 = 3;
+
+/// A policy routing rule whose table number is not resolved yet.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct PolicyRule {
+    pub(super) rule: Rule,
+    /// Where matching packets go. `None` leaves them to the host's own routing.
+    pub(super) to: Option<RuleTarget>,
+}
+
+/// The destination of a [`PolicyRule`].
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct RuleTarget {
+    /// Configuration path of the policy, instance or leak that produced the rule.
+    pub(super) origin: String,
+    /// ID of the gateway, group or instance.
+    pub(super) target: String,
+}
+
+/// Intersects two optional conditions. Returns `None` if nothing matches both.
+fn intersect<T: Copy>(
+    a: Option<T>,
+    b: Option<T>,
+    common: impl Fn(T, T) -> Option<T>,
+) -> Option<Option<T>> {
+    a.zip(b).map_or(Some(a.or(b)), |(a, b)| common(a, b).map(Some))
+}
+
+fn common(a: &Packets, b: &Packets) -> Option<Packets> {
+    let narrower = |a: IpNet, b: IpNet| {
+        [(a, b), (b, a)].into_iter().find(|(x, y)| y.contains(x)).map(|(x, _)| x)
+    };
+    let overlap = |a: PortRange, b: PortRange| {
+        Some(PortRange { first: a.first.max(b.first), last: a.last.min(b.last) })
+            .filter(|r| r.first <= r.last)
+    };
+    let named =
+        |of: &Packets| Some(of.protocol).filter(|protocol| *protocol != UplinkProtocol::Any);
+    let network = |at: usize| intersect(a.networks[at], b.networks[at], narrower);
+    let ports = |at: usize| intersect(a.ports[at], b.ports[at], overlap);
+    Some(Packets {
+        // Leaks have no IP version.
+        version: a.version,
+        protocol: intersect(named(a), named(b), |a, b| (a == b).then_some(a))?.unwrap_or_default(),
+        networks: [network(0)?, network(1)?],
+        ports: [ports(0)?, ports(1)?],
+    })
+}
+
+fn number(protocol: UplinkProtocol, is_v6: bool) -> Option<u8> {
+    match protocol {
+        UplinkProtocol::Any => None,
+        UplinkProtocol::Tcp => Some(6),
+        UplinkProtocol::Udp => Some(17),
+        UplinkProtocol::Icmp => Some(if is_v6 { 58 } else { 1 }),
+    }
+}
+
+struct Compiler<'a> {
+    config: &'a UplinksConfig,
+    rules: Vec<PolicyRule>,
+}
+
+impl Compiler<'_> {
+    fn add(&mut self, rank: u32, from: &[String], packets: &Packets, origin: &str, target: &str) {
+        if self.config.instances.get(target).is_some_and(|instance| !instance.enabled) {
+            return;
+        }
+        let Packets { networks, ports, .. } = *packets;
+        for is_v6 in [false, true].into_iter().filter(|is_v6| packets.has_version(*is_v6)) {
+            let protocol = number(packets.protocol, is_v6);
+            let rule = Rule { rank, is_v6, protocol, networks, ports, ..Rule::default() };
+            self.rules.extend(from.iter().map(|name| PolicyRule {
+                rule: Rule { interface: Some(name.clone()), ..rule.clone() },
+                to: Some(RuleTarget { origin: origin.to_owned(), target: target.to_owned() }),
+            }));
+        }
+    }
+
+    /// Adds the rules that leak part of `packets` out of `instance`.
+    fn leaks(&mut self, rank: u32, from: &[String], packets: &Packets, instance: &str) {
+        let leaks = self.config.leaks.iter().filter(|(_, leak)| leak.enabled);
+        let each = leaks.flat_map(|(id, leak)| {
+            leak.packets().into_iter().flatten().map(move |forward| (id, leak, forward))
+        });
+        for (id, leak, forward) in each {
+            let ([_, network], [_, ports]) = (forward.networks, forward.ports);
+            let reverse = Packets { networks: [network, None], ports: [ports, None], ..forward };
+            let (leaked, target) = if leak.src_instance_id == instance {
+                (forward, &leak.dst_instance_id)
+            } else if leak.dst_instance_id == instance
+                && leak.direction == LeakDirection::Bidirectional
+            {
+                (reverse, &leak.src_instance_id)
+            } else {
+                continue;
+            };
+            if let Some(leaked) = common(packets, &leaked) {
+                self.add(rank, from, &leaked, &format!("leaks.{id}"), target);
+            }
+        }
+    }
+}
+
+/// Compiles the rules for packets from `access` ports and explicitly named interfaces. Traffic to `exempt` networks
+/// bypasses them.
+pub(super) fn compile(
+    config: &UplinksConfig,
+    access: &[String],
+    exempt: &BTreeSet<IpNet>,
+) -> Vec<PolicyRule> {
+    let (mut compiler, mut rank) = (Compiler { config, rules: Vec::new() }, FIRST_RANK);
+    for (id, policy) in config.ordered_policies().into_iter().filter(|(_, policy)| policy.enabled) {
+        let from = policy.iface_in.as_ref().map_or(access, std::slice::from_ref);
+        let origin = format!("policies.{id}");
+        for packets in policy.packets().unwrap_or_default() {
+            compiler.leaks(rank, from, &packets, &policy.target_id);
+            let targets = [&policy.target_id].into_iter().chain(&policy.fallback_target_id);
+            for (rank, target) in (rank + 1..).zip(targets) {
+                compiler.add(rank, from, &packets, &origin, target);
+            }
+        }
+        rank += RANKS;
+    }
+    let all = Packets { version: IpVersion::Both, ..Packets::default() };
+    for (id, instance) in config.instances.iter().filter(|(_, instance)| instance.enabled) {
+        let from = Vec::from_iter(instance.interfaces.iter().cloned());
+        compiler.leaks(rank, &from, &all, id);
+        compiler.add(rank + 1, &from, &all, &format!("instances.{id}"), id);
+    }
+    compiler.leaks(rank + 2, access, &all, DEFAULT_INSTANCE);
+    let bypass = |net: &IpNet| {
+        let rule = Rule {
+            rank: 1,
+            is_v6: net.addr().is_ipv6(),
+            networks: [None, Some(*net)],
+            ..Rule::default()
+        };
+        PolicyRule { rule, to: None }
+    };
+    let mut rules = compiler.rules;
+    if !rules.is_empty() {
+        rules.extend(exempt.iter().map(bypass));
+    }
+    rules.sort_by_key(|entry| entry.rule.rank);
+    rules
+}
+
+impl PolicyRule {
+    /// Returns whether the rule matches a packet that arrives on `interface`.
+    pub(super) fn matches(&self, interface: &str, protocol: u8, ends: [SocketAddr; 2]) -> bool {
+        let rule = &self.rule;
+        let end_matches = |at: usize| {
+            rule.networks[at].is_none_or(|net| net.contains(&ends[at].ip()))
+                && rule.ports[at]
+                    .is_none_or(|ports| (ports.first..=ports.last).contains(&ends[at].port()))
+        };
+        rule.is_v6 == ends[0].is_ipv6()
+            && rule.interface.as_ref().is_none_or(|name| name == interface)
+            && rule.protocol.is_none_or(|number| number == protocol)
+            && end_matches(0)
+            && end_matches(1)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use serde_json::json;
+
+    #[test]
+    fn exempt_networks_and_leaks_precede_policies_in_priority_order() {
+        let config = json!({
+            "instances": { "blue": { "fib_number": 7, "interfaces": ["eth9"] } },
+            "policies": {
+                "a": { "priority": 20, "src_addr": "100.64.0.0/16", "target_id": "blue", "fallback_target_id": "slow" },
+                "b": { "priority": 10, "protocol": "udp", "src_port": "any", "dst_port": "53, 5000:5100", "target_id": "fast" },
+                "c": { "priority": 0, "target_id": "fast", "enabled": false },
+            },
+            "leaks": { "l": { "src_instance_id": "blue", "dst_instance_id": "default", "prefix": "192.0.2.0/24", "direction": "one_way" } },
+        });
+        let exempt = ["100.64.0.0/15".parse().unwrap()].into();
+        let rules = compile(&serde_json::from_value(config).unwrap(), &["acc".to_owned()], &exempt);
+        for (interface, protocol, from, to, want) in [
+            ("acc", 17, "100.64.0.9:1", "198.51.100.1:5100", "fast blue slow"),
+            ("acc", 6, "100.64.0.9:1", "198.51.100.1:5100", "blue slow"),
+            ("acc", 6, "100.64.0.9:1", "192.0.2.1:1", "default blue slow"),
+            ("acc", 6, "100.65.0.9:1", "192.0.2.1:1", ""),
+            ("acc", 6, "100.64.0.9:1", "100.65.0.9:1", "- blue slow"),
+            ("eth9", 6, "10.0.0.1:1", "192.0.2.1:1", "default blue"),
+            ("lo", 17, "100.64.0.1:1", "198.51.100.1:5100", ""),
+            ("acc", 17, "[2001:db8::1]:1", "[2001:db8::2]:5000", "fast"),
+        ] {
+            let ends = [from, to].map(|end| end.parse().unwrap());
+            let matching = rules.iter().filter(|rule| rule.matches(interface, protocol, ends));
+            let matching: Vec<_> =
+                matching.map(|rule| rule.to.as_ref().map_or("-", |to| &to.target)).collect();
+            assert_eq!(matching.join(" "), want, "{interface} {from} {to}");
+        }
+    }
+}

@@ -1,0 +1,78 @@
+//! strongSwan, the IKE daemon. It runs without connections on every data node; `crate::vpn::ipsec` loads the tunnels on
+//! the active node.
+
+use super::daemon::{ConfigSource, Daemon, Dirs, Plan};
+use super::site::Site;
+use api::types::Configuration;
+use dataplane::Tool;
+use dataplane::wireguard::MARK;
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+
+const MAIN: &str = "strongswan.conf";
+const SOCKET: &str = "charon.vici";
+
+/// The IKE daemon. Its file contains no operator input, so it needs no checker.
+pub(super) static IPSEC: Daemon = Daemon {
+    name: "ipsec",
+    section: "vpn.ipsec",
+    tool: Tool { program: "charon-systemd", package: "charon-systemd" },
+    version: None,
+    checker: None,
+    unit: "tandem-ipsec.service",
+    other_unit: "strongswan.service",
+    user: "tandem-ipsec",
+    main_file: MAIN,
+    config_source: ConfigSource::Variable("STRONGSWAN_CONF"),
+    arguments: &[],
+    reload: None,
+    plan,
+};
+
+/// Returns the path of a node's VICI socket.
+pub(crate) fn socket(node: &str) -> PathBuf {
+    Dirs::of(&IPSEC, node).state.join(SOCKET)
+}
+
+/// Generates strongswan.conf(5). IKE packets carry the tunnel fwmark, which lets them pass the group's fence.
+fn plan(config: &Configuration, _: &Site, dirs: &Dirs) -> Option<Plan> {
+    let ipsec = &config.vpn.ipsec;
+    ipsec.in_force().next()?;
+    let (socket, esp) =
+        (dirs.state.join(SOCKET), if ipsec.userspace { "kernel-libipsec! " } else { "" });
+    let socket = socket.display();
+    let text = format!(
+        "# Written by bngd from the section `vpn.ipsec` of the configuration.
+charon-systemd {{
+  load = random nonce openssl aes sha1 sha2 hmac kdf gcm gmp {esp}kernel-netlink socket-default! vici!
+  install_routes = no
+  journal {{
+    default = -1
+  }}
+  filelog {{
+    stdout {{
+      default = 1
+      enc = 0
+      net = 0
+      flush_line = yes
+    }}
+  }}
+  plugins {{
+    vici {{
+      socket = unix://{socket}
+    }}
+    socket-default {{
+      fwmark = {MARK}
+    }}
+    kernel-netlink {{
+      fwmark = !{MARK}
+    }}
+    kernel-libipsec {{
+      allow_peer_ts = yes
+    }}
+  }}
+}}
+"
+    );
+    Some(Plan { files: BTreeMap::from([(MAIN, text.clone())]), checked: text, ..Plan::default() })
+}

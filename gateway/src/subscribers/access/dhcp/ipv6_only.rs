@@ -1,0 +1,246 @@
+//! IPv6-only IPoE hosts: sessions triggered by a router solicitation or DHCPv6, without a DHCPv4 lease.
+//!
+//! The host is probed with a neighbour solicitation and gets a session when it replies. No state is kept until then, so
+//! spoofed hosts exhaust neither the pool nor memory, and the next owner can handle the reply.
+
+use super::{DhcpAccess, lease_s, reconnect};
+use crate::subscribers::access::engine::{Ingress, Pending, Wire};
+use crate::subscribers::access::host_logins::{Admission, PendingLogin, Trigger};
+use crate::subscribers::access::ipv6::{interface_id, probe_host};
+use crate::subscribers::access::login::Grant;
+use crate::subscribers::proposer::OpOutcome;
+use dhcp::nd::wire::{Message, Packet};
+use dhcp::v6::Relayed;
+use dhcp::v6::wire::{MessageType, SERVER_PORT};
+use ether::{Frame, Udp6};
+use model::{AgentIds, Attachment, DhcpClient, DownReason, GroupService, Pool, Session, Tick};
+use raft_store::{HostUp, LEVEL_HOSTS, OpReply, SessionOp, State};
+use std::net::Ipv6Addr;
+use std::sync::Arc;
+
+/// Length of the enterprise number that precedes a Remote-Id. RFC 4649 §3.
+const ENTERPRISE_OCTETS: usize = 4;
+/// Maximum number of IPv6-only sessions being committed at once.
+const PENDING_MAX: usize = 256;
+
+/// An IPv6 host without a session.
+#[derive(Debug, PartialEq, Eq)]
+struct Ipv6Host {
+    /// Its link-local address.
+    address: Ipv6Addr,
+    /// The circuit ID and remote ID of its access line.
+    agent: AgentIds,
+    /// Whether the packet is a reply to the probe.
+    is_confirmed: bool,
+}
+
+impl Ipv6Host {
+    /// Identifies the sender of a packet that looks for a router or answers a probe from `router`.
+    fn of(packet: &[u8], router: Ipv6Addr) -> Option<Self> {
+        let (address, agent, is_confirmed) = match Packet::decode(packet).ok()? {
+            Some(Packet { src, dst, message }) => match message {
+                Message::RouterSolicitation { .. } => (src, AgentIds::default(), false),
+                // The host still uses a session that has ended.
+                Message::NeighborSolicitation { target, .. } if target == router => {
+                    (src, AgentIds::default(), false)
+                }
+                Message::NeighborAdvertisement { target, solicited: true, .. } if dst == router => {
+                    (target, AgentIds::default(), true)
+                }
+                Message::NeighborSolicitation { .. }
+                | Message::NeighborAdvertisement { .. }
+                | Message::RouterAdvertisement(_) => return None,
+            },
+            None => {
+                let udp = Udp6::parse(packet).ok()?.filter(|udp| udp.dst_port == SERVER_PORT)?;
+                (udp.src, dhcpv6_line(udp.payload)?, false)
+            }
+        };
+        address.is_unicast_link_local().then_some(Self { address, agent, is_confirmed })
+    }
+}
+
+/// Returns the line IDs in a DHCPv6 message that requests or extends service.
+fn dhcpv6_line(payload: &[u8]) -> Option<AgentIds> {
+    let relayed = Relayed::decode(payload).ok()?;
+    match relayed.message.kind {
+        MessageType::Solicit
+        | MessageType::Request
+        | MessageType::Confirm
+        | MessageType::Renew
+        | MessageType::Rebind
+        | MessageType::InformationRequest => {}
+        MessageType::Release
+        | MessageType::Decline
+        | MessageType::Advertise
+        | MessageType::Reply
+        | MessageType::Reconfigure => return None,
+    }
+    let info = relayed.info();
+    let remote_id = info.remote_id.get(ENTERPRISE_OCTETS..).unwrap_or_default();
+    Some(AgentIds::new(&info.interface_id, remote_id))
+}
+
+impl DhcpAccess {
+    /// Handles an IPv6 packet from a host without an IPv6 session.
+    pub(in crate::subscribers::access) fn on_ipv6(
+        &mut self,
+        wire: &mut Wire,
+        from: Attachment,
+        frame: &Frame<'_>,
+        state: &State,
+        now: Tick,
+    ) {
+        match Ipv6Host::of(frame.payload, wire.vmac.link_local()) {
+            Some(host) => {
+                self.receive(wire, Ingress { from, s_tag: frame.s_tag }, host, state, now)
+            }
+            None => self.counters.add("ipv6_drop", "no_session"),
+        }
+    }
+
+    /// Handles the end of a session. The host may not notice, and would not reconnect by itself.
+    pub(in crate::subscribers::access) fn on_down(
+        &mut self,
+        wire: &mut Wire,
+        session: &Arc<Session>,
+        reason: DownReason,
+        state: &State,
+        now: Tick,
+    ) {
+        if reconnect::has_lease(session, reason, state) {
+            return self.reconnects.add(session, state, now);
+        }
+        // If the lease was revoked early, send FORCERENEW so that the client gets a new one.
+        if reason == DownReason::Expired && session.ends_at().is_some_and(|at| at > state.time()) {
+            self.force_renew(wire, session, state);
+        }
+        self.renewals.forget(&session.attachment);
+        let has_left = matches!(reason, DownReason::UserRequest | DownReason::Replaced);
+        let address = session.ipv6.as_ref().and_then(|ipv6| ipv6.link_local());
+        if let Some(address) = address.filter(|_| session.waits_for_dhcp() && !has_left) {
+            let host = Ipv6Host { address, agent: AgentIds::default(), is_confirmed: false };
+            let from = session.attachment;
+            let ingress = Ingress { from, s_tag: from.vlans.has_service_tag() };
+            self.receive(wire, ingress, host, state, now);
+        }
+    }
+
+    fn receive(
+        &mut self,
+        wire: &mut Wire,
+        Ingress { from, s_tag }: Ingress,
+        host: Ipv6Host,
+        state: &State,
+        now: Tick,
+    ) {
+        let is_known = state.sessions_by_attachment(wire.group, &from).next().is_some();
+        let has_ipv6 = state.pools_of(wire.group, GroupService::Dhcp).any(|p| p.ipv6.is_some());
+        if is_known || !has_ipv6 || state.level() < LEVEL_HOSTS {
+            return self.counters.add("ipv6_drop", "no_session");
+        }
+        let Ipv6Host { address, agent, is_confirmed } = host;
+        let pending_login = PendingLogin { from, s_tag, trigger: Trigger::Ipv6(address) };
+        match self.host_logins.admit(wire, from, agent, pending_login, state, now) {
+            Admission::Admit(grant) if is_confirmed => {
+                self.propose_host(wire, from, address, grant.as_deref(), state);
+            }
+            Admission::Admit(_) => probe_host(wire, from, s_tag, address),
+            Admission::Deny(None) => {}
+            Admission::Deny(Some(reason)) => self.counters.add("ipv6_drop", reason),
+        }
+    }
+
+    /// Proposes a session, with an address from the DHCPv4 pools.
+    fn propose_host(
+        &mut self,
+        wire: &mut Wire,
+        from: Attachment,
+        address: Ipv6Addr,
+        grant: Option<&Grant>,
+        state: &State,
+    ) {
+        let preferred = grant.and_then(|grant| state.pool(grant.pool.as_ref()?));
+        let preferred =
+            preferred.filter(|p| p.group == wire.group && p.service == GroupService::Dhcp);
+        let pools =
+            || state.pools_of(wire.group, GroupService::Dhcp).filter(|pool| !pool.is_routed());
+        let client = DhcpClient { attachment: from, client_id: &[], relay_info: &[] };
+        let reserved = state.reserved_address(wire.group, None, &client);
+        let is_reserved =
+            |pool: &&Pool| reserved.is_some_and(|address| pool.reservations.contains_key(&address));
+        let has_free = |pool: &&Pool| state.free_address(&pool.name, None, &|_| false).is_some();
+        let chosen = preferred
+            .or_else(|| pools().find(is_reserved))
+            .or_else(|| pools().find(has_free))
+            .or_else(|| pools().next());
+        let Some(pool) = chosen else {
+            return self.counters.add("ipv6_drop", "no_pool");
+        };
+        let has_room = grant.is_some_and(|grant| grant.address.is_some())
+            || state.free_address(&pool.name, None, &|_| false).is_some()
+            || state.reserved_address(wire.group, Some(&pool.name), &client).is_some();
+        if !has_room || pool.ipv6.is_none() && grant.is_none_or(|grant| grant.ipv6.is_none()) {
+            return self.counters.add("ipv6_drop", "no_address");
+        }
+        // Replies are not matched to probes, so limit what spoofed ones can write to the Raft log.
+        if self.pending_ipv6.len() >= PENDING_MAX || !self.pending_ipv6.insert(from) {
+            return self.counters.add("ipv6_drop", "busy");
+        }
+        let host = HostUp {
+            attachment: from,
+            interface_id: interface_id(address),
+            address: grant.and_then(|grant| grant.address),
+            lease_s: lease_s(pool, grant.map(|grant| &grant.authorisation)),
+            pool: Some(pool.name.clone()),
+            rate: grant.and_then(|grant| grant.rate(pool.group, pool.service, state)),
+            authorisation: grant.map(|grant| Box::new(grant.authorisation.clone())),
+            ipv6: grant.and_then(|grant| grant.ipv6.clone()).map(Box::new),
+        };
+        wire.propose(Pending::Host { at: from }, SessionOp::HostUp(host));
+    }
+
+    /// Handles the outcome of a host's session proposal.
+    pub(in crate::subscribers::access) fn on_host(&mut self, at: &Attachment, outcome: &OpOutcome) {
+        self.pending_ipv6.remove(at);
+        if let OpOutcome::Committed(OpReply::Refused(refusal)) = outcome {
+            self.counters.add("session_refused", refusal.label());
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use dhcp::nd::wire::ALL_ROUTERS;
+
+    #[test]
+    fn only_router_discovery_and_probe_replies_identify_a_host() {
+        let router: Ipv6Addr = "fe80::1".parse().unwrap();
+        let host: Ipv6Addr = "fe80::9".parse().unwrap();
+        let (other, global) = ("fe80::8".parse().unwrap(), "2001:db8::9".parse().unwrap());
+        let none = Ipv6Addr::UNSPECIFIED;
+        let solicit = |target| Message::NeighborSolicitation { target, mac: None };
+        let answer = |target, solicited| {
+            let (router, overrides, mac) = (false, true, None);
+            Message::NeighborAdvertisement { target, router, solicited, overrides, mac }
+        };
+        let router_solicit = || Message::RouterSolicitation { mac: None };
+        let rows = [
+            (host, ALL_ROUTERS, router_solicit(), Some(false)),
+            (none, ALL_ROUTERS, router_solicit(), None), // it retries once it has an address
+            (global, ALL_ROUTERS, router_solicit(), None),
+            (host, router, solicit(router), Some(false)),
+            (host, other, solicit(other), None),
+            (host, router, answer(host, true), Some(true)),
+            (host, router, answer(host, false), None),
+            (host, other, answer(host, true), None),
+            (host, router, answer(global, true), None),
+        ];
+        for (n, (src, dst, message, want)) in rows.into_iter().enumerate() {
+            let found = Ipv6Host::of(&Packet { src, dst, message }.encode(), router);
+            assert_eq!(found.as_ref().map(|host| host.is_confirmed), want, "row {n}");
+            assert!(found.is_none_or(|found| found.address == host), "row {n}");
+        }
+    }
+}
