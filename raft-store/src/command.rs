@@ -4,7 +4,6 @@
 //! replicated level says that every member can decode it; a node that cannot decode an entry stops.
 
 mod accounting;
-mod begin;
 mod codec;
 mod convert;
 mod document;
@@ -14,12 +13,13 @@ mod history;
 mod ipv6;
 mod level;
 mod limits;
-mod parts;
+mod patch;
 mod policy;
 pub(crate) mod proto;
 mod relay;
 mod reply;
 mod reservation;
+mod session_start;
 #[cfg(test)]
 mod tests;
 
@@ -33,7 +33,6 @@ use std::fmt;
 use std::net::Ipv4Addr;
 
 pub use accounting::{AccountingUpdate, ChangeTerms, DayNote};
-pub use begin::{LeaseGrant, PppoeUp};
 pub(crate) use document::collection;
 pub use document::{DocKey, DocumentBase, DocumentBatch, DocumentOp, Expect};
 pub use error::CommandError;
@@ -41,9 +40,10 @@ pub use history::GapNote;
 pub use ipv6::{HostUp, LeaseIpv6};
 pub use level::*;
 pub use limits::SessionLimits;
-pub use parts::Part;
+pub use patch::Part;
 pub use policy::{LeaseEdit, PutStatic, StaticEdit};
 pub use reply::{OpReply, Refusal, Reply};
+pub use session_start::{LeaseGrant, PppoeUp};
 
 /// The first contents of a cluster. Refused when there is one already.
 #[derive(Clone, PartialEq, Eq)]

@@ -4,16 +4,16 @@
 //! index, the whole store is verified at open, and a second file (the [mark](mark::Mark)) remembers what was acknowledged, so
 //! that an engine that quietly forgot the tail is caught.
 
-mod begin;
-mod carry;
-#[cfg(test)]
-mod cost;
 mod disk;
+#[cfg(test)]
+mod encryption_bench;
+#[cfg(test)]
+mod engine_bench;
 mod frame;
+mod from_snapshot;
 mod lock;
 mod mark;
-#[cfg(test)]
-mod measure;
+mod migrate;
 #[cfg(test)]
 mod powercut;
 mod sealed;
@@ -29,10 +29,10 @@ use std::io;
 use std::ops::ControlFlow;
 
 pub(crate) use crate::files::sync_parent;
-pub(crate) use carry::carry_over;
 pub use disk::DiskHealth;
 pub(crate) use disk::DiskWatch;
 pub(crate) use frame::decode;
+pub(crate) use migrate::carry_over;
 pub(crate) use sealed::SealedEngine;
 pub(crate) use segments::SegmentEngine;
 pub(crate) use sled_engine::SledEngine;

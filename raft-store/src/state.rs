@@ -3,7 +3,7 @@
 //! All maps are persistent, so a clone costs nothing and a snapshot never blocks `apply`.
 
 mod accounting;
-mod anew;
+mod allocation;
 mod apply;
 mod clients;
 mod config;
@@ -11,17 +11,17 @@ mod documents;
 mod ipv6;
 mod lease_policy;
 mod limits;
+mod matching;
 mod members;
 mod nat;
 mod nat_log;
 mod past_sessions;
-mod place;
 mod policy;
 mod pool;
 mod ranges;
 mod read;
-mod reserved;
-mod same;
+mod recovery;
+mod reservations;
 mod session;
 mod snapshot;
 mod takeovers;

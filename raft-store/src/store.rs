@@ -1,13 +1,13 @@
 //! The facade.
 
-mod anew;
 mod compaction;
+mod disk_space;
 mod level;
 mod members;
 mod open;
 mod propose;
 mod read;
-mod room;
+mod recovery;
 mod status;
 mod time;
 mod types;
@@ -39,8 +39,8 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
-pub use anew::{BackupError, ask_member, found, read_backup, recover, write_backup};
-pub use room::DiskLack;
+pub use disk_space::DiskLack;
+pub use recovery::{BackupError, ask_member, found, read_backup, recover, write_backup};
 pub use types::{
     CallError, Clock, Committed, Engine, InitializeError, MemberError, Membership, OpenError,
     Opening, ProposeError, RaftStatus, RaftTiming, RequestHandler, Role, StoreConfig,

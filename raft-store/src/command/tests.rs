@@ -11,7 +11,7 @@ use std::sync::Arc;
 mod accounting;
 mod history;
 mod ipv6;
-mod odd;
+mod malformed;
 mod policy;
 mod routed;
 mod subscribers;

@@ -1,6 +1,6 @@
 //! The log as openraft sees it: newest entries in memory, all of them on disk through the writer thread.
 
-use super::logged::LoggedMembership;
+use super::logged_membership::LoggedMembership;
 use super::wire::{log_id, proto};
 use super::{LogEntry, LogId, LogPayload, Payload, TypeConfig, Vote};
 use crate::log::{LogEngine, Op, Opened, Position, Record, RecordKind, StoredVote, WriterHandle};

@@ -3,7 +3,7 @@
 use super::backlog::Backlog;
 use super::clock::ReplicatedClock;
 use super::feed::Feed;
-use super::logged::LoggedMembership;
+use super::logged_membership::LoggedMembership;
 use super::snapshot::{SnapshotDir, SnapshotHandle, read};
 use super::{Applied, LogId, Snapshot, SnapshotMeta, StoredMembership, TypeConfig};
 use crate::change::ChangeBatch;

@@ -5,7 +5,7 @@ use super::nat::{NatSpace, blocks_per_address};
 use super::policy::{check_mac, check_vlans};
 use super::pool::PoolState;
 use super::ranges::RangeSet;
-use super::{SID_MAX, State, reserved};
+use super::{SID_MAX, State, reservations};
 use crate::change::Change;
 use crate::command::{LEVEL_KEPT_PASSWORDS, Refusal};
 use model::{
@@ -92,7 +92,7 @@ fn check_pool_alone(pool: &Pool) -> Result<(), Refusal> {
             return invalid("the gateway's network must hold the whole range");
         }
     }
-    reserved::check(pool)?;
+    reservations::check(pool)?;
     check_relays(pool)?;
     if let Some(Err(wrong)) = pool.ipv6.as_ref().map(|ipv6| ipv6.check()) {
         return invalid(format!("IPv6: {wrong}"));

@@ -1,9 +1,9 @@
 //! Sessions: up, on, down.
 
 use super::accounting::check_authorisation;
+use super::allocation::Wish;
 use super::apply::Effects;
 use super::config::check_name;
-use super::place::Wish;
 use super::{SID_MAX, State};
 use crate::change::Change;
 use crate::command::{

@@ -1,7 +1,7 @@
 //! What operators say of DHCP subscribers: for whom it holds, and for how long.
 
 use super::fixture::*;
-use super::reserved::{by_mac, reserved};
+use super::reservations::{by_mac, reserved};
 use crate::change::Change;
 use crate::command::{Command, LeaseEdit, Refusal, SessionOp};
 use crate::{LEVEL_ACCESS, LEVEL_LEASE_POLICY, Section, SnapshotError, State};

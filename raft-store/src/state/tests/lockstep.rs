@@ -4,8 +4,8 @@ use super::accounting::login;
 use super::documents::{delete, log, put};
 use super::fixture::*;
 use super::ipv6::{host, ipv6_op, ipv6_pool};
-use super::parts::twice;
-use super::reserved::{by_mac, reserved};
+use super::patches::twice;
+use super::reservations::{by_mac, reserved};
 use super::routed::{routed, through};
 use crate::State;
 use crate::command::{

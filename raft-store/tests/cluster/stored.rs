@@ -1,10 +1,6 @@
 //! Stores that earlier builds wrote.
 
-#![allow(clippy::unwrap_used, reason = "helpers of tests, too, fail by panicking")]
-
-mod cluster_common;
-
-use cluster_common::{Cluster, has, put};
+use crate::support::{Cluster, has, put};
 use model::NodeId;
 use raft_store::OpenError;
 use std::fs::Permissions;

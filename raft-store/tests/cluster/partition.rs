@@ -1,10 +1,6 @@
 //! A node that others cannot reach: its connections hang instead of failing, as behind a dead link.
 
-#![allow(clippy::unwrap_used, reason = "helpers of tests, too, fail by panicking")]
-
-mod cluster_common;
-
-use cluster_common::{Cluster, TIMING, put};
+use crate::support::{Cluster, TIMING, put};
 use model::NodeId;
 use std::net::SocketAddr;
 use std::time::Duration;

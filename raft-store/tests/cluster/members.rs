@@ -1,10 +1,6 @@
 //! Members, leadership, snapshots, and who may connect.
 
-#![allow(clippy::unwrap_used, reason = "helpers of tests, too, fail by panicking")]
-
-mod cluster_common;
-
-use cluster_common::{Cluster, PATIENCE, has, put, until};
+use crate::support::{Cluster, PATIENCE, has, put, until};
 use model::{ClusterId, NodeId, Revision};
 use raft_store::{
     CallError, ClusterCa, Command, Identity, LEVEL_SUPPORTED, MemberError, OpenError, Store,
@@ -117,7 +113,7 @@ async fn is_shut_out(cluster: &Cluster, identity: Identity) {
     config.cluster_id = identity.cluster_id.clone();
     config.identity = identity;
     config.data_dir = dir.path().to_owned();
-    config.listen = cluster_common::free_addresses(1)[0];
+    config.listen = crate::support::free_addresses(1)[0];
     let members = [(config.node, config.listen), (NodeId(1), cluster.addresses[&NodeId(1)])];
     let stranger = Store::open(config).await.unwrap();
     stranger.initialize(members.into()).await.unwrap();

@@ -1,10 +1,6 @@
 //! Beginning anew on what one node still has.
 
-#![allow(clippy::unwrap_used, reason = "helpers of tests, too, fail by panicking")]
-
-mod cluster_common;
-
-use cluster_common::{Cluster, PATIENCE, has, put, until};
+use crate::support::{Cluster, PATIENCE, has, put, until};
 use model::{ClusterId, Epoch, GroupId, Node, NodeId, NodeRole, Revision};
 use raft_store::{
     BackupError, Command, State, TAKEN_OUT, found, read_backup, recover, write_backup,

@@ -1,8 +1,5 @@
 //! A cluster on this machine: real sockets, real TLS, real disks. Waits are for conditions.
 
-#![expect(clippy::unwrap_used, reason = "test support: a failure is a failed test")]
-#![allow(dead_code, unreachable_pub, reason = "each test file uses a part")]
-
 use model::{ClusterId, NodeId, NodeRole, Revision, Secret, Subscriber, UnixMs};
 use raft_store::{
     Bootstrap, ChangeFeed, ClusterCa, Command, Engine, Identity, LEVEL_SUPPORTED, OpenError,
@@ -17,25 +14,25 @@ use std::time::Duration;
 use tokio::time::timeout;
 
 /// Generous: the machine that runs this may have two cores and other work.
-pub const TIMING: RaftTiming = RaftTiming {
+pub(crate) const TIMING: RaftTiming = RaftTiming {
     heartbeat: Duration::from_millis(100),
     election_min: Duration::from_millis(400),
     election_max: Duration::from_millis(800),
 };
 /// A condition that does not hold by then fails the test.
-pub const PATIENCE: Duration = Duration::from_secs(30);
+pub(crate) const PATIENCE: Duration = Duration::from_secs(30);
 
-pub struct Cluster {
-    pub id: ClusterId,
-    pub ca: ClusterCa,
-    pub dir: tempfile::TempDir,
-    pub addresses: BTreeMap<NodeId, SocketAddr>,
-    pub stores: BTreeMap<NodeId, Store>,
+pub(crate) struct Cluster {
+    pub(crate) id: ClusterId,
+    pub(crate) ca: ClusterCa,
+    pub(crate) dir: tempfile::TempDir,
+    pub(crate) addresses: BTreeMap<NodeId, SocketAddr>,
+    pub(crate) stores: BTreeMap<NodeId, Store>,
 }
 
 /// Ports that were free a moment ago, and that the kernel gives to nobody by itself: a node that is down finds its own again. Tests that run
 /// beside this one begin elsewhere.
-pub fn free_addresses(n: usize) -> Vec<SocketAddr> {
+pub(crate) fn free_addresses(n: usize) -> Vec<SocketAddr> {
     static NEXT: AtomicU32 = AtomicU32::new(0);
     let ports = std::iter::repeat_with(|| {
         let n = std::process::id().wrapping_mul(37).wrapping_add(NEXT.fetch_add(1, Relaxed));
@@ -47,7 +44,7 @@ pub fn free_addresses(n: usize) -> Vec<SocketAddr> {
 
 impl Cluster {
     /// Addresses for `n` nodes, none of them running.
-    pub fn planned(n: u64) -> Self {
+    pub(crate) fn planned(n: u64) -> Self {
         if std::env::var_os("RUST_LOG").is_some() {
             drop(
                 tracing_subscriber::fmt()
@@ -65,7 +62,7 @@ impl Cluster {
     }
 
     /// `n` running voters with a bootstrapped state.
-    pub async fn started(n: u64) -> Self {
+    pub(crate) async fn started(n: u64) -> Self {
         let mut cluster = Self::planned(n);
         for node in cluster.addresses.clone().into_keys() {
             cluster.start(node).await;
@@ -77,7 +74,7 @@ impl Cluster {
         cluster
     }
 
-    pub fn identity(&self, node: NodeId) -> Identity {
+    pub(crate) fn identity(&self, node: NodeId) -> Identity {
         let cert = self.ca.issue(node, &self.id, &[]).unwrap();
         Identity {
             node,
@@ -88,15 +85,15 @@ impl Cluster {
         }
     }
 
-    pub fn data_dir(&self, node: NodeId) -> PathBuf {
+    pub(crate) fn data_dir(&self, node: NodeId) -> PathBuf {
         self.dir.path().join(format!("node-{node}"))
     }
 
-    pub fn key_file(&self, node: NodeId) -> PathBuf {
+    pub(crate) fn key_file(&self, node: NodeId) -> PathBuf {
         self.dir.path().join(format!("node-{node}.key"))
     }
 
-    pub fn config(&self, node: NodeId) -> StoreConfig {
+    pub(crate) fn config(&self, node: NodeId) -> StoreConfig {
         StoreConfig {
             node,
             cluster_id: self.id.clone(),
@@ -110,31 +107,31 @@ impl Cluster {
         }
     }
 
-    pub async fn try_start(&mut self, node: NodeId) -> Result<(), OpenError> {
+    pub(crate) async fn try_start(&mut self, node: NodeId) -> Result<(), OpenError> {
         let store = Store::open(self.config(node)).await?;
         self.stores.insert(node, store);
         Ok(())
     }
 
-    pub async fn start(&mut self, node: NodeId) {
+    pub(crate) async fn start(&mut self, node: NodeId) {
         self.try_start(node).await.unwrap();
     }
 
-    pub async fn stop(&mut self, node: NodeId) {
+    pub(crate) async fn stop(&mut self, node: NodeId) {
         self.stores.remove(&node).unwrap().shutdown().await;
     }
 
-    pub fn add_address(&mut self, node: NodeId) -> SocketAddr {
+    pub(crate) fn add_address(&mut self, node: NodeId) -> SocketAddr {
         let address = free_addresses(1)[0];
         self.addresses.insert(node, address);
         address
     }
 
-    pub fn store(&self, node: u64) -> &Store {
+    pub(crate) fn store(&self, node: u64) -> &Store {
         &self.stores[&NodeId(node)]
     }
 
-    pub fn bootstrap(&self) -> Command {
+    pub(crate) fn bootstrap(&self) -> Command {
         let node = |(id, address): (&NodeId, &SocketAddr)| model::Node {
             id: *id,
             name: format!("node{id}"),
@@ -157,7 +154,7 @@ impl Cluster {
     }
 
     /// The node that all running nodes follow.
-    pub async fn leader(&self) -> NodeId {
+    pub(crate) async fn leader(&self) -> NodeId {
         let agreed = async {
             loop {
                 let leaders: Vec<_> =
@@ -175,13 +172,13 @@ impl Cluster {
         timeout(PATIENCE, agreed).await.expect("the nodes agree on a leader")
     }
 
-    pub async fn followers(&self) -> Vec<NodeId> {
+    pub(crate) async fn followers(&self) -> Vec<NodeId> {
         let leader = self.leader().await;
         self.stores.keys().copied().filter(|n| *n != leader).collect()
     }
 
     /// Waits until every running node has applied `revision`.
-    pub async fn all_applied(&self, revision: Revision) {
+    pub(crate) async fn all_applied(&self, revision: Revision) {
         for (node, store) in &self.stores {
             let mut applied = store.applied();
             let reached = applied.wait_for(|at| *at >= revision);
@@ -193,7 +190,7 @@ impl Cluster {
     }
 }
 
-pub fn put(name: &str) -> Command {
+pub(crate) fn put(name: &str) -> Command {
     Command::PutSubscriber(Subscriber {
         username: name.to_owned(),
         password: Secret::new("pw"),
@@ -201,11 +198,15 @@ pub fn put(name: &str) -> Command {
     })
 }
 
-pub fn has(store: &Store, name: &str) -> bool {
+pub(crate) fn has(store: &Store, name: &str) -> bool {
     store.state().subscriber(name).is_some()
 }
 
-pub async fn until(store: &Store, what: &str, check: impl Fn(&RaftStatus) -> bool) -> RaftStatus {
+pub(crate) async fn until(
+    store: &Store,
+    what: &str,
+    check: impl Fn(&RaftStatus) -> bool,
+) -> RaftStatus {
     let mut status = store.status();
     let found = timeout(PATIENCE, status.wait_for(|s| check(s))).await;
     match found {
@@ -215,7 +216,7 @@ pub async fn until(store: &Store, what: &str, check: impl Fn(&RaftStatus) -> boo
 }
 
 /// Reads `n` batches and checks that their revisions only grow.
-pub async fn read(feed: &mut ChangeFeed, n: usize) -> Vec<Revision> {
+pub(crate) async fn read(feed: &mut ChangeFeed, n: usize) -> Vec<Revision> {
     let mut out: Vec<Revision> = vec![];
     for _ in 0..n {
         let batch = timeout(PATIENCE, feed.next()).await.expect("a batch comes").unwrap();

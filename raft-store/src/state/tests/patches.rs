@@ -2,7 +2,7 @@
 
 use super::documents::put;
 use super::fixture::*;
-use super::reserved::by_mac;
+use super::reservations::by_mac;
 use crate::command::{Command, DocKey, DocumentBase, DocumentOp, Expect, Part, Refusal, Reply};
 use crate::{LEVEL_PARTS, State};
 use model::{Collection, Pool, Reservation, Revision};

@@ -1,10 +1,6 @@
 //! Proposals, reads and the change feed on three nodes, across the death of a leader and a restart from disk.
 
-#![allow(clippy::unwrap_used, reason = "helpers of tests, too, fail by panicking")]
-
-mod cluster_common;
-
-use cluster_common::{Cluster, PATIENCE, TIMING, has, put, read, until};
+use crate::support::{Cluster, PATIENCE, TIMING, has, put, read, until};
 use model::{NodeId, Revision, UnixMs};
 use raft_store::{Command, ProposeError, RaftTiming, Refusal, Reply, Store, StoreConfig};
 use std::sync::Arc;

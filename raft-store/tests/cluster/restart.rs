@@ -1,10 +1,6 @@
 //! What a node finds on its own disk when it starts again.
 
-#![allow(clippy::unwrap_used, reason = "helpers of tests, too, fail by panicking")]
-
-mod cluster_common;
-
-use cluster_common::{Cluster, has, put, until};
+use crate::support::{Cluster, has, put, until};
 use model::NodeId;
 use raft_store::{Opening, Store, StoreConfig};
 use std::path::PathBuf;

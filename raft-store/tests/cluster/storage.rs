@@ -1,10 +1,6 @@
 //! What stands on disk, who can read it, and what older members can decode.
 
-#![allow(clippy::unwrap_used, reason = "helpers of tests, too, fail by panicking")]
-
-mod cluster_common;
-
-use cluster_common::{Cluster, PATIENCE, has, put, until};
+use crate::support::{Cluster, PATIENCE, has, put, until};
 use model::{Collection, NodeId, Revision, Secret, Subscriber};
 use raft_store::{
     Bootstrap, Change, Command, DocKey, DocumentBatch, DocumentOp, Expect, LEVEL_SUPPORTED,
