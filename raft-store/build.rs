@@ -1,4 +1,4 @@
-//! Generates the Rust types of `proto/*.proto` with protox, so that no `protoc` is needed.
+//! Generates the Rust types for `proto/*.proto` with protox, so that `protoc` is not needed.
 
 use std::io::{Error, Result};
 use std::path::PathBuf;
@@ -12,8 +12,7 @@ fn main() -> Result<()> {
             files.push(path);
         }
     }
-    // The order of a directory listing is the file system's choice; the generated code must not
-    // depend on it.
+    // Sort so that the generated code does not depend on the file system's directory order.
     files.sort();
     let descriptors = protox::compile(&files, ["proto"]).map_err(Error::other)?;
     tonic_prost_build::configure().emit_rerun_if_changed(false).compile_fds(descriptors)

@@ -1,68 +1,68 @@
-//! What an applied entry changed: the stream that the data plane, accounting and the API watch.
+//! Change events produced by applying log entries. The data plane, accounting and the API subscribe to them.
 
 use model::{
     Collection, DownReason, Epoch, GroupId, Ipv4Net, NodeId, Revision, Session, SessionId, UnixMs,
 };
 use std::sync::Arc;
 
-/// One change of the replicated state.
+/// A change to the replicated state.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Change {
-    /// A session began.
+    /// A session started.
     SessionUp(Arc<Session>),
-    /// A session goes on with other values; its id, group and address never change, and its
-    /// attachment only when it is a static subscriber's.
+    /// A session was updated. Its id, group and address never change; its attachment changes only for a static
+    /// subscriber.
     SessionChanged(Arc<Session>),
     /// A session ended.
     SessionDown {
-        /// As it was last.
+        /// The session's final state.
         session: Arc<Session>,
         /// Why it ended.
         reason: DownReason,
     },
-    /// A group came, went, or has other settings.
+    /// A group was added, removed or reconfigured.
     GroupChanged(GroupId),
-    /// A group has another owner, or the same at a new epoch.
+    /// A group has a new owner, or the same owner at a new epoch.
     OwnerChanged {
         /// The group.
         group: GroupId,
-        /// Its owner from now on.
+        /// The new owner.
         owner: NodeId,
-        /// The epoch of that ownership.
+        /// The new epoch.
         epoch: Epoch,
-        /// The owner before.
+        /// The previous owner.
         previous: Option<NodeId>,
     },
-    /// A pool came, went, or has other settings.
+    /// A pool was added, removed or reconfigured.
     PoolChanged(String),
-    /// A member came, went, or has another record.
+    /// A member was added, removed or updated.
     NodeChanged(NodeId),
-    /// A local user came, went, or has another record.
+    /// A local subscriber was added, removed or updated.
     SubscriberChanged(String),
-    /// An API user came, went, or has another record.
+    /// An API user was added, removed or updated.
     ApiUserChanged(String),
-    /// The cluster was made, its level was raised, or its join tokens changed.
+    /// The cluster was bootstrapped, its level was raised, or its join tokens changed.
     ClusterChanged,
-    /// A document came, or has another value.
+    /// A document was created or updated.
     DocumentPut {
         /// Its collection.
         collection: Collection,
         /// Its key.
         key: Arc<str>,
     },
-    /// A document went: deleted, or dropped to make room.
+    /// A document was deleted, or evicted from a full collection.
     DocumentDeleted {
         /// Its collection.
         collection: Collection,
         /// Its key.
         key: Arc<str>,
     },
-    /// A network was banned, or a ban of it was lifted.
+    /// A ban was added or removed.
     BanChanged(Ipv4Net),
 }
 
 impl Change {
-    /// The stable name, as in events and counters.
+    /// Returns the stable name used in events and metrics.
     #[must_use]
     pub fn label(&self) -> &'static str {
         match self {
@@ -82,7 +82,7 @@ impl Change {
         }
     }
 
-    /// The session this change is about.
+    /// Returns the affected session, if any.
     #[must_use]
     pub fn session(&self) -> Option<SessionId> {
         match self {
@@ -103,15 +103,15 @@ impl Change {
     }
 }
 
-/// The changes of one entry, in the order in which they happened.
+/// The changes made by one log entry, in order.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ChangeBatch {
     /// Index of the entry.
     pub revision: Revision,
-    /// The state's time after it.
+    /// The cluster time after the entry.
     pub at: UnixMs,
     /// W3C traceparent of the proposal.
     pub trace: Option<String>,
-    /// What changed; empty when the entry was refused or a repetition.
+    /// The changes; empty if the entry was refused or was a duplicate.
     pub changes: Vec<Change>,
 }

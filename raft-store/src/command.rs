@@ -1,7 +1,7 @@
-//! What the log holds: commands, their envelope, and the answers of `apply`.
+//! Commands, the log entries that carry them, and the replies of `apply`.
 //!
-//! The bytes are protobuf with append-only field numbers. A new variant is proposed only once the
-//! replicated level says that every member can decode it; a node that cannot decode an entry stops.
+//! The encoding is protobuf with append-only field numbers. A new variant is proposed only once the cluster level shows
+//! that every member can decode it; a node that cannot decode an entry stops.
 
 mod accounting;
 mod codec;
@@ -18,6 +18,7 @@ mod policy;
 pub(crate) mod proto;
 mod relay;
 mod reply;
+mod request_id;
 mod reservation;
 mod session_start;
 #[cfg(test)]
@@ -43,33 +44,34 @@ pub use limits::SessionLimits;
 pub use patch::Part;
 pub use policy::{LeaseEdit, PutStatic, StaticEdit};
 pub use reply::{OpReply, Refusal, Reply};
+pub use request_id::RequestId;
 pub use session_start::{LeaseGrant, PppoeUp};
 
-/// The first contents of a cluster. Refused when there is one already.
+/// The initial state of a cluster. Refused if the cluster is already bootstrapped.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Bootstrap {
-    /// The replicated level to begin with; every founding member must understand it.
+    /// The initial cluster level; every initial member must support it.
     pub level: u32,
     /// The name of the new cluster.
     pub cluster_id: ClusterId,
-    /// The first members.
+    /// The initial members.
     pub nodes: Vec<Node>,
     /// Redundancy groups; owner, epoch and revision are ignored.
     pub groups: Vec<Group>,
     /// Address pools of those groups.
     pub pools: Vec<Pool>,
-    /// Local users.
+    /// Local subscribers.
     pub subscribers: Vec<Subscriber>,
-    /// Who may log in to the API.
+    /// API users.
     pub api_users: Vec<ApiUser>,
-    /// Signs API tokens, so that a token from one node is good on all.
+    /// Key that signs API tokens. It is shared so that every node accepts every token.
     pub jwt_secret: Secret,
-    /// Key of the AC-Cookie HMAC, so that a PADR reaches its goal across a takeover.
+    /// Key of the AC-Cookie HMAC. It is shared so that a PADR stays valid across a takeover.
     pub cookie_key: [u8; 32],
 }
 
 impl fmt::Debug for Bootstrap {
-    /// Leaves the cookie key out, as [`Secret`] does with its text.
+    /// Omits the secrets.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Bootstrap")
             .field("level", &self.level)
@@ -83,42 +85,42 @@ impl fmt::Debug for Bootstrap {
     }
 }
 
-/// One change of the replicated state.
+/// A request to change the replicated state.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Command {
-    /// Makes the cluster.
+    /// Initialises the cluster.
     Bootstrap(Box<Bootstrap>),
     /// Adds or replaces a member's record.
     PutNode(Node),
-    /// Forgets a member; refused while it owns a group. Its id is never used again.
+    /// Removes a member. Its id is never reused. Below [`LEVEL_LOST_OWNERS`], refused while the member owns a group.
     RemoveNode(NodeId),
     /// Adds or changes a group; owner, epoch and revision are ignored.
     PutGroup(Group),
-    /// Forgets a group; refused while it has pools.
+    /// Removes a group; refused while it has pools.
     RemoveGroup(GroupId),
-    /// Adds or changes a pool; refused when a session would fall out of it.
+    /// Adds or changes a pool; refused if an existing session would not fit it.
     PutPool(Pool),
-    /// Changes a pool that is there and keeps its reservations, but for those that `pool` has, which come or change,
-    /// and those that go: what a change of one of thousands costs.
+    /// Updates an existing pool without listing all its reservations, so that changing one of thousands makes a small
+    /// log entry.
     EditPool {
-        /// The pool's settings, with the reservations that are new.
+        /// The pool's settings, with only the reservations to add or replace.
         pool: Box<Pool>,
-        /// The addresses of those that go.
-        gone: Vec<Ipv4Addr>,
+        /// Addresses of the reservations to delete.
+        removed: Vec<Ipv4Addr>,
     },
-    /// Forgets a pool; refused while sessions draw from it.
+    /// Removes a pool; refused while sessions use it.
     RemovePool(String),
-    /// Adds or changes a local user; running sessions keep what they have.
+    /// Adds or changes a local subscriber. Running sessions are not affected.
     PutSubscriber(Subscriber),
-    /// The same for many local users, all or none.
+    /// Adds or changes several local subscribers atomically.
     PutSubscribers(Vec<Subscriber>),
-    /// Forgets a local user; running sessions stay.
+    /// Removes a local subscriber. Running sessions are not affected.
     RemoveSubscriber(String),
     /// Adds or changes an API user.
     PutApiUser(ApiUser),
-    /// Forgets an API user; the last administrator stays.
+    /// Removes an API user; refused for the last administrator.
     RemoveApiUser(String),
-    /// Makes `node` the owner of `group`, unless `epoch` is not above the group's.
+    /// Makes `node` the owner of `group`; refused unless `epoch` is above the group's epoch.
     Acquire {
         /// The group.
         group: GroupId,
@@ -127,7 +129,8 @@ pub enum Command {
         /// The new epoch.
         epoch: Epoch,
     },
-    /// The same with the reason. Where it is an operator's word, the group does not leave that node by itself while it is fit.
+    /// Like [`Command::Acquire`], with a reason. A group placed by an operator does not move automatically while its
+    /// node is eligible.
     Place {
         /// The group.
         group: GroupId,
@@ -135,151 +138,149 @@ pub enum Command {
         node: NodeId,
         /// The new epoch.
         epoch: Epoch,
-        /// Why that node gets it.
+        /// The reason for the move.
         reason: MoveReason,
     },
-    /// Notes for how long nobody served a group that has got an owner.
+    /// Records the outage duration of a takeover.
     NoteGap(GapNote),
-    /// Session changes of a group's owner.
+    /// Session operations proposed by a group's owner.
     Sessions(SessionBatch),
-    /// Changes a session's rate, on an operator's word.
+    /// Changes a session's rate at an operator's request.
     SetRate {
         /// The session.
         session: SessionId,
         /// Its new rate.
         rate: Rate,
     },
-    /// Ends a session, on an operator's word. A static subscriber stays, and is looked for anew.
+    /// Ends a session at an operator's request. A static subscriber is kept, and its attachment is learned again.
     Disconnect {
         /// The session.
         session: SessionId,
-        /// Why, as told to accounting.
+        /// The termination cause reported to accounting.
         reason: DownReason,
     },
-    /// Takes down leases whose time has passed, a bounded number of them per entry.
+    /// Ends expired leases and timed-out sessions, up to a fixed number per entry.
     Expire,
-    /// Lets one node join.
+    /// Registers a single-use join token.
     PutJoinToken {
-        /// Digest of the token, which itself is never stored.
+        /// Digest of the token. The token itself is never stored.
         hash: Vec<u8>,
-        /// What the joining node will be.
+        /// The role of the joining node.
         role: NodeRole,
-        /// After this the token is worth nothing.
+        /// When the token expires.
         expires_at: UnixMs,
     },
-    /// Spends a join token. The id in `node` is ignored: the reply carries the new one, the index
-    /// of this entry.
+    /// Redeems a join token. The id in `node` is ignored: the new id is this entry's index and is returned in the
+    /// reply.
     UseJoinToken {
         /// Digest of the token.
         hash: Vec<u8>,
         /// The new member.
         node: Node,
     },
-    /// Records that every member understands commands up to `level`. A lower level changes nothing.
+    /// Records that every member supports `level`. A lower level is ignored.
     RaiseLevel {
         /// The new level.
         level: u32,
     },
-    /// Changes documents, all or nothing.
+    /// Changes documents atomically.
     Documents(DocumentBatch),
     /// Adds a static subscriber, or changes the one with that address.
     PutStatic(PutStatic),
-    /// Forgets a static subscriber.
+    /// Removes a static subscriber.
     RemoveStatic(Ipv4Addr),
-    /// Changes one thing of a static subscriber and leaves the rest as others may just have set it.
+    /// Changes one setting of a static subscriber, so that concurrent changes to the others are kept.
     EditStatic {
         /// Its address.
         address: Ipv4Addr,
-        /// What changes.
+        /// The change.
         edit: StaticEdit,
     },
-    /// Changes what holds for a DHCP subscriber beyond its lease.
+    /// Changes the policy of a DHCP subscriber. The policy outlives the lease.
     EditLease {
-        /// Its address, leased now or reserved.
+        /// Its leased or reserved address.
         address: Ipv4Addr,
-        /// What changes.
+        /// The change.
         edit: LeaseEdit,
     },
-    /// Bans a network; a ban that is there already stays as it is. Refused when it would cut off a
-    /// member of the cluster.
+    /// Bans a network; an existing ban is left unchanged. Refused if the ban would cut off a cluster member.
     PutBan {
         /// The network.
         network: Ipv4Net,
-        /// Which of its packets.
+        /// The traffic to drop.
         scope: BanScope,
     },
     /// Lifts a ban.
     RemoveBan {
-        /// The network, as it was banned.
+        /// The banned network.
         network: Ipv4Net,
-        /// Which of its packets.
+        /// The scope of the ban.
         scope: BanScope,
     },
-    /// Adds, changes or removes an API user on a condition; the last administrator that may log in
-    /// stays.
+    /// Conditionally adds, changes or removes an API user. Refused if no enabled administrator would remain.
     ChangeApiUser {
         /// Login name.
         username: String,
-        /// What it is from now on, under the same name; `None` removes it. `apply` sets
-        /// [`ApiUser::created_at`] of a new one, and [`ApiUser::modified`].
+        /// The new record, with the same name, or `None` to remove the user. `apply` sets [`ApiUser::modified`], and
+        /// [`ApiUser::created_at`] for a new user.
         user: Option<Box<ApiUser>>,
-        /// What must be true of it before; a revision is its [`ApiUser::modified`].
+        /// The precondition. A revision is compared with [`ApiUser::modified`].
         expect: Expect,
     },
-    /// Begins or ends the maintenance of a member: a drained one hands over its groups and the lead, and
-    /// gets neither while another node is better.
+    /// Drains or undrains a member. A drained member hands over its groups and Raft leadership, and gets neither back
+    /// while a better node is available.
     DrainNode {
         /// The member.
         node: NodeId,
-        /// Whether it is drained from now on.
+        /// Whether the member is drained.
         drained: bool,
     },
-    /// Notes what became of accounting records.
+    /// Acknowledges accounting records and reports the final counters of ended sessions.
     Account(AccountingUpdate),
-    /// Notes what sessions that go on have carried by the end of a day.
+    /// Records the counters of running sessions at the end of a day.
     NoteDay(DayNote),
-    /// Changes what a session may do, on a RADIUS server's word.
+    /// Applies a RADIUS CoA to a session.
     ChangeTerms(ChangeTerms),
-    /// Changes nothing, and refuses the batch that it stands in unless the session is as somebody has seen it.
+    /// Precondition for the enclosing batch: refuses it unless the session is at `revision`. Changes nothing.
     CheckSession {
         /// The session.
         session: SessionId,
-        /// Its [`model::Session::modified`] then.
+        /// The expected [`model::Session::modified`].
         revision: Revision,
     },
 }
 
-/// Session changes of one owner, applied in their order.
+/// Session operations of one owner, applied in order.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SessionBatch {
-    /// The group of all of them.
+    /// The group of all the sessions.
     pub group: GroupId,
-    /// The node that proposes; must own the group.
+    /// The proposing node, which must own the group.
     pub node: NodeId,
     /// The epoch of its ownership.
     pub epoch: Epoch,
-    /// The changes, at most [`SessionBatch::OPS_MAX`].
+    /// The operations, at most [`SessionBatch::OPS_MAX`].
     pub ops: Vec<SessionOp>,
 }
 
 impl SessionBatch {
-    /// Most operations of one batch; bounds what a session id derives from.
+    /// Maximum operations per batch. Session ids are derived from the position in the batch.
     pub const OPS_MAX: usize = 1024;
 
-    /// The replicated level from which on this batch may stand in the log. What needs one exists only from that
-    /// level on, so what stands beside it in a batch never waits for it.
+    /// Returns the minimum cluster level for this batch. Operations that need a level are only created once the cluster
+    /// has reached it, so they never hold up the rest of a batch.
     fn level(&self) -> u32 {
-        let needs = |op: &SessionOp| match op {
-            SessionOp::PppoeUp(PppoeUp { authorisation: Some(given), .. })
-            | SessionOp::LeaseGrant(LeaseGrant { authorisation: Some(given), .. })
-            | SessionOp::HostUp(HostUp { authorisation: Some(given), .. })
-                if given.nas_port.is_some() =>
+        let op_level = |op: &SessionOp| match op {
+            SessionOp::PppoeUp(PppoeUp { authorisation: Some(auth), .. })
+            | SessionOp::LeaseGrant(LeaseGrant { authorisation: Some(auth), .. })
+            | SessionOp::HostUp(HostUp { authorisation: Some(auth), .. })
+                if auth.nas_port.is_some() =>
             {
                 LEVEL_CUSTOMERS
             }
-            SessionOp::PppoeUp(PppoeUp { authorisation: Some(given), .. })
-            | SessionOp::LeaseGrant(LeaseGrant { authorisation: Some(given), .. })
-                if !given.dns_v6.is_empty() =>
+            SessionOp::PppoeUp(PppoeUp { authorisation: Some(auth), .. })
+            | SessionOp::LeaseGrant(LeaseGrant { authorisation: Some(auth), .. })
+                if !auth.dns_v6.is_empty() =>
             {
                 LEVEL_DNS_V6
             }
@@ -309,68 +310,66 @@ impl SessionBatch {
             SessionOp::StaticSeen { .. } => LEVEL_POLICY,
             SessionOp::HostUp(_) => LEVEL_HOSTS,
         };
-        self.ops.iter().map(needs).max().unwrap_or(0)
+        self.ops.iter().map(op_level).max().unwrap_or(0)
     }
 }
 
-/// One session change.
+/// An operation on one session.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum SessionOp {
-    /// A PPPoE client is authenticated; wants an address.
+    /// Starts a session for an authenticated PPPoE client and allocates its address.
     PppoeUp(PppoeUp),
-    /// A DHCP client asks for a lease, new or again.
+    /// Grants a DHCP lease to a new or returning client.
     LeaseGrant(LeaseGrant),
-    /// A lease goes on.
+    /// Renews a DHCP lease.
     LeaseRenew {
         /// The session.
         session: SessionId,
-        /// From the time of this entry, in seconds, not 0.
+        /// Lease time in seconds, counted from this entry. Must not be 0.
         lease_s: u32,
     },
-    /// A session ended.
+    /// Ends a session.
     Down {
         /// The session.
         session: SessionId,
-        /// Why.
+        /// The termination cause.
         reason: DownReason,
     },
-    /// A client found its address in use by another (RFC 2131 §4.3.3): the session ends and the
-    /// address rests.
+    /// DHCPDECLINE (RFC 2131 §4.3.3): ends the session and quarantines the address.
     Decline {
         /// The address.
         address: Ipv4Addr,
         /// Its pool.
         pool: String,
     },
-    /// A static subscriber was heard, for the first time or at another place; or the packets of one behind a router
-    /// came by another one.
+    /// Records the attachment at which a static subscriber was seen, or the new router of a routed DHCP subscriber.
     StaticSeen {
         /// Its address.
         address: Ipv4Addr,
-        /// Where it was heard.
+        /// Where it was seen.
         attachment: Attachment,
     },
-    /// IPv6CP of a PPPoE session has opened, or closed while the link goes on; or a host that is known by IPv6
-    /// alone has another link-local address.
+    /// Records that IPv6CP opened or closed on a running PPPoE session, or that an IPv6-only host changed its
+    /// link-local address.
     Ipv6Link {
         /// The session.
         session: SessionId,
-        /// The subscriber's interface identifier; `None` when it is closed.
+        /// The subscriber's interface identifier; `None` if IPv6CP closed.
         interface_id: Option<u64>,
     },
-    /// What the DHCPv6 client of a session has from now on.
+    /// Replaces the DHCPv6 bindings of a session.
     Ipv6Lease(LeaseIpv6),
-    /// A DHCPv6 client found its address in use by a stranger: nobody gets it while the session lasts.
+    /// DHCPv6 Decline: the address is in use by another host and stays blocked until the session ends.
     Ipv6Decline {
         /// The session.
         session: SessionId,
     },
-    /// An IPoE host without a DHCPv4 lease wants IPv6. One that has a session keeps it as it is.
+    /// Starts an IPv6-only session for an IPoE host without a DHCPv4 lease. An existing session is left unchanged.
     HostUp(HostUp),
 }
 
 impl SessionOp {
-    /// The stable name, as in counters and traces.
+    /// Returns the stable name used in metrics and traces.
     #[must_use]
     pub fn label(&self) -> &'static str {
         match self {
@@ -389,7 +388,7 @@ impl SessionOp {
 }
 
 impl Command {
-    /// The stable name, as in counters and traces.
+    /// Returns the stable name used in metrics and traces.
     #[must_use]
     pub fn label(&self) -> &'static str {
         match self {
@@ -432,8 +431,8 @@ impl Command {
         }
     }
 
-    /// The replicated level from which on this command may stand in the log. A leader proposes it
-    /// only then, because a member that cannot decode it stops.
+    /// Returns the minimum cluster level for this command. The leader refuses it below that level, because a member
+    /// that cannot decode an entry stops.
     #[must_use]
     pub fn level(&self) -> u32 {
         match self {
@@ -464,7 +463,7 @@ impl Command {
             Self::PutApiUser(_) | Self::ChangeApiUser { .. } => LEVEL_API_USERS,
             Self::Sessions(batch) => batch.level(),
             Self::Documents(batch) => {
-                let also = batch.also.iter().map(Self::level_beside_documents).max();
+                let also = batch.also.iter().map(Self::level_in_document_batch).max();
                 also.unwrap_or(0).max(batch.level())
             }
             Self::DrainNode { .. } | Self::EditStatic { edit: StaticEdit::Line(_), .. } => {
@@ -484,50 +483,50 @@ impl Command {
         }
     }
 
-    /// The same for a command in [`DocumentBatch::also`]: earlier builds refuse a join there.
-    fn level_beside_documents(&self) -> u32 {
+    /// Returns the minimum level for a command in [`DocumentBatch::also`], where older builds refuse a join.
+    fn level_in_document_batch(&self) -> u32 {
         if matches!(self, Self::UseJoinToken { .. }) { LEVEL_OPERATIONS } else { self.level() }
     }
 
-    /// The bytes of the log.
+    /// Encodes the command for the Raft log.
     #[must_use]
     pub fn encode(&self) -> Vec<u8> {
         proto::Command::from(self).encode_to_vec()
     }
 
-    /// Reads what [`Command::encode`] wrote.
+    /// Decodes the output of [`Command::encode`].
     ///
     /// # Errors
-    /// [`CommandError`] when the bytes are damaged, or come from a build that knows more than this.
+    /// [`CommandError`] if the bytes are corrupt or come from a newer build.
     pub fn decode(bytes: &[u8]) -> Result<Self, CommandError> {
         proto::Command::decode(bytes)?.try_into()
     }
 }
 
-/// A command with its envelope: one entry of the log.
+/// A Raft log entry: a command and its metadata.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Entry {
-    /// The leader's time; `apply` never lets it step back.
+    /// The cluster time stamped by the leader. `apply` keeps the time monotonic.
     pub at: UnixMs,
-    /// Who proposed it and as its which: a repetition is answered from memory and changes nothing.
-    pub client: Option<(u64, u64)>,
+    /// Deduplication key: a retry gets the cached reply and changes nothing.
+    pub client: Option<RequestId>,
     /// W3C traceparent, so that one trace spans the cluster.
     pub trace: Option<String>,
-    /// What to do.
+    /// The command to apply.
     pub command: Command,
 }
 
 impl Entry {
-    /// The bytes of the log.
+    /// Encodes the entry for the Raft log.
     #[must_use]
     pub fn encode(&self) -> Vec<u8> {
         proto::Entry::from(self).encode_to_vec()
     }
 
-    /// Reads what [`Entry::encode`] wrote.
+    /// Decodes the output of [`Entry::encode`].
     ///
     /// # Errors
-    /// [`CommandError`] when the bytes are damaged, or come from a build that knows more than this.
+    /// [`CommandError`] if the bytes are corrupt or come from a newer build.
     pub fn decode(bytes: &[u8]) -> Result<Self, CommandError> {
         proto::Entry::decode(bytes)?.try_into()
     }

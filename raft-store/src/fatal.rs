@@ -1,8 +1,8 @@
-//! Why the store cannot go on. The first reason counts: what follows are its consequences.
+//! Fatal error reporting. Only the first error is kept, since later ones are its consequences.
 
 use tokio::sync::watch;
 
-/// Shared by the parts that can find out; clones report to the same place.
+/// Handle for reporting a fatal error. Clones share the same slot.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Fatal {
     reason: watch::Sender<Option<String>>,
@@ -10,11 +10,11 @@ pub(crate) struct Fatal {
 
 impl Fatal {
     pub(crate) fn report(&self, reason: String) {
-        self.reason.send_if_modified(|known| {
-            let first = known.is_none();
+        self.reason.send_if_modified(|current| {
+            let first = current.is_none();
             if first {
-                tracing::error!(event = "TANDEM-STORE-FAILED", %reason, "the store has failed; this node stops");
-                *known = Some(reason);
+                tracing::error!(event = "TANDEM-STORE-FAILED", %reason, "the store failed; stopping this node");
+                *current = Some(reason);
             }
             first
         });

@@ -1,6 +1,6 @@
-//! Files that survive a power cut: whole or not at all, and found under their name.
+//! Crash-safe file operations: writes are atomic and survive a power failure.
 //!
-//! A file that was synced is lost all the same when the folder that names it was not, and so is a folder.
+//! Syncing a file or directory is not enough: it can still be lost unless its parent directory is synced too.
 
 use nix::sys::statvfs::{FsFlags, fstatvfs};
 use std::fs::{DirBuilder, File, OpenOptions};
@@ -8,11 +8,11 @@ use std::io::{self, Write as _};
 use std::os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _};
 use std::path::Path;
 
-/// Makes the content of a file durable.
+/// Syncs a file's data to disk.
 ///
 /// # Errors
-/// Whatever the disk says, and `ReadOnlyFilesystem` when it says nothing: ext4 that was made read-only under an open file (by
-/// SysRq, for one) writes nothing any more and reports success.
+/// Any I/O error. Also `ReadOnlyFilesystem` if the file system became read-only (by SysRq, for example) while the file
+/// was open, because ext4 then reports success without writing.
 pub(crate) fn sync_data(file: &File) -> io::Result<()> {
     file.sync_data()?;
     if fstatvfs(file)?.flags().contains(FsFlags::ST_RDONLY) {
@@ -21,36 +21,36 @@ pub(crate) fn sync_data(file: &File) -> io::Result<()> {
     Ok(())
 }
 
-/// Makes a new, renamed or removed name durable: syncs the folder that holds it.
+/// Syncs the parent directory of `path`, which makes a create, rename or removal durable.
 ///
 /// # Errors
-/// Whatever the disk says.
+/// Any I/O error.
 pub fn sync_parent(path: &Path) -> io::Result<()> {
     let parent = path.parent().filter(|p| !p.as_os_str().is_empty());
     File::open(parent.unwrap_or_else(|| Path::new(".")))?.sync_all()
 }
 
-/// Makes a folder that only its owner may use, with all above it that are missing, and makes their names durable.
+/// Durably creates a directory and its missing parents, with mode 0700.
 ///
 /// # Errors
-/// Whatever the disk says.
+/// Any I/O error.
 pub fn create_dir(dir: &Path) -> io::Result<()> {
     let missing = |d: &&Path| !d.as_os_str().is_empty() && !d.exists();
     let missing = dir.ancestors().take_while(missing).count();
     DirBuilder::new().recursive(true).mode(0o700).create(dir)?;
-    // One that is there already may be of a moment ago, and not yet on the disk.
+    // Sync even if the directory already exists: it may have just been created and not be on disk yet.
     dir.ancestors().take(missing.max(1)).try_for_each(sync_parent)
 }
 
-/// Writes a file that only its owner may read. After a power cut it is the new one or the former one.
+/// Atomically writes a file with mode 0600. After a power failure it has either the old or the new content.
 ///
 /// # Errors
-/// Whatever the disk says; the former file is still there then.
+/// Any I/O error. The old file is then still in place.
 pub fn write_private(path: &Path, bytes: &[u8]) -> io::Result<()> {
     let mut tmp = path.as_os_str().to_owned();
     tmp.push(".tmp");
     let tmp = Path::new(&tmp);
-    // A leftover of an earlier attempt may have another mode; `mode` below acts on new files only.
+    // Remove a leftover temporary file: it may have another mode, and `mode` only applies to new files.
     if let Err(e) = std::fs::remove_file(tmp)
         && e.kind() != io::ErrorKind::NotFound
     {
@@ -63,11 +63,11 @@ pub fn write_private(path: &Path, bytes: &[u8]) -> io::Result<()> {
     sync_parent(path)
 }
 
-/// Writes a folder of private files that make sense only together, in the place of a former one. After a power cut it
-/// holds all of them or does not exist.
+/// Replaces a directory of private files that belong together. After a power failure the directory is either complete
+/// or absent.
 ///
 /// # Errors
-/// Whatever the disk says.
+/// Any I/O error.
 pub fn write_private_dir(dir: &Path, files: &[(&str, &[u8])]) -> io::Result<()> {
     let mut tmp = dir.as_os_str().to_owned();
     tmp.push(".tmp");
@@ -82,10 +82,10 @@ pub fn write_private_dir(dir: &Path, files: &[(&str, &[u8])]) -> io::Result<()> 
     sync_parent(dir)
 }
 
-/// Removes a folder with all in it, if it is there.
+/// Removes a directory recursively. A missing directory is not an error.
 ///
 /// # Errors
-/// Whatever the disk says.
+/// Any other I/O error.
 pub fn remove_dir(dir: &Path) -> io::Result<()> {
     match std::fs::remove_dir_all(dir) {
         Err(e) if e.kind() != io::ErrorKind::NotFound => Err(e),
@@ -103,7 +103,7 @@ mod tests {
     }
 
     #[test]
-    fn private_files_and_folders_replace_former_ones_and_what_an_attempt_left() {
+    fn private_writes_replace_old_content_and_leftover_temporary_files() {
         let root = tempfile::tempdir().unwrap();
         let dir = root.path().join("a/b/c");
         create_dir(&dir).unwrap();

@@ -1,8 +1,8 @@
-//! Who a node is: the cluster's certificate authority and the certificates it issues.
+//! Node identity: the cluster CA and the node certificates it issues.
 //!
-//! A node's certificate names it as `node-<id>.<cluster>.tandem`, so that a TLS handshake alone tells both ends which
-//! node of which cluster they talk to. Certificates have no practical expiry: a node whose wall clock is wrong at boot must
-//! still be able to join its peers, and membership, not a date, decides who may take part.
+//! A node certificate carries the name `node-<id>.<cluster>.tandem`, so the TLS handshake alone identifies the peer's
+//! node and cluster. Certificates effectively never expire: a node that boots with a wrong clock must still reach its
+//! peers, and access is controlled by Raft membership.
 
 use crate::files::write_private_dir;
 use model::{ClusterId, NodeId, Secret};
@@ -27,27 +27,27 @@ const CERT_FILE: &str = "node.pem";
 const KEY_FILE: &str = "node.key";
 const NAME_FILE: &str = "identity";
 
-/// A certificate or key could not be made, read or used.
+/// Error generating, reading or using a certificate or key.
 #[derive(Debug, thiserror::Error)]
 pub enum IdentityError {
-    /// The cluster id cannot stand in a DNS name.
+    /// The cluster id is not a valid DNS label.
     #[error(
         "cluster id {0:?} is not a DNS label: lower-case letters, digits and hyphens, at most 63"
     )]
     ClusterName(String),
-    /// A certificate could not be made.
+    /// Certificate generation failed.
     #[error("certificate generation")]
     Generate(#[from] rcgen::Error),
-    /// A PEM text could not be read.
+    /// PEM data could not be parsed.
     #[error("{what} is not PEM")]
     Pem {
-        /// Which text.
+        /// The item that failed to parse.
         what: &'static str,
     },
-    /// TLS refuses the key or certificate.
+    /// rustls rejected the key or certificate.
     #[error("TLS configuration")]
     Tls(#[from] rustls::Error),
-    /// The authority cannot verify clients.
+    /// No client certificate verifier could be built from the CA.
     #[error("TLS client verification: {0}")]
     Verifier(String),
     /// A file could not be read or written.
@@ -55,23 +55,23 @@ pub enum IdentityError {
     File {
         /// The file.
         path: PathBuf,
-        /// Why.
+        /// The I/O error.
         source: std::io::Error,
     },
-    /// The files do not belong together.
+    /// The certificate does not match the stored node name.
     #[error("{path}: the certificate is for {found}, expected {expected}")]
     Mismatch {
-        /// Where.
+        /// Path of the certificate.
         path: String,
         /// Name in the certificate.
         found: String,
-        /// Name that it must have.
+        /// Expected name.
         expected: String,
     },
 }
 
 impl IdentityError {
-    /// The stable name, as in counters.
+    /// Returns the stable name used in metrics.
     #[must_use]
     pub fn label(&self) -> &'static str {
         match self {
@@ -86,13 +86,13 @@ impl IdentityError {
     }
 }
 
-/// The DNS name in a node's certificate.
+/// Returns the DNS name in a node's certificate.
 #[must_use]
 pub fn node_name(cluster: &ClusterId, node: NodeId) -> String {
     format!("{NODE_PREFIX}{node}.{cluster}{SUFFIX}")
 }
 
-/// The node that a certificate names, `None` when it names none.
+/// Returns the cluster and node named in a certificate, or `None` if it is not a node certificate.
 #[must_use]
 pub fn peer_node_id(cert_der: &[u8]) -> Option<(ClusterId, NodeId)> {
     let (_, cert) = X509Certificate::from_der(cert_der).ok()?;
@@ -116,15 +116,16 @@ fn parse_node_name(dns: &str) -> Option<(ClusterId, NodeId)> {
     Some((ClusterId(cluster.to_owned()), NodeId(node.parse().ok()?)))
 }
 
-/// SHA-256 of the authority's certificate, as a join token carries it: the joining node can tell the right cluster from a
-/// stranger before it trusts anything. Hexadecimal; empty when the text is not a certificate.
+/// Returns the SHA-256 fingerprint of the CA certificate in hex, or an empty string if the PEM is invalid.
+///
+/// Join tokens carry it so that a joining node can authenticate the cluster.
 #[must_use]
 pub fn fingerprint(ca_pem: &str) -> String {
     CertificateDer::from_pem_slice(ca_pem.as_bytes())
         .map_or_else(|_| String::new(), |der| hex::encode(Sha256::digest(&der)))
 }
 
-/// The authority of one cluster.
+/// The CA of a cluster.
 #[derive(Clone, Debug)]
 pub struct ClusterCa {
     /// Its certificate, which every node trusts.
@@ -133,7 +134,7 @@ pub struct ClusterCa {
     pub key_pem: Secret,
 }
 
-/// What a node needs besides the authority's certificate.
+/// A node's certificate and private key.
 #[derive(Clone, Debug)]
 pub struct NodeCertificate {
     /// The node's certificate.
@@ -143,10 +144,10 @@ pub struct NodeCertificate {
 }
 
 impl ClusterCa {
-    /// Makes the authority of a new cluster.
+    /// Generates the CA for a new cluster.
     ///
     /// # Errors
-    /// [`IdentityError::ClusterName`] when the id cannot stand in a DNS name.
+    /// [`IdentityError::ClusterName`] if the id is not a valid DNS label.
     pub fn generate(cluster: &ClusterId) -> Result<Self, IdentityError> {
         check_cluster_name(cluster)?;
         let key = KeyPair::generate()?;
@@ -163,10 +164,10 @@ impl ClusterCa {
         Ok(Issuer::from_ca_cert_pem(&self.cert_pem, key)?)
     }
 
-    /// Makes key and certificate of a node; for the first node, and for tests.
+    /// Generates a node's key and certificate. Used for the first node and in tests.
     ///
     /// # Errors
-    /// [`IdentityError`] when the authority's own key is damaged.
+    /// [`IdentityError`] if the CA key is corrupt.
     pub fn issue(
         &self,
         node: NodeId,
@@ -178,11 +179,11 @@ impl ClusterCa {
         Ok(NodeCertificate { cert_pem: cert.pem(), key_pem: Secret::new(key.serialize_pem()) })
     }
 
-    /// Signs the key of a joining node, whose private half never leaves it. Only the key is taken from the request:
-    /// the names are the authority's decision.
+    /// Signs the CSR of a joining node, whose private key never leaves that node. Only the public key is taken from the
+    /// CSR; the CA sets the names.
     ///
     /// # Errors
-    /// [`IdentityError`] when the request is not one.
+    /// [`IdentityError`] if the CSR is invalid.
     pub fn sign_csr(
         &self,
         csr_pem: &str,
@@ -196,7 +197,7 @@ impl ClusterCa {
     }
 }
 
-/// A new private key and the request to have it signed.
+/// A new private key and its certificate signing request (CSR).
 #[derive(Clone, Debug)]
 pub struct JoinRequest {
     /// PKCS#10 request.
@@ -206,7 +207,7 @@ pub struct JoinRequest {
 }
 
 impl JoinRequest {
-    /// Makes a key and its request.
+    /// Generates a key and a CSR.
     ///
     /// # Errors
     /// [`IdentityError::Generate`].
@@ -219,11 +220,11 @@ impl JoinRequest {
 
 fn check_cluster_name(cluster: &ClusterId) -> Result<(), IdentityError> {
     let name = &cluster.0;
-    let good = (1..=63).contains(&name.len())
+    let is_valid = (1..=63).contains(&name.len())
         && name.bytes().all(|b| b.is_ascii_lowercase() || b.is_ascii_digit() || b == b'-')
         && !name.starts_with('-')
         && !name.ends_with('-');
-    if good { Ok(()) } else { Err(IdentityError::ClusterName(name.clone())) }
+    if is_valid { Ok(()) } else { Err(IdentityError::ClusterName(name.clone())) }
 }
 
 fn node_params(
@@ -242,14 +243,14 @@ fn node_params(
     Ok(params)
 }
 
-/// A node's name and the means to prove it.
+/// A node's id and TLS credentials.
 #[derive(Clone, Debug)]
 pub struct Identity {
     /// The node.
     pub node: NodeId,
     /// Its cluster.
     pub cluster_id: ClusterId,
-    /// Certificate of the cluster's authority.
+    /// The cluster's CA certificate.
     pub ca_pem: String,
     /// The node's certificate.
     pub cert_pem: String,
@@ -258,10 +259,11 @@ pub struct Identity {
 }
 
 impl Identity {
-    /// Reads what [`Identity::save`] wrote.
+    /// Loads an identity written by [`Identity::save`].
     ///
     /// # Errors
-    /// [`IdentityError::File`] when a file is missing, [`IdentityError::Mismatch`] when the certificate is another node's.
+    /// [`IdentityError::File`] if a file is missing, [`IdentityError::Mismatch`] if the certificate belongs to another
+    /// node.
     pub fn load(dir: &Path) -> Result<Self, IdentityError> {
         let read = |name: &str| {
             let path = dir.join(name);
@@ -290,7 +292,7 @@ impl Identity {
         }
     }
 
-    /// Writes the identity into the folder `dir`, for the owner's eyes only (mode 0600): all of it or nothing.
+    /// Writes the identity atomically to the directory `dir`, with file mode 0600.
     ///
     /// # Errors
     /// [`IdentityError::File`].
@@ -324,11 +326,11 @@ impl Identity {
         Ok(Arc::new(roots))
     }
 
-    /// TLS for accepting peers: a certificate of this cluster's authority is required of them. Which node it names is for
-    /// the caller to check with [`peer_node_id`].
+    /// Returns a TLS server configuration that requires a client certificate from the cluster CA. The caller checks
+    /// which node it names with [`peer_node_id`].
     ///
     /// # Errors
-    /// [`IdentityError`] when key and certificate do not fit.
+    /// [`IdentityError`] if the key does not match the certificate.
     pub fn rustls_server(&self) -> Result<Arc<rustls::ServerConfig>, IdentityError> {
         let provider = Arc::new(rustls::crypto::ring::default_provider());
         let verifier =
@@ -342,10 +344,10 @@ impl Identity {
         Ok(Arc::new(config))
     }
 
-    /// TLS for connecting to peers; the server name to ask for is [`node_name`].
+    /// Returns a TLS client configuration for connecting to peers. Use [`node_name`] as the server name.
     ///
     /// # Errors
-    /// [`IdentityError`] when key and certificate do not fit.
+    /// [`IdentityError`] if the key does not match the certificate.
     pub fn rustls_client(&self) -> Result<Arc<rustls::ClientConfig>, IdentityError> {
         let provider = Arc::new(rustls::crypto::ring::default_provider());
         let config = rustls::ClientConfig::builder_with_provider(provider)
@@ -355,7 +357,7 @@ impl Identity {
         Ok(Arc::new(config))
     }
 
-    /// The same as [`Identity::rustls_server`], for tonic.
+    /// Like [`Identity::rustls_server`], for tonic.
     #[must_use]
     pub fn tonic_server(&self) -> tonic::transport::ServerTlsConfig {
         tonic::transport::ServerTlsConfig::new()
@@ -364,7 +366,7 @@ impl Identity {
             .client_auth_optional(false)
     }
 
-    /// The same as [`Identity::rustls_client`], for tonic; accepts `peer` at the other end and nobody else.
+    /// Like [`Identity::rustls_client`], for tonic. Accepts only `peer` as the server.
     #[must_use]
     pub fn tonic_client(&self, peer: NodeId) -> tonic::transport::ClientTlsConfig {
         tonic::transport::ClientTlsConfig::new()

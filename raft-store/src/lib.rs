@@ -1,6 +1,7 @@
-//! Replicated commands, deterministic apply, snapshots, log storage, Raft network.
+//! The replicated store: commands, a deterministic state machine, snapshots, log storage and the Raft transport.
 //!
-//! [`Store`] is the facade: propose, read, follow changes, change members. Nothing outside this crate names openraft.
+//! [`Store`] is the entry point for proposing commands, reading state, following changes and changing membership.
+//! openraft is not exposed outside this crate.
 
 mod change;
 mod command;
@@ -24,7 +25,7 @@ pub use command::{
     LEVEL_KEPT_PASSWORDS, LEVEL_LEASE_POLICY, LEVEL_LOST_OWNERS, LEVEL_OPERATIONS, LEVEL_PARTS,
     LEVEL_POLICY, LEVEL_PREFERRED, LEVEL_RESERVATIONS, LEVEL_ROUTED, LEVEL_SPREAD_BLOCKS,
     LEVEL_SUPPORTED, LEVEL_VERSIONS, LeaseEdit, LeaseGrant, LeaseIpv6, OpReply, Part, PppoeUp,
-    PutStatic, Refusal, Reply, SessionBatch, SessionLimits, SessionOp, StaticEdit,
+    PutStatic, Refusal, Reply, RequestId, SessionBatch, SessionLimits, SessionOp, StaticEdit,
 };
 pub use identity::{
     ClusterCa, Identity, IdentityError, JoinRequest, NodeCertificate, fingerprint, node_name,
@@ -32,15 +33,16 @@ pub use identity::{
 };
 pub use log::DiskHealth;
 pub use metrics::{LatencySummary, StoreMetrics};
-pub use net::TAKEN_OUT;
-pub use raft::feed::{ChangeFeed, Gone};
+pub use net::REMOVED_FROM_CLUSTER;
+pub use raft::feed::{ChangeFeed, Lagged};
 pub use state::{
-    AccountingKey, AccountingRecord, DayUsage, Document, Ipv6Usage, JoinToken, LeaseHolder,
-    LeasePolicy, NatRecord, NatUsage, PastSession, PoolUsage, SID_MAX, Section, SessionEnd,
-    SnapshotError, State, Takeover, UsageMark,
+    AccountingKey, AccountingRecord, DayUsage, Document, InvariantViolation, Ipv6Usage, JoinToken,
+    LeaseHolder, LeasePolicy, NatRecord, NatUsage, PastSession, PoolUsage, SID_MAX, Section,
+    SessionEnd, SnapshotError, State, Takeover, UsageMark,
 };
 pub use store::{
-    BackupError, CallError, Clock, Committed, DiskLack, Engine, InitializeError, MemberError,
-    Membership, OpenError, Opening, ProposeError, RaftStatus, RaftTiming, RequestHandler, Role,
-    Store, StoreConfig, TransferError, ask_member, found, read_backup, recover, write_backup,
+    BackupError, CallError, Clock, Committed, DiskProblem, Engine, InitializeError, MemberError,
+    Membership, OpenError, OpenProgress, ProposeError, RaftStatus, RaftTiming, RequestHandler,
+    Role, Store, StoreConfig, TransferError, create_from_state, read_backup, recover,
+    request_member, write_backup,
 };

@@ -1,8 +1,8 @@
-//! Where Raft's log and vote live on disk: a small trait, its engine, and the thread that makes writes durable.
+//! Durable storage for the Raft log and vote: the engine trait, its implementations, and the writer thread.
 //!
-//! Nothing here knows openraft. An engine is never trusted, ours as little as sled: each record carries its own checksum and
-//! index, the whole store is verified at open, and a second file (the [mark](mark::Mark)) remembers what was acknowledged, so
-//! that an engine that quietly forgot the tail is caught.
+//! This module is independent of openraft. No engine is trusted: every record carries its own checksum and index, the
+//! whole log is verified on open, and a separate [mark file](mark::Mark) records what was acknowledged, to detect an
+//! engine that silently lost its tail.
 
 mod disk;
 #[cfg(test)]
@@ -32,7 +32,7 @@ pub(crate) use crate::files::sync_parent;
 pub use disk::DiskHealth;
 pub(crate) use disk::DiskWatch;
 pub(crate) use frame::decode;
-pub(crate) use migrate::carry_over;
+pub(crate) use migrate::migrate_from_sled;
 pub(crate) use sealed::SealedEngine;
 pub(crate) use segments::SegmentEngine;
 pub(crate) use sled_engine::SledEngine;
@@ -40,16 +40,16 @@ use verify::KEY_OWNER;
 pub(crate) use verify::{LogError, MARK_FILE, Opened, open};
 pub(crate) use writer::{Done, Op, Writer, WriterHandle};
 
-/// A place in the log.
+/// The term and index of a log entry.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Position {
-    /// Term of the leader that made the entry.
+    /// Term of the leader that created the entry.
     pub term: u64,
     /// Its index.
     pub index: u64,
 }
 
-/// A vote as it is stored.
+/// A persisted Raft vote.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct StoredVote {
     /// The term.
@@ -60,7 +60,7 @@ pub(crate) struct StoredVote {
     pub committed: bool,
 }
 
-/// What kind of payload a record carries.
+/// The type of a record's payload.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(u8)]
 pub(crate) enum RecordKind {
@@ -68,34 +68,36 @@ pub(crate) enum RecordKind {
     Blank = 1,
     /// A command.
     Normal = 2,
-    /// A change of members.
+    /// A membership change.
     Membership = 3,
 }
 
-/// One entry of the log.
+/// A stored log entry.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Record {
-    /// Where.
+    /// Its term and index.
     pub position: Position,
-    /// What the payload is.
+    /// The payload type.
     pub kind: RecordKind,
     /// The payload.
     pub payload: Bytes,
 }
 
-/// An ordered store of framed records and a few small values. All writes come from one thread, in order; a write is
-/// durable only after the next [`LogEngine::flush`] returned, and after a crash the engine holds a prefix of the writes.
+/// Storage engine: an ordered store of frames plus a few small metadata values.
+///
+/// All writes come from one thread, in order. A write is durable only after the next [`LogEngine::flush`] returns.
+/// After a crash the engine holds a prefix of the writes.
 pub(crate) trait LogEngine: Send + Sync + 'static {
-    /// Adds or replaces frames by index, all or none.
+    /// Atomically adds or replaces frames by index.
     ///
     /// # Errors
-    /// Whatever the disk says.
+    /// Any I/O error.
     fn append_batch(&self, frames: &[(u64, Vec<u8>)]) -> io::Result<()>;
 
-    /// Shows the frames from `from` (inclusive) to `to` (exclusive), in order, until told to stop.
+    /// Calls `each` for the frames in `from..to`, in order, until it returns `Break`.
     ///
     /// # Errors
-    /// Whatever the disk says.
+    /// Any I/O error.
     fn range(
         &self,
         from: u64,
@@ -103,39 +105,39 @@ pub(crate) trait LogEngine: Send + Sync + 'static {
         each: &mut dyn FnMut(u64, &[u8]) -> ControlFlow<()>,
     ) -> io::Result<()>;
 
-    /// Removes the frames from `from` on, the last one first, so that no hole can remain.
+    /// Removes the frames at and after `from`, last first, so that a crash leaves no gap.
     ///
     /// # Errors
-    /// Whatever the disk says.
+    /// Any I/O error.
     fn truncate(&self, from: u64) -> io::Result<()>;
 
-    /// Removes the frames up to `upto`, inclusive.
+    /// Removes the frames up to and including `upto`.
     ///
     /// # Errors
-    /// Whatever the disk says.
+    /// Any I/O error.
     fn purge(&self, upto: u64) -> io::Result<()>;
 
-    /// Reads a small value.
+    /// Reads a metadata value.
     ///
     /// # Errors
-    /// Whatever the disk says.
+    /// Any I/O error.
     fn meta_get(&self, key: &str) -> io::Result<Option<Vec<u8>>>;
 
-    /// Writes a small value.
+    /// Writes a metadata value.
     ///
     /// # Errors
-    /// Whatever the disk says.
+    /// Any I/O error.
     fn meta_put(&self, key: &str, value: &[u8]) -> io::Result<()>;
 
     /// Makes all earlier writes durable.
     ///
     /// # Errors
-    /// Whatever the disk says; what was written since the last flush is then in doubt, so the caller must stop.
+    /// Any I/O error. Writes since the last flush may then be lost, so the caller must stop.
     fn flush(&self) -> io::Result<()>;
 
-    /// Octets on disk.
+    /// Returns the size on disk.
     ///
     /// # Errors
-    /// Whatever the disk says.
-    fn size_octets(&self) -> io::Result<u64>;
+    /// Any I/O error.
+    fn size_bytes(&self) -> io::Result<u64>;
 }

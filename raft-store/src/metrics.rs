@@ -1,4 +1,4 @@
-//! Numbers about the store's own work.
+//! Store metrics: counters and latency histograms.
 
 use crate::log::DiskWatch;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -6,7 +6,7 @@ use std::time::Duration;
 
 const BUCKETS: usize = 32;
 
-/// Latencies in buckets of powers of two of a microsecond: 0-1, 1-2, 2-4, ...
+/// Latency histogram with power-of-two buckets in microseconds: 0-1, 1-2, 2-4, ...
 #[derive(Debug, Default)]
 pub(crate) struct Latency {
     buckets: [AtomicU64; BUCKETS],
@@ -48,22 +48,22 @@ impl Latency {
     }
 }
 
-/// A latency since the store was opened. Quantiles are upper bounds, at most twice the true value.
+/// Latency statistics since the store was opened. Quantiles are upper bounds, at most twice the true value.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct LatencySummary {
-    /// How many were measured.
+    /// Number of samples.
     pub count: u64,
-    /// Their sum.
+    /// Sum of the samples.
     pub sum: Duration,
-    /// Half were at most this long.
+    /// Median.
     pub p50: Duration,
-    /// 99 of 100 were at most this long.
+    /// 99th percentile.
     pub p99: Duration,
-    /// The longest.
+    /// Maximum.
     pub max: Duration,
 }
 
-/// What the parts of the store count.
+/// Live counters, shared by the store's components.
 #[derive(Debug, Default)]
 pub(crate) struct Counters {
     pub(crate) append: Latency,
@@ -72,7 +72,7 @@ pub(crate) struct Counters {
     pub(crate) apply: Latency,
     pub(crate) disk: DiskWatch,
     pub(crate) entries_appended: AtomicU64,
-    pub(crate) octets_appended: AtomicU64,
+    pub(crate) bytes_appended: AtomicU64,
     pub(crate) flushes: AtomicU64,
     pub(crate) entries_applied: AtomicU64,
     pub(crate) proposals: AtomicU64,
@@ -80,7 +80,7 @@ pub(crate) struct Counters {
     pub(crate) overloaded: AtomicU64,
     pub(crate) snapshots_built: AtomicU64,
     pub(crate) snapshots_installed: AtomicU64,
-    pub(crate) snapshot_octets_sent: AtomicU64,
+    pub(crate) snapshot_bytes_sent: AtomicU64,
     pub(crate) peers_refused: AtomicU64,
 }
 
@@ -88,28 +88,28 @@ pub(crate) fn add(counter: &AtomicU64, n: u64) {
     counter.fetch_add(n, Ordering::Relaxed);
 }
 
-/// A reading of the store's numbers; counts are since it was opened.
+/// A snapshot of the store's metrics. Counters start when the store is opened.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct StoreMetrics {
-    /// From a batch of entries handed over by Raft to its place in the engine, before the flush.
+    /// Time from Raft submitting a batch of entries until the engine has them, excluding the flush.
     pub append: LatencySummary,
-    /// One flush of the engine.
+    /// Duration of an engine flush.
     pub flush: LatencySummary,
-    /// From a proposal on this node to its reply.
+    /// Time from a proposal on this node to its reply.
     pub commit: LatencySummary,
-    /// Applying one batch of committed entries.
+    /// Time to apply one batch of committed entries.
     pub apply: LatencySummary,
     /// Log entries written.
     pub entries_appended: u64,
-    /// Their payload.
-    pub octets_appended: u64,
-    /// Flushes of the engine; entries per flush tell how well writes are shared.
+    /// Payload bytes written.
+    pub bytes_appended: u64,
+    /// Engine flushes. Entries per flush show how well group commit works.
     pub flushes: u64,
     /// Entries applied.
     pub entries_applied: u64,
     /// Proposals made on this node.
     pub proposals: u64,
-    /// Of these, those that were forwarded to the leader.
+    /// Proposals forwarded to the leader.
     pub forwarded: u64,
     /// Proposals refused because too many were outstanding.
     pub overloaded: u64,
@@ -117,16 +117,16 @@ pub struct StoreMetrics {
     pub snapshots_built: u64,
     /// Snapshots received and installed, or read at start.
     pub snapshots_installed: u64,
-    /// Octets of snapshots sent to others.
-    pub snapshot_octets_sent: u64,
-    /// Requests refused because the peer is not who it must be.
+    /// Snapshot bytes sent to peers.
+    pub snapshot_bytes_sent: u64,
+    /// Peer requests refused by the identity or version check.
     pub peers_refused: u64,
-    /// Octets of the log on disk.
-    pub log_octets: u64,
+    /// Size of the log on disk.
+    pub log_bytes: u64,
 }
 
 impl Counters {
-    pub(crate) fn read(&self, log_octets: u64) -> StoreMetrics {
+    pub(crate) fn read(&self, log_bytes: u64) -> StoreMetrics {
         let get = |counter: &AtomicU64| counter.load(Ordering::Relaxed);
         StoreMetrics {
             append: self.append.summary(),
@@ -134,7 +134,7 @@ impl Counters {
             commit: self.commit.summary(),
             apply: self.apply.summary(),
             entries_appended: get(&self.entries_appended),
-            octets_appended: get(&self.octets_appended),
+            bytes_appended: get(&self.bytes_appended),
             flushes: get(&self.flushes),
             entries_applied: get(&self.entries_applied),
             proposals: get(&self.proposals),
@@ -142,9 +142,9 @@ impl Counters {
             overloaded: get(&self.overloaded),
             snapshots_built: get(&self.snapshots_built),
             snapshots_installed: get(&self.snapshots_installed),
-            snapshot_octets_sent: get(&self.snapshot_octets_sent),
+            snapshot_bytes_sent: get(&self.snapshot_bytes_sent),
             peers_refused: get(&self.peers_refused),
-            log_octets,
+            log_bytes,
         }
     }
 }

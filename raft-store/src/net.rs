@@ -1,8 +1,9 @@
-//! Raft between nodes: gRPC over mutual TLS.
+//! Raft transport: gRPC over mutual TLS.
 //!
-//! Who talks is settled by certificates (see [`crate::identity`]); every request also says cluster, sender and protocol
-//! version, and the receiver compares them with the certificate. Heartbeats and votes, entries, snapshots, and forwarded
-//! requests have connections of their own, so that bulk never delays a heartbeat.
+//! Peers are authenticated by certificate (see [`crate::identity`]). Every request also carries the cluster id, the
+//! sender's id and the protocol version, and the receiver checks the ids against the certificate. Heartbeats and votes,
+//! entries, snapshots and forwarded requests each use a separate connection, so that bulk transfers never delay a
+//! heartbeat.
 
 mod network;
 mod peers;
@@ -17,41 +18,41 @@ pub(crate) use server::serve;
 
 use std::time::Duration;
 
-/// Version of the messages in `proto/raft.proto`. Raised when an old node would misread a new one.
+/// Version of the protocol in `proto/raft.proto`. Raise it when an old node would misread a new message.
 const PROTOCOL_VERSION: u32 = 2;
-/// The oldest version this build talks to. Before 2, snapshots were not encrypted.
+/// The oldest supported protocol version. Version 1 did not encrypt snapshots.
 const PROTOCOL_VERSION_MIN: u32 = 2;
 const KEY_FROM: &str = "tandem-from";
 const KEY_CLUSTER: &str = "tandem-cluster";
 const KEY_VERSION: &str = "tandem-version";
-/// Stands in the refusal of a vote that a former member asks for.
-const KEY_TAKEN_OUT: &str = "tandem-taken-out";
-/// How the reason begins why the store of a node stops that is no member any more.
-pub const TAKEN_OUT: &str = "this node was taken out of its cluster";
-/// Octets of one message; a command larger than this cannot be proposed.
-pub(crate) const MESSAGE_OCTETS_MAX: usize = 64 << 20;
+/// Metadata key on an error response to a removed member.
+const KEY_REMOVED: &str = "tandem-taken-out";
+/// Prefix of the fatal error reported by a node that has been removed from its cluster.
+pub const REMOVED_FROM_CLUSTER: &str = "this node was removed from its cluster";
+/// Maximum size of a gRPC message.
+pub(crate) const MESSAGE_BYTES_MAX: usize = 64 << 20;
 
-/// Limits that follow from Raft's timing.
+/// Timeouts derived from the Raft timing.
 #[derive(Clone, Copy, Debug)]
-struct Limits {
-    /// TCP and TLS handshake.
+struct Timeouts {
+    /// Timeout for the TCP and TLS handshakes.
     connect: Duration,
-    /// Idle time after which a connection is probed.
-    probe_every: Duration,
-    /// A probe without an answer for this long ends the connection.
-    probe_answer: Duration,
-    /// An append without an answer for this long ends the stream.
-    append_answer: Duration,
+    /// Interval between HTTP/2 keepalive pings.
+    keepalive_interval: Duration,
+    /// Time to wait for a ping response before closing the connection.
+    keepalive_timeout: Duration,
+    /// Time to wait for an append response before closing the stream.
+    append_timeout: Duration,
 }
 
-impl Limits {
+impl Timeouts {
     fn new(timing: &crate::RaftTiming) -> Self {
         let election = timing.election_max;
         Self {
             connect: election.clamp(Duration::from_millis(150), Duration::from_secs(1)),
-            probe_every: election.clamp(Duration::from_millis(200), Duration::from_secs(2)),
-            probe_answer: (2 * election).max(Duration::from_millis(400)),
-            append_answer: (2 * election).max(Duration::from_millis(500)),
+            keepalive_interval: election.clamp(Duration::from_millis(200), Duration::from_secs(2)),
+            keepalive_timeout: (2 * election).max(Duration::from_millis(400)),
+            append_timeout: (2 * election).max(Duration::from_millis(500)),
         }
     }
 }

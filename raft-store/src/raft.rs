@@ -1,4 +1,4 @@
-//! openraft, bound to our log, state machine, snapshots and network. Its types stay inside this crate.
+//! Binds openraft to our log, state machine, snapshots and transport. openraft's types stay inside this crate.
 
 pub(crate) mod backlog;
 pub(crate) mod clock;
@@ -19,7 +19,7 @@ use std::fmt;
 use std::time::Duration;
 
 openraft::declare_raft_types!(
-    /// One leader per term, so that a term names its leader.
+    /// openraft type configuration. It uses standard Raft leader ids: at most one leader per term.
     pub TypeConfig:
         D = Payload,
         R = Applied,
@@ -40,13 +40,13 @@ pub(crate) type StoredMembership = openraft::alias::StoredMembershipOf<TypeConfi
 pub(crate) type SnapshotMeta = openraft::alias::SnapshotMetaOf<TypeConfig>;
 pub(crate) type Snapshot = openraft::alias::SnapshotOf<TypeConfig, snapshot::SnapshotHandle>;
 
-/// The octets of one [`crate::Entry`]. Raft does not look into them.
+/// An encoded [`crate::Entry`], opaque to Raft.
 #[derive(Clone, Default, PartialEq, Eq)]
 pub struct Payload(pub(crate) Bytes);
 
 impl fmt::Debug for Payload {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{} octets", self.0.len())
+        write!(f, "{} bytes", self.0.len())
     }
 }
 
@@ -68,7 +68,7 @@ impl<'de> Deserialize<'de> for Payload {
     }
 }
 
-/// What applying an entry answered; nothing for Raft's own entries.
+/// The reply to an applied entry; `None` for blank and membership entries.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Applied(pub(crate) Option<Reply>);
 
@@ -85,14 +85,14 @@ impl<'de> Deserialize<'de> for Applied {
     }
 }
 
-/// A new member that is further behind than this has not caught up.
+/// Replication lag, in entries, above which a new member counts as not caught up.
 const LAG_MAX: u64 = 40_000;
-/// Entries per append request; [`log_store`] bounds the octets as well.
+/// Maximum entries per append request. [`log_store`] also limits the size in bytes.
 const ENTRIES_PER_APPEND_MAX: u64 = 256;
-/// How long one whole snapshot may take before openraft lets go of it.
+/// Timeout for a complete snapshot transfer.
 const SNAPSHOT_TRANSFER_MAX: Duration = Duration::from_secs(600);
 
-/// openraft's settings for these timings.
+/// Builds the openraft configuration for the given timing.
 pub(crate) fn config(
     cluster: &str,
     timing: &crate::RaftTiming,
@@ -107,15 +107,16 @@ pub(crate) fn config(
         install_snapshot_timeout: ms(SNAPSHOT_TRANSFER_MAX),
         max_payload_entries: ENTRIES_PER_APPEND_MAX,
         replication_lag_threshold: LAG_MAX,
-        // It counts entries only; `crate::store::compaction` counts octets and time as well, and says what may go.
+        // openraft's policy counts only entries. `crate::store::compaction` also considers size and age, and triggers
+        // snapshots and purges itself.
         snapshot_policy: openraft::SnapshotPolicy::Never,
         max_in_snapshot_log_to_keep: u64::MAX,
-        // A leader that reaches one voter only must not keep a connected majority from electing (openraft #2080).
+        // A leader that reaches only one voter must not block an election by a connected majority (openraft #2080).
         quorum_loss_probe_interval: Some((3 * election_max).max(500)),
         enable_pre_vote: Some(true),
-        // A restarted leader asks for votes like anybody else; its state may be older than what it answered before.
+        // A restarted leader must win a new election, because its state may be older than replies it has already sent.
         enable_leader_restore: Some(false),
-        // Short and flat, so that a healed link is used at once; connecting has its own time limit.
+        // Keep the backoff short so that a restored link is used at once. Connecting has its own timeout.
         backoff: "20ms 40ms 80ms ...100ms".to_owned(),
         ..openraft::Config::default()
     }

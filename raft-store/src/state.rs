@@ -1,6 +1,6 @@
-//! The replicated state: everything the cluster agrees on, with its indexes.
+//! The replicated state and its indexes.
 //!
-//! All maps are persistent, so a clone costs nothing and a snapshot never blocks `apply`.
+//! All maps are persistent data structures, so cloning is cheap and writing a snapshot never blocks `apply`.
 
 mod accounting;
 mod allocation;
@@ -8,6 +8,7 @@ mod apply;
 mod clients;
 mod config;
 mod documents;
+mod invariants;
 mod ipv6;
 mod lease_policy;
 mod limits;
@@ -50,10 +51,11 @@ use std::fmt;
 use std::net::{Ipv4Addr, Ipv6Addr};
 use std::sync::Arc;
 use takeovers::Takeovers;
-use usage::UsageBook;
+use usage::UsageLedger;
 
 pub use accounting::{AccountingKey, AccountingRecord, SessionEnd};
 pub use documents::Document;
+pub use invariants::InvariantViolation;
 pub use ipv6::Ipv6Usage;
 pub use lease_policy::{LeaseHolder, LeasePolicy};
 pub use nat::NatUsage;
@@ -67,16 +69,16 @@ pub use usage::{DayUsage, UsageMark};
 /// The highest PPPoE SESSION_ID: 0 and 0xffff are reserved. RFC 2516 §4.
 pub const SID_MAX: u16 = 0xfffe;
 
-/// A token that lets one node join.
+/// A single-use token that allows a node to join.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct JoinToken {
-    /// What the joining node will be.
+    /// The role of the joining node.
     pub role: NodeRole,
-    /// After this the token is worth nothing.
+    /// When the token expires.
     pub expires_at: UnixMs,
 }
 
-/// What bootstrap fixed for ever.
+/// Cluster id and secrets, set at bootstrap.
 #[derive(Clone)]
 struct Cluster {
     id: ClusterId,
@@ -84,11 +86,11 @@ struct Cluster {
     cookie_key: [u8; 32],
 }
 
-/// What made two DHCP requests come from one client before [`LEVEL_HOSTS_AND_LINES`](crate::command::LEVEL_HOSTS_AND_LINES): its
-/// identifier, else its MAC, on one access line.
+/// Identifies a DHCP client below [`LEVEL_HOSTS_AND_LINES`](crate::command::LEVEL_HOSTS_AND_LINES): its client
+/// identifier, or else its MAC address, on one access line.
 ///
-/// The VLANs are part of it, because subscribers behind different lines may have equal identifiers,
-/// and must not be able to take each other's lease by forging one.
+/// The key includes the VLANs because subscribers on different lines can have the same identifier, and must not be able
+/// to steal a lease by forging one.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 struct ClientKey {
     group: GroupId,
@@ -104,7 +106,7 @@ enum Identity {
 }
 
 impl ClientKey {
-    /// RFC 2131 §4.2: the client identifier if there is one, else the hardware address.
+    /// Uses the client identifier if present, and the MAC address otherwise (RFC 2131 §4.2).
     fn new(group: GroupId, client_id: &[u8], attachment: &Attachment) -> Self {
         let identity = if client_id.is_empty() {
             Identity::Mac(attachment.mac.0)
@@ -123,13 +125,13 @@ pub struct State {
     level: u32,
     cluster: Option<Arc<Cluster>>,
     nodes: OrdMap<NodeId, Arc<Node>>,
-    /// Ids of removed nodes, which never come back.
+    /// Ids of removed nodes, which are never reused.
     retired: OrdSet<NodeId>,
-    /// Members in maintenance.
+    /// Members drained for maintenance.
     drained: OrdSet<NodeId>,
     join_tokens: OrdMap<Vec<u8>, JoinToken>,
     groups: OrdMap<GroupId, Group>,
-    /// Epochs of groups that were removed: an epoch only grows, also when the group comes back.
+    /// Last epochs of removed groups, so that the epoch keeps growing if a group is recreated.
     removed_groups: OrdMap<GroupId, Epoch>,
     subscribers: OrdMap<String, Arc<Subscriber>>,
     api_users: OrdMap<String, Arc<ApiUser>>,
@@ -138,56 +140,56 @@ pub struct State {
 
     pools: OrdMap<String, PoolState>,
     pools_by_use: OrdSet<(GroupId, GroupService, String)>,
-    /// First address of a pool's range to its name. Ranges do not overlap.
+    /// Pool names by the first address of their range. Ranges do not overlap.
     pools_by_first: OrdMap<Ipv4Addr, String>,
-    /// How many pools have this gateway.
+    /// Number of pools that use each gateway address.
     gateways: OrdMap<Ipv4Addr, u64>,
-    /// Fixed addresses of subscribers, which nobody else gets.
-    reserved: OrdMap<Ipv4Addr, String>,
-    /// Addresses that DHCP clients have reserved, with the pool that says for whom.
-    set_aside: OrdMap<Ipv4Addr, String>,
-    /// Addresses that rest after a decline, with the end of the rest.
+    /// Fixed subscriber addresses, with the subscriber's name.
+    fixed_addresses: OrdMap<Ipv4Addr, String>,
+    /// DHCP reservations, with the name of the pool that defines them.
+    reservations_by_address: OrdMap<Ipv4Addr, String>,
+    /// Addresses quarantined after a DHCPDECLINE, with the end of the quarantine.
     declined: OrdMap<Ipv4Addr, UnixMs>,
     declined_by_end: OrdSet<(UnixMs, Ipv4Addr)>,
-    /// First public address to its port blocks. Public ranges are equal or do not overlap.
+    /// CGNAT port block allocators by first public address. Public ranges are either equal or disjoint.
     nat: OrdMap<Ipv4Addr, NatSpace>,
-    /// Prefixes for sessions, by the first address of their network. The networks do not overlap.
+    /// IPv6 prefix allocators by the first address of their network. The networks do not overlap.
     ipv6_spaces: OrdMap<Ipv6Addr, Ipv6Space>,
-    /// PPPoE session ids that are free, of each group.
+    /// Free PPPoE session ids per group.
     free_sids: OrdMap<GroupId, RangeSet>,
 
     sessions: OrdMap<SessionId, Arc<Session>>,
     by_group: OrdSet<(GroupId, SessionId)>,
-    /// How many of each kind a group has.
-    census: OrdMap<GroupId, [u64; 3]>,
+    /// Number of PPPoE, DHCP and static sessions per group.
+    session_counts: OrdMap<GroupId, [u64; 3]>,
     by_address: OrdMap<Ipv4Addr, SessionId>,
-    /// First address of each prefix that a session has.
+    /// Sessions by the first address of each IPv6 prefix they hold.
     by_ipv6: OrdMap<Ipv6Addr, SessionId>,
     by_sid: OrdMap<(GroupId, u16), SessionId>,
     by_attachment: OrdSet<(GroupId, Attachment, SessionId)>,
-    /// PPPoE sessions by their user.
+    /// PPPoE sessions by PPP user name.
     by_user: OrdSet<(String, SessionId)>,
-    /// The same by what accounting calls the user.
-    by_name: OrdSet<(String, SessionId)>,
+    /// PPPoE sessions by accounting user name.
+    by_account: OrdSet<(String, SessionId)>,
     by_client: OrdSet<(ClientKey, SessionId)>,
     by_nat: OrdMap<(Ipv4Addr, u16), SessionId>,
-    /// Sessions that end by themselves, by when they do.
+    /// Sessions with a lease or session timeout, by expiry time.
     by_end: OrdSet<(UnixMs, SessionId)>,
     /// Static subscribers.
     statics: OrdMap<Ipv4Addr, SessionId>,
-    /// Bans, with when they were made.
+    /// Bans and their creation times.
     bans: OrdMap<(Ipv4Net, BanScope), UnixMs>,
-    /// What operators say of DHCP subscribers.
+    /// Operator policies for DHCP subscribers.
     lease_policies: LeasePolicies,
-    /// Who had which port block, of sessions that have ended.
+    /// CGNAT port blocks of ended sessions.
     nat_log: NatLog,
-    /// What accounting servers were not told yet.
+    /// Accounting records that have not been delivered yet.
     accounting: Accounting,
-    /// What users have carried.
-    usage: UsageBook,
+    /// Daily usage per subscriber.
+    usage: UsageLedger,
     past_sessions: PastSessions,
     takeovers: Takeovers,
-    /// Sessions by their NAS-Port.
+    /// Sessions by NAS-Port.
     by_nas_port: OrdMap<u32, SessionId>,
 }
 
@@ -205,29 +207,28 @@ impl fmt::Debug for State {
 }
 
 impl State {
-    /// The state before the first entry.
+    /// Returns the empty state that precedes the first entry.
     #[must_use]
     pub fn new() -> Self {
         Self::default()
     }
 
-    /// The pool whose range holds the address.
-    fn pool_around(&self, address: Ipv4Addr) -> Option<&PoolState> {
+    /// Returns the pool whose range contains the address.
+    fn pool_containing(&self, address: Ipv4Addr) -> Option<&PoolState> {
         let (_, name) = self.pools_by_first.get_prev(&address)?;
         self.pools.get(name).filter(|pool| pool.pool.range.contains(address))
     }
 
-    /// Whether nothing keeps the address from being handed out to anybody.
+    /// Returns whether the address can be allocated dynamically.
     fn is_available(&self, address: Ipv4Addr) -> bool {
         !self.by_address.contains_key(&address)
-            && !self.reserved.contains_key(&address)
-            && !self.set_aside.contains_key(&address)
+            && !self.fixed_addresses.contains_key(&address)
+            && !self.reservations_by_address.contains_key(&address)
             && !self.declined.contains_key(&address)
             && !self.gateways.contains_key(&address)
     }
 
-    /// Moves the address into or out of its pool's free set, after anything that may have changed
-    /// its availability.
+    /// Updates the address's entry in its pool's free set. Call this after any change to its availability.
     fn refresh_address(&mut self, address: Ipv4Addr) {
         let available = self.is_available(address);
         let revision = self.applied;
@@ -243,8 +244,8 @@ impl State {
         }
     }
 
-    fn counted(&mut self, session: &Session) -> &mut u64 {
-        let [pppoe, dhcp, statics] = self.census.entry(session.group).or_default();
+    fn session_counter(&mut self, session: &Session) -> &mut u64 {
+        let [pppoe, dhcp, statics] = self.session_counts.entry(session.group).or_default();
         match session.kind {
             SessionKind::Pppoe(_) => pppoe,
             SessionKind::Dhcp(_) => dhcp,
@@ -252,18 +253,18 @@ impl State {
         }
     }
 
-    /// Enters a session into every index. The caller has made sure that nothing of it is taken.
+    /// Adds a session to every index. The caller has checked that its resources are free.
     fn attach(&mut self, session: Arc<Session>) {
         let Session { id, group, attachment, address, nat, .. } = *session;
         self.by_group.insert((group, id));
-        *self.counted(&session) += 1;
+        *self.session_counter(&session) += 1;
         self.by_address.insert(address, id);
         self.by_attachment.insert((group, attachment, id));
         match &session.kind {
             SessionKind::Pppoe(pppoe) => {
                 self.by_sid.insert((group, pppoe.sid), id);
                 self.by_user.insert((session.username.clone(), id));
-                self.note_name(&session);
+                self.index_account(&session);
                 if let Some(free) = self.free_sids.get_mut(&group) {
                     free.remove(pppoe.sid.into());
                 }
@@ -285,25 +286,25 @@ impl State {
             pool.sessions += 1;
         }
         self.hold_ipv6(&session);
-        self.note_nas_port(&session);
-        self.lease_policies.note(&session);
+        self.index_nas_port(&session);
+        self.lease_policies.index_session(&session);
         self.sessions.insert(id, session);
         self.refresh_address(address);
     }
 
-    /// Takes a session out of every index and frees what it held.
+    /// Removes a session from every index and frees its resources.
     fn detach(&mut self, id: SessionId) -> Option<Arc<Session>> {
         let session = self.sessions.remove(&id)?;
         let Session { group, attachment, address, nat, .. } = *session;
         self.by_group.remove(&(group, id));
-        *self.counted(&session) -= 1;
+        *self.session_counter(&session) -= 1;
         self.by_address.remove(&address);
         self.by_attachment.remove(&(group, attachment, id));
         match &session.kind {
             SessionKind::Pppoe(pppoe) => {
                 self.by_sid.remove(&(group, pppoe.sid));
                 self.by_user.remove(&(session.username.clone(), id));
-                self.forget_name(&session);
+                self.unindex_account(&session);
                 if let Some(free) = self.free_sids.get_mut(&group) {
                     free.insert(pppoe.sid.into());
                 }
@@ -330,22 +331,22 @@ impl State {
         if let Some(pool) = self.pools.get_mut(&session.pool) {
             pool.sessions -= 1;
         }
-        self.let_go_ipv6(&session);
-        self.forget_nas_port(&session);
-        self.lease_policies.forget(&session);
+        self.release_ipv6(&session);
+        self.unindex_nas_port(&session);
+        self.lease_policies.unindex_session(&session);
         self.refresh_address(address);
         Some(session)
     }
 
-    /// Puts a session's new version in place of the old; what the indexes hold of it, but for its
-    /// end, IPv6, a DHCP client's identifier and a static subscriber's place, is the same.
+    /// Replaces a session with its new version. Of the indexed fields, only the expiry time, the IPv6 state, the DHCP
+    /// client identifier and a static subscriber's attachment may differ.
     fn replace(&mut self, session: &Arc<Session>) {
         let Session { id, group, attachment, .. } = **session;
         let new_end = session.ends_at();
-        self.lease_policies.note(session);
+        self.lease_policies.index_session(session);
         let Some(old) = self.sessions.insert(id, Arc::clone(session)) else { return };
         if old.ipv6 != session.ipv6 {
-            self.let_go_ipv6(&old);
+            self.release_ipv6(&old);
             self.hold_ipv6(session);
         }
         let old_end = old.ends_at();
@@ -353,11 +354,12 @@ impl State {
             old_end.map(|at| self.by_end.remove(&(at, id)));
             new_end.map(|at| self.by_end.insert((at, id)));
         }
-        if let (SessionKind::Dhcp(was), SessionKind::Dhcp(is)) = (&old.kind, &session.kind)
-            && was.client_id != is.client_id
+        if let (SessionKind::Dhcp(old_lease), SessionKind::Dhcp(new_lease)) =
+            (&old.kind, &session.kind)
+            && old_lease.client_id != new_lease.client_id
         {
-            self.by_client.remove(&(ClientKey::new(group, &was.client_id, &attachment), id));
-            self.by_client.insert((ClientKey::new(group, &is.client_id, &attachment), id));
+            self.by_client.remove(&(ClientKey::new(group, &old_lease.client_id, &attachment), id));
+            self.by_client.insert((ClientKey::new(group, &new_lease.client_id, &attachment), id));
         }
         if old.attachment != attachment {
             self.by_attachment.remove(&(group, old.attachment, id));
@@ -365,7 +367,7 @@ impl State {
         }
     }
 
-    /// The port blocks that a pool draws from.
+    /// Returns the port block allocator of a pool.
     fn nat_space(&self, pool: &str) -> Option<&NatSpace> {
         let nat = self.pools.get(pool)?.pool.nat.as_ref()?;
         self.nat.get(&nat.public.first)
@@ -377,8 +379,8 @@ impl State {
     }
 }
 
-/// Forgets the first records of a log beyond `kept`.
-fn forget_oldest<K: Copy + Ord, V: Clone>(records: &mut OrdMap<K, V>, kept: usize) {
+/// Removes the records with the lowest keys until at most `kept` remain.
+fn evict_oldest<K: Copy + Ord, V: Clone>(records: &mut OrdMap<K, V>, kept: usize) {
     while records.len() > kept
         && let Some(oldest) = records.get_min().map(|(key, _)| *key)
     {

@@ -1,4 +1,4 @@
-//! The facade.
+//! [`Store`], the public interface of the replicated store.
 
 mod compaction;
 mod disk_space;
@@ -12,13 +12,13 @@ mod status;
 mod time;
 mod types;
 
-use crate::command::Command;
+use crate::command::{Command, RequestId};
 use crate::identity::Identity;
 use crate::log::{DiskHealth, LogEngine, Writer};
 use crate::metrics::{Counters, StoreMetrics};
 use crate::net::{Lane, Peers};
 use crate::raft::Raft;
-use crate::raft::feed::{ChangeFeed, Gone};
+use crate::raft::feed::{ChangeFeed, Lagged};
 use crate::raft::machine::Published;
 use crate::raft::snapshot::SnapshotDir;
 use crate::raft::wire::proto;
@@ -39,24 +39,26 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
-pub use disk_space::DiskLack;
-pub use recovery::{BackupError, ask_member, found, read_backup, recover, write_backup};
+pub use disk_space::DiskProblem;
+pub use recovery::{
+    BackupError, create_from_state, read_backup, recover, request_member, write_backup,
+};
 pub use types::{
     CallError, Clock, Committed, Engine, InitializeError, MemberError, Membership, OpenError,
-    Opening, ProposeError, RaftStatus, RaftTiming, RequestHandler, Role, StoreConfig,
+    OpenProgress, ProposeError, RaftStatus, RaftTiming, RequestHandler, Role, StoreConfig,
     TransferError,
 };
 
-/// How long [`Store::propose`] waits for an answer.
-const PROPOSE_WITHIN: Duration = Duration::from_secs(5);
-/// How long [`Store::request`] waits for an answer.
-const CALL_WITHIN: Duration = Duration::from_secs(5);
-/// How long [`Store::shutdown`] waits for tasks, and then for the log.
-const SHUTDOWN_WITHIN: Duration = Duration::from_secs(5);
-/// How long [`Store::snapshot_and_purge`] waits for the snapshot.
-const SNAPSHOT_WITHIN: Duration = Duration::from_secs(60);
+/// Timeout of [`Store::propose`].
+const PROPOSE_TIMEOUT: Duration = Duration::from_secs(5);
+/// Timeout of [`Store::request`].
+const CALL_TIMEOUT: Duration = Duration::from_secs(5);
+/// Timeout for each stage of [`Store::shutdown`].
+const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(5);
+/// Timeout of [`Store::snapshot_and_purge`].
+const SNAPSHOT_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// What the tasks of a store share.
+/// State shared by the store's tasks.
 pub(crate) struct Inner {
     pub(crate) node: NodeId,
     pub(crate) cluster: ClusterId,
@@ -72,12 +74,12 @@ pub(crate) struct Inner {
     queues: propose::Queues,
     reads: mpsc::Sender<read::ReadRequest>,
     status: watch::Sender<RaftStatus>,
-    /// When a leader was heard from.
-    heard: Mutex<Option<Instant>>,
-    /// Held while members change or leadership moves.
-    changing: tokio::sync::Mutex<()>,
+    /// Time of the last heartbeat from a leader.
+    last_heartbeat: Mutex<Option<Instant>>,
+    /// Held during a membership change or leadership transfer.
+    admin_lock: tokio::sync::Mutex<()>,
     handler: ArcSwapOption<RequestHandler>,
-    /// Weak, so that the engine closes when the log does.
+    /// Weak, so that the engine closes together with the log.
     engine: Weak<dyn LogEngine>,
     writer: Mutex<Option<Writer>>,
     address: SocketAddr,
@@ -85,12 +87,12 @@ pub(crate) struct Inner {
 }
 
 impl Inner {
-    /// Notes that a leader was heard from, whom this node follows.
-    pub(crate) fn heard_leader(&self) {
-        *self.heard.lock().unwrap_or_else(PoisonError::into_inner) = Some(Instant::now());
+    /// Records a heartbeat from the current leader.
+    pub(crate) fn record_leader_heartbeat(&self) {
+        *self.last_heartbeat.lock().unwrap_or_else(PoisonError::into_inner) = Some(Instant::now());
     }
 
-    /// Reports that the store cannot go on. The first reason counts.
+    /// Reports a fatal error. Only the first one is kept.
     pub(crate) fn fail(&self, reason: String) {
         self.published.fatal.report(reason);
     }
@@ -99,12 +101,12 @@ impl Inner {
         self.status.borrow().membership.addresses.contains_key(&node)
     }
 
-    /// Whether `node` was taken out of the cluster, and Raft goes on without it.
-    pub(crate) fn is_taken_out(&self, node: NodeId) -> bool {
+    /// Returns whether `node` has been removed from both the state and the Raft membership.
+    pub(crate) fn is_removed(&self, node: NodeId) -> bool {
         self.published.state.load().is_retired(node) && !self.is_member(node)
     }
 
-    /// All members but this one.
+    /// Returns all members except this node.
     fn others(&self) -> Vec<NodeId> {
         let status = self.status.borrow();
         status.membership.addresses.keys().copied().filter(|node| *node != self.node).collect()
@@ -136,7 +138,7 @@ impl Inner {
     }
 }
 
-/// One node's part of the replicated store. Clones are handles to the same store.
+/// A node's replica of the store. Clones are handles to the same replica.
 #[derive(Clone)]
 pub struct Store {
     inner: Arc<Inner>,
@@ -149,26 +151,26 @@ impl std::fmt::Debug for Store {
 }
 
 impl Store {
-    /// Opens the store, verifies it, starts Raft and serves its transport.
+    /// Opens and verifies the store, then starts Raft and its transport.
     ///
     /// # Errors
-    /// [`OpenError`]; of [`OpenError::Corrupt`] the text says what to do.
+    /// [`OpenError`]. The message of [`OpenError::Corrupt`] includes the remedy.
     pub async fn open(cfg: StoreConfig) -> Result<Self, OpenError> {
         Self::open_watched(cfg, watch::Sender::default()).await
     }
 
-    /// As [`Store::open`], and tells how far it is.
+    /// Like [`Store::open`], and reports progress to `opening`.
     ///
     /// # Errors
-    /// As there.
+    /// See [`Store::open`].
     pub async fn open_watched(
         cfg: StoreConfig,
-        opening: watch::Sender<Opening>,
+        opening: watch::Sender<OpenProgress>,
     ) -> Result<Self, OpenError> {
         open::open(cfg, opening).await
     }
 
-    /// Makes the cluster. Only on its first node, which must be among `members`.
+    /// Initialises the Raft membership. Call this only on the first node, which must be in `members`.
     ///
     /// # Errors
     /// [`InitializeError`].
@@ -190,51 +192,52 @@ impl Store {
         }
     }
 
-    /// Proposes a command: on the leader directly, elsewhere forwarded to it once. When this returns, the command was
-    /// applied by the leader; this node may apply it a moment later (see [`Store::applied`]).
+    /// Proposes a command, forwarding it to the leader if necessary.
+    ///
+    /// On success the leader has applied the command; this node may apply it slightly later (see [`Store::applied`]).
     ///
     /// # Errors
-    /// [`ProposeError`]. A refusal by `apply` is not an error but a [`crate::Reply`].
+    /// [`ProposeError`]. A refusal by `apply` is a [`crate::Reply`], not an error.
     pub async fn propose(&self, command: Command) -> Result<Committed, ProposeError> {
-        self.inner.propose(command, None, None, PROPOSE_WITHIN).await
+        self.inner.propose(command, None, None, PROPOSE_TIMEOUT).await
     }
 
-    /// Proposes with a client's sequence number, so that a repetition is applied once, and with the caller's trace. Because
-    /// repeating is safe, this does so by itself when the leader falls silent, until the deadline.
+    /// Proposes a command with a request id and a trace context. The id makes retries idempotent, so this retries until
+    /// the deadline if the leader stops responding.
     ///
     /// # Errors
-    /// As [`Store::propose`].
+    /// See [`Store::propose`].
     pub async fn propose_as(
         &self,
         command: Command,
-        client: (u64, u64),
+        client: RequestId,
         trace: Option<String>,
         deadline: Duration,
     ) -> Result<Committed, ProposeError> {
         self.inner.propose(command, Some(client), trace, deadline).await
     }
 
-    /// The state after the newest entry applied on this node. Never waits.
+    /// Returns the state after the last entry applied on this node. Never blocks.
     #[must_use]
     pub fn state(&self) -> Arc<State> {
         self.inner.published.state.load_full()
     }
 
-    /// The newest revision applied on this node; [`Store::state`] is at least as new.
+    /// Watches the last revision applied on this node. [`Store::state`] is at least as new.
     #[must_use]
     pub fn applied(&self) -> watch::Receiver<Revision> {
         self.inner.published.applied.subscribe()
     }
 
-    /// Follows the changes after `after`.
+    /// Subscribes to the changes after `after`.
     ///
     /// # Errors
-    /// [`Gone`] when these are no longer kept: read [`Store::state`] and follow from its revision.
-    pub fn changes(&self, after: Revision) -> Result<ChangeFeed, Gone> {
+    /// [`Lagged`] if they have been dropped. Read [`Store::state`] and subscribe from its revision.
+    pub fn changes(&self, after: Revision) -> Result<ChangeFeed, Lagged> {
         self.inner.published.feed.follow(after)
     }
 
-    /// Makes a read linearizable: when this returns, [`Store::state`] has everything that was committed before the call.
+    /// Barrier for linearizable reads: afterwards, [`Store::state`] includes everything committed before the call.
     ///
     /// # Errors
     /// [`ProposeError`], except `Overloaded`.
@@ -242,29 +245,29 @@ impl Store {
         self.inner.read_index().await
     }
 
-    /// Index of the newest membership in this node's log or snapshot, before having it is acknowledged to the leader.
-    /// A quorum lease's voter needs it this early.
+    /// Returns the index of the newest membership in this node's log or snapshot. It is updated before the entry is
+    /// acknowledged to the leader, as the quorum lease voter requires.
     #[must_use]
     pub fn logged_membership(&self) -> Arc<AtomicU64> {
         self.inner.published.membership.newest()
     }
 
-    /// Raft on this node, as it changes.
+    /// Watches this node's Raft status.
     #[must_use]
     pub fn status(&self) -> watch::Receiver<RaftStatus> {
         self.inner.status.subscribe()
     }
 
-    /// The replicated time as this node knows it; on the leader, what the next entry would carry.
+    /// Returns the current cluster time. On the leader, this is the timestamp the next entry would get.
     ///
-    /// A wrong wall clock of this node shows in it as a rate of two in a thousand and no more, so
-    /// whatever several nodes must agree on (leases, tokens) is compared with this.
+    /// A wrong local wall clock affects its rate by at most 0.2 %, so use it for deadlines that nodes must agree on,
+    /// such as leases and tokens.
     #[must_use]
     pub fn now(&self) -> UnixMs {
         self.inner.published.clock.now((self.inner.clock)(), Instant::now())
     }
 
-    /// Hands leadership to a voter that has caught up.
+    /// Transfers leadership to a voter that has caught up.
     ///
     /// # Errors
     /// [`TransferError`].
@@ -272,7 +275,7 @@ impl Store {
         self.inner.admin(AdminOp::TransferLeader(to)).await.into()
     }
 
-    /// Adds a member without a vote, which starts to copy the log.
+    /// Adds a learner, which replicates the log but does not vote.
     ///
     /// # Errors
     /// [`MemberError`].
@@ -280,7 +283,7 @@ impl Store {
         self.inner.admin(AdminOp::AddLearner(node, addr)).await.into()
     }
 
-    /// Gives a member that has caught up a vote.
+    /// Promotes a learner that has caught up to voter.
     ///
     /// # Errors
     /// [`MemberError`].
@@ -288,7 +291,7 @@ impl Store {
         self.inner.admin(AdminOp::Promote(node)).await.into()
     }
 
-    /// Removes a member; its id is never used again.
+    /// Removes a member. Its id is never reused.
     ///
     /// # Errors
     /// [`MemberError`].
@@ -296,7 +299,7 @@ impl Store {
         self.inner.admin(AdminOp::Remove(node)).await.into()
     }
 
-    /// Asks another node something that is not Raft's business.
+    /// Sends an application request to another node over the Raft transport.
     ///
     /// # Errors
     /// [`CallError`].
@@ -315,76 +318,76 @@ impl Store {
         let mut client = self.inner.client(to, Lane::Forward)?;
         let call = client.call(proto::CallRequest { kind, payload });
         let unreachable = |reason| CallError::Unreachable { node: to, reason };
-        let reply: Option<Outcome> = match tokio::time::timeout(CALL_WITHIN, call).await {
+        let reply: Option<Outcome> = match tokio::time::timeout(CALL_TIMEOUT, call).await {
             Ok(Ok(reply)) => reply.into_inner().outcome,
             Ok(Err(status)) => return Err(unreachable(status.message().to_owned())),
-            Err(_) => return Err(unreachable(format!("no answer within {CALL_WITHIN:?}"))),
+            Err(_) => return Err(unreachable(format!("no response within {CALL_TIMEOUT:?}"))),
         };
         call_result(to, reply)
     }
 
-    /// Sets who answers [`Store::request`] from other nodes.
+    /// Sets the handler for incoming [`Store::request`] calls.
     pub fn on_request(&self, handler: RequestHandler) {
         self.inner.handler.store(Some(Arc::new(handler)));
     }
 
-    /// Why the store cannot go on; the process must then exit, because this node no longer keeps its promises.
+    /// Watches for a fatal error. The process must then exit, because this node can no longer take part in Raft safely.
     #[must_use]
     pub fn fatal(&self) -> watch::Receiver<Option<String>> {
         self.inner.published.fatal.subscribe()
     }
 
-    /// Where Raft listens.
+    /// Returns the listening address of the Raft transport.
     #[must_use]
     pub fn local_addr(&self) -> SocketAddr {
         self.inner.address
     }
 
-    /// This node.
+    /// Returns this node's id.
     #[must_use]
     pub fn node(&self) -> NodeId {
         self.inner.node
     }
 
-    /// How the disk under the log does now. Never waits for the disk.
+    /// Returns the latency of the disk that holds the log. Never blocks on I/O.
     #[must_use]
     pub fn disk(&self) -> DiskHealth {
         self.inner.counters.disk.read(Instant::now())
     }
 
-    /// Has a few octets written and flushed soon, so that [`Store::disk`] has news though Raft writes nothing.
+    /// Queues a small write and flush, so that [`Store::disk`] stays current while Raft is idle.
     pub fn probe_disk(&self) {
         if let Some(writer) = &*self.inner.writer.lock().unwrap_or_else(PoisonError::into_inner) {
             writer.probe();
         }
     }
 
-    /// Numbers about the store's own work.
+    /// Returns the store's metrics.
     #[must_use]
     pub fn metrics(&self) -> StoreMetrics {
-        let octets = self.inner.engine.upgrade().and_then(|e| e.size_octets().ok()).unwrap_or(0);
-        self.inner.counters.read(octets)
+        let bytes = self.inner.engine.upgrade().and_then(|e| e.size_bytes().ok()).unwrap_or(0);
+        self.inner.counters.read(bytes)
     }
 
-    /// Writes a snapshot soon, as the log's length would cause by itself.
+    /// Triggers a snapshot without waiting for it.
     ///
     /// # Errors
-    /// When the store has stopped.
+    /// If the store has stopped.
     pub async fn snapshot(&self) -> Result<(), ProposeError> {
         self.inner.raft.trigger().snapshot().await.map_err(|_| ProposeError::Stopped)
     }
 
-    /// Writes a snapshot of everything applied so far and removes the log before it.
+    /// Writes a snapshot of everything applied so far and purges the log up to it.
     ///
     /// # Errors
-    /// [`ProposeError::Timeout`] when the snapshot is not written in time.
+    /// [`ProposeError::Timeout`] if the snapshot is not written in time.
     pub async fn snapshot_and_purge(&self) -> Result<(), ProposeError> {
         let inner = &self.inner;
         let applied = inner.raft.metrics().borrow_watched().last_applied.map_or(0, |id| id.index);
         self.snapshot().await?;
         let mut status = inner.status.subscribe();
         let written = status.wait_for(|s| s.snapshot.is_some_and(|at| at >= applied));
-        match tokio::time::timeout(SNAPSHOT_WITHIN, written).await {
+        match tokio::time::timeout(SNAPSHOT_TIMEOUT, written).await {
             Ok(Ok(_)) => {}
             Ok(Err(_)) => return Err(ProposeError::Stopped),
             Err(_) => return Err(ProposeError::Timeout),
@@ -392,24 +395,24 @@ impl Store {
         inner.raft.trigger().purge_log(applied).await.map_err(|_| ProposeError::Stopped)
     }
 
-    /// Stops: Raft first, then the transport, then the log, which is flushed.
+    /// Stops Raft, then the transport, and finally flushes and closes the log.
     pub async fn shutdown(self) {
         let inner = self.inner;
         inner.stop.cancel();
         if let Err(e) = inner.raft.shutdown().await {
-            tracing::warn!(error = %e, "raft did not stop in order");
+            tracing::warn!(error = %e, "Raft did not shut down cleanly");
         }
-        if tokio::time::timeout(SHUTDOWN_WITHIN, inner.tasks.wait()).await.is_err() {
+        if tokio::time::timeout(SHUTDOWN_TIMEOUT, inner.tasks.wait()).await.is_err() {
             tracing::warn!("some tasks of the store are still running");
         }
         let writer = inner.writer.lock().unwrap_or_else(PoisonError::into_inner).take();
         if let Some(writer) = writer {
             let join = tokio::task::spawn_blocking(move || writer.join());
-            if tokio::time::timeout(SHUTDOWN_WITHIN, join).await.is_err() {
+            if tokio::time::timeout(SHUTDOWN_TIMEOUT, join).await.is_err() {
                 tracing::warn!("the log is still being written");
             }
         }
-        let closed = Instant::now() + SHUTDOWN_WITHIN;
+        let closed = Instant::now() + SHUTDOWN_TIMEOUT;
         while inner.engine.strong_count() > 0 && Instant::now() < closed {
             tokio::time::sleep(Duration::from_millis(5)).await;
         }
@@ -424,6 +427,6 @@ fn call_result(
     match outcome {
         Some(Outcome::Payload(payload)) => Ok(payload),
         Some(Outcome::Error(error)) => Err(CallError::Refused(error)),
-        None => Err(CallError::Unreachable { node, reason: "an empty answer".to_owned() }),
+        None => Err(CallError::Unreachable { node, reason: "empty response".to_owned() }),
     }
 }

@@ -1,7 +1,7 @@
-//! One trace across the cluster: spans of this target are exported, and their context travels with a proposal and stands in its log
-//! entry, so that what other nodes and the kernel do for it is part of it.
+//! Distributed tracing. The trace context travels with a proposal and is stored in its log entry, so that work on other
+//! nodes, including kernel programming, joins the same trace.
 //!
-//! The context is a W3C `traceparent`. Where nobody exports spans there is none, and nothing of this costs anything.
+//! The context is a W3C `traceparent`. Without a span exporter there is no context and no overhead.
 
 use opentelemetry::propagation::{Extractor, Injector, TextMapPropagator};
 use opentelemetry::trace::TraceContextExt as _;
@@ -9,14 +9,14 @@ use opentelemetry_sdk::propagation::TraceContextPropagator;
 use tracing::Span;
 use tracing_opentelemetry::OpenTelemetrySpanExt as _;
 
-/// The target of all spans that make up a trace.
+/// The `tracing` target of exported spans.
 pub const TARGET: &str = "tandem::trace";
-/// The header of W3C Trace Context; `tracestate` is not passed on.
+/// The W3C Trace Context header. `tracestate` is not propagated.
 const HEADER: &str = "traceparent";
-/// The length of a `traceparent` of version 00.
-const OCTETS: usize = 55;
+/// Length of a version 00 `traceparent`.
+const TRACEPARENT_LEN: usize = 55;
 
-/// The one header.
+/// Carrier for the `traceparent` header.
 #[derive(Default)]
 struct Header(Option<String>);
 
@@ -38,7 +38,7 @@ impl Extractor for Header {
     }
 }
 
-/// The `traceparent` of a span; `None` when nobody records it.
+/// Returns the `traceparent` of a span, or `None` if it is not sampled.
 #[must_use]
 pub fn parent_of(span: &Span) -> Option<String> {
     if span.is_disabled() {
@@ -51,20 +51,20 @@ pub fn parent_of(span: &Span) -> Option<String> {
     header.0.filter(|_| sampled)
 }
 
-/// Makes a span part of the trace of a `traceparent`; one that cannot be read is left alone.
+/// Sets the parent of a span from a `traceparent`. An invalid value is ignored.
 pub fn set_parent(span: &Span, traceparent: &str) {
-    if span.is_disabled() || traceparent.len() != OCTETS {
+    if span.is_disabled() || traceparent.len() != TRACEPARENT_LEN {
         return;
     }
     let header = Header(Some(traceparent.to_owned()));
     let context = TraceContextPropagator::new().extract(&header);
     if context.span().span_context().is_valid() {
-        // An error means that the span has begun without it.
-        let _began_already = span.set_parent(context);
+        // This fails only if the span has already started.
+        let _already_started = span.set_parent(context);
     }
 }
 
-/// A span of this target under a `traceparent`; nothing without one.
+/// Creates an exported span under a `traceparent`, or a disabled span for `None`.
 #[macro_export]
 macro_rules! span_under {
     ($traceparent:expr, $name:expr $(, $($fields:tt)*)?) => {

@@ -1,16 +1,16 @@
-//! Encryption at rest: what this node writes to disk can be read only with its own key.
+//! Encryption at rest: the log and snapshots are encrypted with a per-node key.
 //!
-//! The log and the snapshots hold passwords and signing keys. A disk that is returned, copied or backed up must not give
-//! them away, so everything that may hold them is sealed with AES-256-GCM under keys derived from one 256-bit key in a
-//! file of its own ([`key_file`]). The key never leaves the node.
+//! They contain passwords and signing keys, which a returned, copied or backed-up disk must not reveal. They are
+//! therefore sealed (encrypted and authenticated) with AES-256-GCM, under keys derived from one 256-bit key in a
+//! separate file ([`key_file`]). The key never leaves the node.
 //!
 //! ```text
 //! sealed:  nonce (24) | ciphertext | tag (16)
 //! ```
-//! AES-GCM alone has 96-bit nonces, too few to draw at random for every entry of a log. So each sealing draws 192 random
-//! bits: the first 128 select a key, by the counter-mode KDF of NIST SP 800-108r1 §4.1 with HMAC-SHA-256, the other 64 are
-//! the nonce under it. Two sealings collide only if all 192 bits do. There is no counter that a crash, a restored backup
-//! or a cloned virtual machine could set back.
+//! The 96-bit nonce of AES-GCM is too short to choose at random for every log entry, so each message uses 192 random
+//! bits. The first 128 derive a key with the counter-mode KDF of NIST SP 800-108r1 §4.1 (HMAC-SHA-256); the other 64
+//! are the nonce. Two messages collide only if all 192 bits match. There is no counter that a crash, a restored backup
+//! or a cloned virtual machine could reset.
 
 pub(crate) mod key_file;
 #[cfg(test)]
@@ -22,23 +22,23 @@ use ring::rand::{SecureRandom as _, SystemRandom};
 use std::fmt;
 use std::io;
 
-/// Octets of a key.
-pub(crate) const KEY_OCTETS: usize = 32;
-/// Octets of the tag that proves that nothing was changed.
-pub(crate) const TAG_OCTETS: usize = 16;
-/// Octets that sealing adds.
-pub(crate) const SEAL_OCTETS: usize = SELECTOR_OCTETS + DRAWN_NONCE_OCTETS + TAG_OCTETS;
-/// Octets of [`Vault::check_value`].
-pub(crate) const CHECK_OCTETS: usize = 16;
-const SELECTOR_OCTETS: usize = 16;
-const DRAWN_NONCE_OCTETS: usize = 8;
+/// Length of a key.
+pub(crate) const KEY_BYTES: usize = 32;
+/// Length of the authentication tag.
+pub(crate) const TAG_BYTES: usize = 16;
+/// Overhead of a sealed message.
+pub(crate) const SEAL_BYTES: usize = SELECTOR_BYTES + RANDOM_NONCE_BYTES + TAG_BYTES;
+/// Length of [`Vault::check_value`].
+pub(crate) const CHECK_BYTES: usize = 16;
+const SELECTOR_BYTES: usize = 16;
+const RANDOM_NONCE_BYTES: usize = 8;
 
-/// What is sealed. Each has keys of its own, so that none can be passed off as another.
+/// The kind of data being sealed. Each kind derives separate keys, for domain separation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Purpose {
-    /// An entry of the log.
+    /// A log entry.
     Entry,
-    /// A small value beside the log.
+    /// A metadata value of the log.
     Value,
     /// The key of one snapshot file.
     SnapshotKey,
@@ -54,9 +54,9 @@ impl Purpose {
     }
 }
 
-/// Sealed octets were not sealed with this key, for this purpose and place, or were changed since.
+/// Decryption failed: the key, purpose or associated data is wrong, or the ciphertext was modified.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("cannot be decrypted: damaged, or not written by this node for this place")]
+#[error("cannot be decrypted: corrupt, moved, or written with another key")]
 pub(crate) struct Unreadable;
 
 impl From<Unreadable> for io::Error {
@@ -65,17 +65,17 @@ impl From<Unreadable> for io::Error {
     }
 }
 
-/// Fills `octets` from the kernel's random source.
-fn draw(random: &SystemRandom, octets: &mut [u8]) -> io::Result<()> {
-    random.fill(octets).map_err(|_| io::Error::other("the kernel gives no random octets"))
+/// Fills `bytes` from the kernel's random number generator.
+fn fill_random(random: &SystemRandom, bytes: &mut [u8]) -> io::Result<()> {
+    random.fill(bytes).map_err(|_| io::Error::other("cannot get random bytes from the kernel"))
 }
 
-fn aead(key: &[u8; KEY_OCTETS]) -> LessSafeKey {
-    let key = UnboundKey::new(&AES_256_GCM, key).expect("AES-256 takes every key of 32 octets");
+fn aead(key: &[u8; KEY_BYTES]) -> LessSafeKey {
+    let key = UnboundKey::new(&AES_256_GCM, key).expect("AES-256 accepts any 32-byte key");
     LessSafeKey::new(key)
 }
 
-/// The node's key, ready for use.
+/// Encrypts and decrypts with the node's key.
 pub(crate) struct Vault {
     key: hmac::Key,
     random: SystemRandom,
@@ -88,91 +88,91 @@ impl fmt::Debug for Vault {
 }
 
 impl Vault {
-    pub(crate) fn new(key: &[u8; KEY_OCTETS]) -> Self {
+    pub(crate) fn new(key: &[u8; KEY_BYTES]) -> Self {
         Self { key: hmac::Key::new(hmac::HMAC_SHA256, key), random: SystemRandom::new() }
     }
 
-    /// One block of the KDF: counter, label, zero, context, length in bits. NIST SP 800-108r1 §4.1.
-    fn derive(&self, label: &[u8], context: &[u8]) -> [u8; KEY_OCTETS] {
+    /// Derives one KDF block from counter, label, zero byte, context and length in bits (NIST SP 800-108r1 §4.1).
+    fn derive(&self, label: &[u8], context: &[u8]) -> [u8; KEY_BYTES] {
         let mut mac = hmac::Context::with_key(&self.key);
         mac.update(&1_u32.to_be_bytes());
         mac.update(label);
         mac.update(&[0]);
         mac.update(context);
         mac.update(&256_u32.to_be_bytes());
-        let mut key = [0; KEY_OCTETS];
+        let mut key = [0; KEY_BYTES];
         key.copy_from_slice(mac.sign().as_ref());
         key
     }
 
-    /// A value that tells this key from others and says nothing about it.
-    pub(crate) fn check_value(&self) -> [u8; CHECK_OCTETS] {
-        let mut value = [0; CHECK_OCTETS];
-        value.copy_from_slice(&self.derive(b"tandem key check", &[])[..CHECK_OCTETS]);
+    /// Returns a key check value, which identifies the key without revealing it.
+    pub(crate) fn check_value(&self) -> [u8; CHECK_BYTES] {
+        let mut value = [0; CHECK_BYTES];
+        value.copy_from_slice(&self.derive(b"tandem key check", &[])[..CHECK_BYTES]);
         value
     }
 
-    /// Appends `plain`, sealed, to `out`. Whoever opens it must name the same purpose and place.
+    /// Encrypts `plain` and appends the result to `out`. Decryption needs the same `purpose` and `aad`.
     pub(crate) fn seal(
         &self,
         purpose: Purpose,
-        place: &[u8],
+        aad: &[u8],
         plain: &[u8],
         out: &mut Vec<u8>,
     ) -> io::Result<()> {
-        let mut drawn = [0; SELECTOR_OCTETS + DRAWN_NONCE_OCTETS];
-        draw(&self.random, &mut drawn)?;
-        let (key, nonce) = self.select(purpose, &drawn);
-        out.reserve(SEAL_OCTETS + plain.len());
-        out.extend_from_slice(&drawn);
+        let mut random_bits = [0; SELECTOR_BYTES + RANDOM_NONCE_BYTES];
+        fill_random(&self.random, &mut random_bits)?;
+        let (key, nonce) = self.key_and_nonce(purpose, &random_bits);
+        out.reserve(SEAL_BYTES + plain.len());
+        out.extend_from_slice(&random_bits);
         let start = out.len();
         out.extend_from_slice(plain);
         let tag = key
-            .seal_in_place_separate_tag(nonce, Aad::from(place), &mut out[start..])
-            .map_err(|_| io::Error::other("too many octets to be sealed at once"))?;
+            .seal_in_place_separate_tag(nonce, Aad::from(aad), &mut out[start..])
+            .map_err(|_| io::Error::other("the message is too large to encrypt"))?;
         out.extend_from_slice(tag.as_ref());
         Ok(())
     }
 
-    /// Reads what [`Vault::seal`] wrote, in place.
+    /// Decrypts the output of [`Vault::seal`] in place.
     pub(crate) fn open<'a>(
         &self,
         purpose: Purpose,
-        place: &[u8],
+        aad: &[u8],
         sealed: &'a mut [u8],
     ) -> Result<&'a [u8], Unreadable> {
-        let (drawn, rest) = sealed
-            .split_first_chunk_mut::<{ SELECTOR_OCTETS + DRAWN_NONCE_OCTETS }>()
+        let (random_bits, rest) = sealed
+            .split_first_chunk_mut::<{ SELECTOR_BYTES + RANDOM_NONCE_BYTES }>()
             .ok_or(Unreadable)?;
-        let (key, nonce) = self.select(purpose, drawn);
-        let plain = key.open_in_place(nonce, Aad::from(place), rest).map_err(|_| Unreadable)?;
+        let (key, nonce) = self.key_and_nonce(purpose, random_bits);
+        let plain = key.open_in_place(nonce, Aad::from(aad), rest).map_err(|_| Unreadable)?;
         Ok(plain)
     }
 
-    fn select(
+    fn key_and_nonce(
         &self,
         purpose: Purpose,
-        drawn: &[u8; SELECTOR_OCTETS + DRAWN_NONCE_OCTETS],
+        random_bits: &[u8; SELECTOR_BYTES + RANDOM_NONCE_BYTES],
     ) -> (LessSafeKey, Nonce) {
-        let (selector, rest) = drawn.split_at(SELECTOR_OCTETS);
+        let (selector, rest) = random_bits.split_at(SELECTOR_BYTES);
         let mut nonce = [0; NONCE_LEN];
-        nonce[NONCE_LEN - DRAWN_NONCE_OCTETS..].copy_from_slice(rest);
+        nonce[NONCE_LEN - RANDOM_NONCE_BYTES..].copy_from_slice(rest);
         let key = aead(&self.derive(purpose.label(), selector));
         (key, Nonce::assume_unique_for_key(nonce))
     }
 
-    /// Draws the key of a new file.
+    /// Generates a random key for a new file.
     pub(crate) fn file_key(&self) -> io::Result<FileKey> {
-        let mut key = [0; KEY_OCTETS];
-        draw(&self.random, &mut key)?;
+        let mut key = [0; KEY_BYTES];
+        fill_random(&self.random, &mut key)?;
         Ok(FileKey(key))
     }
 }
 
-/// The key of one snapshot file: drawn for it and used for nothing else, so its blocks are simply numbered. It travels with
-/// the file to other nodes, which keep it sealed under their own.
+/// The key of one snapshot file. It is used for no other file, so block numbers serve as nonces. It is sent to peers
+/// with the file, and they store it encrypted with their own key.
 #[derive(Clone, PartialEq, Eq)]
-pub(crate) struct FileKey(pub(crate) [u8; KEY_OCTETS]);
+pub(crate) struct FileKey(pub(crate) [u8; KEY_BYTES]);
 
 impl fmt::Debug for FileKey {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -180,21 +180,21 @@ impl fmt::Debug for FileKey {
     }
 }
 
-/// Seals or opens the blocks of one file, in their order.
+/// Encrypts or decrypts the blocks of one file in sequence.
 pub(crate) struct Blocks {
     key: LessSafeKey,
     next: u64,
 }
 
-/// Whether more blocks follow.
+/// The position of a block in its file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Place {
+pub(crate) enum BlockPosition {
     Middle,
-    /// An empty block that proves that the file is whole.
+    /// The empty final block, which proves that the file is not truncated.
     End,
 }
 
-impl Place {
+impl BlockPosition {
     fn aad(self) -> Aad<[u8; 1]> {
         Aad::from(match self {
             Self::Middle => [0],
@@ -215,18 +215,22 @@ impl Blocks {
         Nonce::assume_unique_for_key(nonce)
     }
 
-    /// Seals a block and appends its tag.
-    pub(crate) fn seal(&mut self, place: Place, block: &mut Vec<u8>) -> io::Result<()> {
+    /// Encrypts the next block and appends its tag.
+    pub(crate) fn seal(&mut self, position: BlockPosition, block: &mut Vec<u8>) -> io::Result<()> {
         let nonce = self.nonce();
         self.key
-            .seal_in_place_append_tag(nonce, place.aad(), block)
-            .map_err(|_| io::Error::other("a block is too large to be sealed"))
+            .seal_in_place_append_tag(nonce, position.aad(), block)
+            .map_err(|_| io::Error::other("the block is too large to encrypt"))
     }
 
-    /// Opens the next block and takes its tag off.
-    pub(crate) fn open(&mut self, place: Place, block: &mut Vec<u8>) -> Result<(), Unreadable> {
+    /// Decrypts the next block and removes its tag.
+    pub(crate) fn open(
+        &mut self,
+        position: BlockPosition,
+        block: &mut Vec<u8>,
+    ) -> Result<(), Unreadable> {
         let nonce = self.nonce();
-        let plain = self.key.open_in_place(nonce, place.aad(), block).map_err(|_| Unreadable)?;
+        let plain = self.key.open_in_place(nonce, position.aad(), block).map_err(|_| Unreadable)?;
         let length = plain.len();
         block.truncate(length);
         Ok(())

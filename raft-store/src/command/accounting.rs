@@ -1,51 +1,51 @@
-//! Logins and accounting in commands, and to protobuf and back.
+//! Accounting, usage and CoA commands, and their protobuf conversions.
 
 use super::field::{Field, message};
 use super::{CommandError, proto};
 use crate::state::{AccountingKey, AccountingRecord, SessionEnd};
 use model::{Authorisation, Ipv4Net, SessionId, Terms, Usage};
 
-/// What became of accounting records.
+/// Progress of queued accounting records.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct AccountingUpdate {
-    /// Records that a server has, and that leave the log.
+    /// Records acknowledged by a RADIUS server. They are removed from the queue.
     pub delivered: Vec<AccountingKey>,
-    /// What sessions had carried that ended without a word about it. Counts only where none is there.
+    /// Final counters of ended sessions. Ignored for a record that already has counters.
     pub counted: Vec<(AccountingKey, Usage)>,
-    /// The day on which those ended, in days since 1970 as the place has them; `None` for that of UTC.
+    /// The local day on which those sessions ended, in days since 1970. `None` uses the UTC day.
     pub day: Option<u32>,
 }
 
-/// What sessions that go on have carried up to the end of a day.
+/// Counters of running sessions at the end of a day.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DayNote {
-    /// The day, in days since 1970 as the place has them.
+    /// The local day, in days since 1970.
     pub day: u32,
-    /// The sessions, at most [`AccountingUpdate::KEYS_MAX`].
+    /// The counters per session, at most [`AccountingUpdate::KEYS_MAX`] entries.
     pub totals: Vec<(SessionId, Usage)>,
 }
 
 impl AccountingUpdate {
-    /// Most records of one update, of both kinds together.
+    /// Maximum records per update, `delivered` and `counted` combined.
     pub const KEYS_MAX: usize = 4096;
 
-    /// Whether it says nothing.
+    /// Returns whether the update has no records.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.delivered.is_empty() && self.counted.is_empty()
     }
 }
 
-/// Other terms for a session that goes on.
+/// A RADIUS CoA: new rates and attributes for a running session.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ChangeTerms {
     /// The session.
     pub session: SessionId,
-    /// Rate towards the subscriber; `None` leaves it.
+    /// Download rate; `None` keeps the current one.
     pub down_bps: Option<u64>,
-    /// Rate from the subscriber; `None` leaves it.
+    /// Upload rate; `None` keeps the current one.
     pub up_bps: Option<u64>,
-    /// The rest.
+    /// Timeouts, filters and other attributes.
     pub terms: Terms,
 }
 
@@ -62,7 +62,7 @@ message!(AccountingRecord = SnapshotAccounting, "snapshot_accounting" { at = at_
 message!(SessionEnd = SnapshotEnd, "snapshot_end" { reason, usage, counted_by, });
 
 impl Field<proto::Network> for Ipv4Net {
-    fn written(&self) -> proto::Network {
+    fn to_wire(&self) -> proto::Network {
         proto::Network { address: self.address().into(), prefix_len: self.prefix_len().into() }
     }
 
@@ -75,8 +75,8 @@ impl Field<proto::Network> for Ipv4Net {
 }
 
 impl Field<proto::Counted> for (AccountingKey, Usage) {
-    fn written(&self) -> proto::Counted {
-        proto::Counted { key: self.0.written(), usage: self.1.written() }
+    fn to_wire(&self) -> proto::Counted {
+        proto::Counted { key: self.0.to_wire(), usage: self.1.to_wire() }
     }
 
     fn read(counted: proto::Counted, _field: &'static str) -> Result<Self, CommandError> {
@@ -86,8 +86,8 @@ impl Field<proto::Counted> for (AccountingKey, Usage) {
 }
 
 impl Field<proto::SessionUsage> for (SessionId, Usage) {
-    fn written(&self) -> proto::SessionUsage {
-        proto::SessionUsage { session: self.0.written(), usage: self.1.written() }
+    fn to_wire(&self) -> proto::SessionUsage {
+        proto::SessionUsage { session: self.0.to_wire(), usage: self.1.to_wire() }
     }
 
     fn read(total: proto::SessionUsage, _field: &'static str) -> Result<Self, CommandError> {

@@ -1,21 +1,21 @@
-//! Commands and entries to protobuf and back.
+//! Protobuf conversions for commands and log entries.
 
 mod replies;
 
 use super::field::{Field, message, one_of, required};
 use super::policy::{ban_message, ban_rule, edit, edit_message, lease_edit, lease_edit_message};
 use super::proto::{self, command::Kind};
-use super::{Bootstrap, Command, CommandError, Entry, SessionBatch, SessionOp};
+use super::{Bootstrap, Command, CommandError, Entry, RequestId, SessionBatch, SessionOp};
 use model::{Epoch, GroupId, NodeId, Revision, SessionId, UnixMs};
 
-/// The level of a bootstrap that names none.
+/// The level implied by a `Bootstrap` message, which has no level field.
 const FIRST_LEVEL: u32 = 1;
 
-fn many<'a, T: 'a, P: From<&'a T>>(items: &'a [T]) -> Vec<P> {
+fn encode_all<'a, T: 'a, P: From<&'a T>>(items: &'a [T]) -> Vec<P> {
     items.iter().map(P::from).collect()
 }
 
-fn many_back<P, T: TryFrom<P>>(items: Vec<P>) -> Result<Vec<T>, T::Error> {
+fn decode_all<P, T: TryFrom<P>>(items: Vec<P>) -> Result<Vec<T>, T::Error> {
     items.into_iter().map(T::try_from).collect()
 }
 
@@ -23,7 +23,7 @@ impl From<&Entry> for proto::Entry {
     fn from(entry: &Entry) -> Self {
         Self {
             at_ms: entry.at.0,
-            client: entry.client.map(|(id, sequence)| proto::Client { id, sequence }),
+            client: entry.client.map(|r| proto::Client { id: r.client, sequence: r.sequence }),
             trace: entry.trace.clone(),
             command: Some((&entry.command).into()),
         }
@@ -36,7 +36,7 @@ impl TryFrom<proto::Entry> for Entry {
     fn try_from(entry: proto::Entry) -> Result<Self, CommandError> {
         Ok(Self {
             at: UnixMs(entry.at_ms),
-            client: entry.client.map(|client| (client.id, client.sequence)),
+            client: entry.client.map(|client| RequestId::new(client.id, client.sequence)),
             trace: entry.trace,
             command: required(entry.command, "entry.command")?.try_into()?,
         })
@@ -46,14 +46,14 @@ impl TryFrom<proto::Entry> for Entry {
 impl From<&Bootstrap> for proto::Bootstrap {
     fn from(bootstrap: &Bootstrap) -> Self {
         Self {
-            cluster_id: bootstrap.cluster_id.written(),
-            nodes: bootstrap.nodes.written(),
-            groups: bootstrap.groups.written(),
-            pools: bootstrap.pools.written(),
-            subscribers: bootstrap.subscribers.written(),
-            api_users: bootstrap.api_users.written(),
-            jwt_secret: bootstrap.jwt_secret.written(),
-            cookie_key: bootstrap.cookie_key.written(),
+            cluster_id: bootstrap.cluster_id.to_wire(),
+            nodes: bootstrap.nodes.to_wire(),
+            groups: bootstrap.groups.to_wire(),
+            pools: bootstrap.pools.to_wire(),
+            subscribers: bootstrap.subscribers.to_wire(),
+            api_users: bootstrap.api_users.to_wire(),
+            jwt_secret: bootstrap.jwt_secret.to_wire(),
+            cookie_key: bootstrap.cookie_key.to_wire(),
         }
     }
 }
@@ -77,7 +77,7 @@ impl TryFrom<proto::Bootstrap> for Bootstrap {
 }
 
 impl From<&Command> for proto::Command {
-    #[expect(clippy::too_many_lines, reason = "one arm for each command")]
+    #[expect(clippy::too_many_lines, reason = "one arm per command")]
     fn from(command: &Command) -> Self {
         let kind = match command {
             Command::Bootstrap(bootstrap) if bootstrap.level == FIRST_LEVEL => {
@@ -92,13 +92,13 @@ impl From<&Command> for proto::Command {
             Command::PutGroup(group) => Kind::PutGroup(group.into()),
             Command::RemoveGroup(id) => Kind::RemoveGroup(id.0),
             Command::PutPool(pool) => Kind::PutPool(pool.into()),
-            Command::EditPool { pool, gone } => {
-                Kind::EditPool(proto::EditPool { pool: pool.written(), gone: gone.written() })
+            Command::EditPool { pool, removed } => {
+                Kind::EditPool(proto::EditPool { pool: pool.to_wire(), removed: removed.to_wire() })
             }
             Command::RemovePool(name) => Kind::RemovePool(name.clone()),
             Command::PutSubscriber(subscriber) => Kind::PutSubscriber(subscriber.into()),
             Command::PutSubscribers(all) => {
-                Kind::PutSubscribers(proto::Subscribers { subscribers: all.written() })
+                Kind::PutSubscribers(proto::Subscribers { subscribers: all.to_wire() })
             }
             Command::RemoveSubscriber(username) => Kind::RemoveSubscriber(username.clone()),
             Command::PutApiUser(user) => Kind::PutApiUser(user.into()),
@@ -113,7 +113,7 @@ impl From<&Command> for proto::Command {
                 group: group.0,
                 node: node.0,
                 epoch: epoch.0,
-                reason: reason.written(),
+                reason: reason.to_wire(),
             }),
             Command::NoteGap(note) => Kind::NoteGap(note.into()),
             Command::Sessions(batch) => Kind::Sessions(batch.into()),
@@ -121,13 +121,13 @@ impl From<&Command> for proto::Command {
                 Kind::SetRate(proto::SetRate { session: session.0, rate: Some(rate.into()) })
             }
             Command::Disconnect { session, reason } => {
-                Kind::Disconnect(proto::Disconnect { session: session.0, reason: reason.written() })
+                Kind::Disconnect(proto::Disconnect { session: session.0, reason: reason.to_wire() })
             }
             Command::Expire => Kind::Expire(proto::Expire {}),
             Command::PutJoinToken { hash, role, expires_at } => {
                 Kind::PutJoinToken(proto::JoinToken {
                     hash: hash.clone(),
-                    role: role.written(),
+                    role: role.to_wire(),
                     expires_at_ms: expires_at.0,
                 })
             }
@@ -140,8 +140,8 @@ impl From<&Command> for proto::Command {
             Command::ChangeApiUser { username, user, expect } => {
                 Kind::ChangeApiUser(proto::ChangeApiUser {
                     username: username.clone(),
-                    user: user.written(),
-                    expect: expect.written(),
+                    user: user.to_wire(),
+                    expect: expect.to_wire(),
                 })
             }
             Command::PutStatic(put) => Kind::PutStatic(put.into()),
@@ -171,7 +171,7 @@ impl From<&Command> for proto::Command {
 impl TryFrom<proto::Command> for Command {
     type Error = CommandError;
 
-    #[expect(clippy::too_many_lines, reason = "one arm for each command")]
+    #[expect(clippy::too_many_lines, reason = "one arm per command")]
     fn try_from(command: proto::Command) -> Result<Self, CommandError> {
         let kind = command.kind.ok_or(CommandError::UnknownVariant("command"))?;
         Ok(match kind {
@@ -181,9 +181,9 @@ impl TryFrom<proto::Command> for Command {
             Kind::PutGroup(group) => Self::PutGroup(group.try_into()?),
             Kind::RemoveGroup(id) => Self::RemoveGroup(GroupId(id)),
             Kind::PutPool(pool) => Self::PutPool(pool.try_into()?),
-            Kind::EditPool(proto::EditPool { pool, gone }) => Self::EditPool {
+            Kind::EditPool(proto::EditPool { pool, removed }) => Self::EditPool {
                 pool: Field::read(pool, "edit_pool.pool")?,
-                gone: Field::read(gone, "edit_pool.gone")?,
+                removed: Field::read(removed, "edit_pool.removed")?,
             },
             Kind::RemovePool(name) => Self::RemovePool(name),
             Kind::PutSubscriber(subscriber) => Self::PutSubscriber(subscriber.try_into()?),

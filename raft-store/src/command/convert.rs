@@ -1,8 +1,8 @@
-//! Members, groups, pools, users and sessions as messages.
+//! Protobuf conversions for members, groups, pools, users and sessions.
 
-use super::field::{Field, message, required, whole};
+use super::field::{Field, message, nested_message, required};
 use super::{CommandError, proto};
-use crate::state::NatRecord;
+use crate::state::{JoinToken, NatRecord};
 use model::{
     ApiRole, ApiUser, Attachment, DhcpSession, Group, Ipv4Range, NatBlock, NatPool, Node, NodeRole,
     Placement, Pool, PppoeSession, Rate, Session, SessionKind, Subscriber, Totp, UnixMs, Vlans,
@@ -34,7 +34,7 @@ message!(NatRecord = SnapshotNatRecord, "nat_record" {
 });
 
 impl Field<Option<proto::Range>> for Ipv4Range {
-    fn written(&self) -> Option<proto::Range> {
+    fn to_wire(&self) -> Option<proto::Range> {
         Some(proto::Range { first: self.first.into(), last: self.last.into() })
     }
 
@@ -51,22 +51,22 @@ impl From<&Group> for proto::Group {
     fn from(group: &Group) -> Self {
         let Placement { preempt, hold_down_s, arrival, awaited } = &group.placement;
         Self {
-            id: group.id.written(),
+            id: group.id.to_wire(),
             name: group.name.clone(),
-            vrid: group.vrid.written(),
-            core_address: group.core_address.written(),
-            core_prefix_len: group.core_prefix_len.written(),
-            preferred: group.preferred.written(),
+            vrid: group.vrid.to_wire(),
+            core_address: group.core_address.to_wire(),
+            core_prefix_len: group.core_prefix_len.to_wire(),
+            preferred: group.preferred.to_wire(),
             preempt: *preempt,
-            // Absent for the usual time, as in the octets of earlier builds.
+            // Omit the default so that the encoding matches older builds.
             hold_down_s: Some(*hold_down_s).filter(|s| *s != Placement::HOLD_DOWN_S),
-            arrival: arrival.written(),
+            arrival: arrival.to_wire(),
             awaited: awaited.clone(),
             ac_name: group.ac_name.clone(),
-            services: group.services.written(),
-            owner: group.owner.written(),
-            epoch: group.epoch.written(),
-            revision: group.revision.written(),
+            services: group.services.to_wire(),
+            owner: group.owner.to_wire(),
+            epoch: group.epoch.to_wire(),
+            revision: group.revision.to_wire(),
         }
     }
 }
@@ -97,23 +97,23 @@ impl TryFrom<proto::Group> for Group {
     }
 }
 
-whole!(Group = Group);
+nested_message!(Group = Group);
 
-/// Whether builds that know no other fields read all of this subscriber.
+/// Returns whether the subscriber uses only fields that exist at level 1.
 pub(super) fn is_plain(user: &Subscriber) -> bool {
     !user.is_suspended && user.plan.is_empty() && user.note.is_empty()
 }
 
-/// Whether builds that know no other fields read all of this user.
+/// Returns whether the API user uses only fields and roles that exist at level 1.
 pub(super) fn is_first_level(user: &ApiUser) -> bool {
-    let named = [ApiRole::ADMIN, ApiRole::OPERATOR].contains(&user.role.as_str());
+    let is_builtin_role = [ApiRole::ADMIN, ApiRole::OPERATOR].contains(&user.role.as_str());
     let first = ApiUser::new(&*user.username, user.password_hash.clone(), user.role.clone());
-    named && *user == first
+    is_builtin_role && *user == first
 }
 
 impl From<&ApiUser> for proto::ApiUser {
     fn from(user: &ApiUser) -> Self {
-        // The two roles of level 1 keep the bytes that they had there.
+        // The two built-in roles keep their level 1 encoding.
         let (role, role_name) = match user.role.as_str() {
             ApiRole::OPERATOR => (proto::ApiRole::Operator, String::new()),
             ApiRole::ADMIN => (proto::ApiRole::Admin, String::new()),
@@ -121,14 +121,14 @@ impl From<&ApiUser> for proto::ApiUser {
         };
         Self {
             username: user.username.clone(),
-            password_hash: user.password_hash.written(),
+            password_hash: user.password_hash.to_wire(),
             role: role.into(),
             role_name,
             disabled: !user.enabled,
             generation: user.generation,
-            totp: user.totp.written(),
-            created_at_ms: user.created_at.written(),
-            modified: user.modified.written(),
+            totp: user.totp.to_wire(),
+            created_at_ms: user.created_at.to_wire(),
+            modified: user.modified.to_wire(),
         }
     }
 }
@@ -159,16 +159,16 @@ impl TryFrom<proto::ApiUser> for ApiUser {
     }
 }
 
-whole!(ApiUser = ApiUser);
+nested_message!(ApiUser = ApiUser);
 
 impl From<&Attachment> for proto::Attachment {
     fn from(attachment: &Attachment) -> Self {
         let Attachment { port, vlans, mac } = attachment;
         Self {
-            port: port.written(),
-            outer_vlan: vlans.outer.written(),
-            inner_vlan: vlans.inner.written(),
-            mac: mac.written(),
+            port: port.to_wire(),
+            outer_vlan: vlans.outer.to_wire(),
+            inner_vlan: vlans.inner.to_wire(),
+            mac: mac.to_wire(),
         }
     }
 }
@@ -188,10 +188,10 @@ impl TryFrom<proto::Attachment> for Attachment {
     }
 }
 
-whole!(Attachment = Attachment);
+nested_message!(Attachment = Attachment);
 
 impl Field<Option<proto::session::Kind>> for SessionKind {
-    fn written(&self) -> Option<proto::session::Kind> {
+    fn to_wire(&self) -> Option<proto::session::Kind> {
         use proto::session::Kind;
         Some(match self {
             Self::Pppoe(pppoe) => Kind::Pppoe(pppoe.into()),
@@ -210,12 +210,10 @@ impl Field<Option<proto::session::Kind>> for SessionKind {
     }
 }
 
-/// A join token: digest, role, end.
-type Token<'a> = (&'a [u8], NodeRole, UnixMs);
-
-impl From<Token<'_>> for proto::JoinToken {
-    fn from((hash, role, expires_at): Token<'_>) -> Self {
-        Self { hash: hash.to_vec(), role: role.written(), expires_at_ms: expires_at.written() }
+impl proto::JoinToken {
+    pub(crate) fn new(hash: &[u8], token: &JoinToken) -> Self {
+        let JoinToken { role, expires_at } = token;
+        Self { hash: hash.to_vec(), role: role.to_wire(), expires_at_ms: expires_at.to_wire() }
     }
 }
 

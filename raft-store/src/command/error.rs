@@ -1,21 +1,21 @@
-/// Why bytes are not a command, an entry, a reply or a snapshot record.
+/// Error decoding a command, entry, reply or snapshot record.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum CommandError {
-    /// Not protobuf, or a field has another type.
+    /// The bytes are not valid protobuf, or a field has the wrong type.
     #[error("not a protobuf message")]
     Malformed(#[from] prost::DecodeError),
-    /// A part that every writer sets is absent.
-    #[error("{0} is absent")]
+    /// A required field is missing.
+    #[error("{0} is missing")]
     Missing(&'static str),
-    /// No variant that this build knows is present: written by a newer one, or damaged.
-    #[error("{0} has no variant that this build knows")]
+    /// A `oneof` has no known variant: the message is corrupt or from a newer build.
+    #[error("{0} has an unknown variant")]
     UnknownVariant(&'static str),
-    /// An enumeration has a number that this build does not know.
+    /// An enum field has an unknown value.
     #[error("{field} has the unknown number {number}")]
     UnknownNumber {
         /// The field.
         field: &'static str,
-        /// What it held.
+        /// Its value.
         number: i32,
     },
     /// A number does not fit its type.
@@ -23,21 +23,21 @@ pub enum CommandError {
     OutOfRange {
         /// The field.
         field: &'static str,
-        /// What it held.
+        /// Its value.
         value: u64,
     },
-    /// The text is not an address with a port.
+    /// A string is not a valid socket address.
     #[error("{field} is {text:?}, not an address with a port")]
     SocketAddress {
         /// The field.
         field: &'static str,
-        /// What it held.
+        /// Its value.
         text: String,
     },
 }
 
 impl CommandError {
-    /// The stable name, as in counters.
+    /// Returns the stable name used in metrics.
     #[must_use]
     pub fn label(&self) -> &'static str {
         match self {
@@ -52,7 +52,7 @@ impl CommandError {
 }
 
 impl From<std::convert::Infallible> for CommandError {
-    /// Some records cannot be wrong once they are protobuf.
+    /// Allows `?` on conversions that cannot fail.
     fn from(never: std::convert::Infallible) -> Self {
         match never {}
     }

@@ -1,4 +1,4 @@
-//! How values of the domain stand in messages. Each field is said once, for both directions.
+//! Conversions between domain values and protobuf fields. The macros generate both directions from one field list.
 
 use super::CommandError;
 use model::{
@@ -8,20 +8,20 @@ use model::{
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::sync::Arc;
 
-/// A value as a field of a message.
+/// A value that is stored in a protobuf field of type `W`.
 pub(super) trait Field<W>: Sized {
-    /// What is written of it.
-    fn written(&self) -> W;
-    /// Takes what was written; `field` names it where it is wrong.
+    /// Converts the value to its wire type.
+    fn to_wire(&self) -> W;
+    /// Converts from the wire type. `field` names the field in errors.
     fn read(wire: W, field: &'static str) -> Result<Self, CommandError>;
 }
 
-/// Writes a struct as a message and back: its fields, each with another name there if it has one.
+/// Generates the conversions between a struct and a message. Write `field = wire_name` where the names differ.
 macro_rules! message {
     (@ $type:ident $wire:ident $name:literal [$($field:ident $at:ident)*]) => {
         impl From<&$type> for $crate::command::proto::$wire {
             fn from(value: &$type) -> Self {
-                Self { $($at: $crate::command::field::Field::written(&value.$field)),* }
+                Self { $($at: $crate::command::field::Field::to_wire(&value.$field)),* }
             }
         }
 
@@ -38,7 +38,7 @@ macro_rules! message {
             }
         }
 
-        $crate::command::field::whole!($type = $wire);
+        $crate::command::field::nested_message!($type = $wire);
     };
     (@ $type:ident $wire:ident $name:literal [$($done:tt)*] $field:ident = $at:ident, $($rest:tt)*) => {
         $crate::command::field::message!(@ $type $wire $name [$($done)* $field $at] $($rest)*);
@@ -51,11 +51,11 @@ macro_rules! message {
     };
 }
 
-/// Lets a value that is a message of its own stand in others.
-macro_rules! whole {
+/// Implements [`Field`] for a type that has its own message, so that it can be nested in other messages.
+macro_rules! nested_message {
     ($type:ty = $wire:ident) => {
         impl $crate::command::field::Field<$crate::command::proto::$wire> for $type {
-            fn written(&self) -> $crate::command::proto::$wire {
+            fn to_wire(&self) -> $crate::command::proto::$wire {
                 self.into()
             }
 
@@ -68,7 +68,7 @@ macro_rules! whole {
         }
 
         impl $crate::command::field::Field<Option<$crate::command::proto::$wire>> for $type {
-            fn written(&self) -> Option<$crate::command::proto::$wire> {
+            fn to_wire(&self) -> Option<$crate::command::proto::$wire> {
                 Some(self.into())
             }
 
@@ -82,7 +82,8 @@ macro_rules! whole {
     };
 }
 
-/// Writes a choice of messages and back: each variant with the value that it holds, or with the name of its message and its fields.
+/// Generates the conversions between an enum and a `oneof`. List each variant with its inner value, or with its message
+/// name and fields.
 macro_rules! one_of {
     ($type:ident = $kind:ident, $name:literal {
         $($variant:ident $(($value:ident))? $($message:literal { $($field:ident),* })?,)+
@@ -93,8 +94,8 @@ macro_rules! one_of {
                 use $crate::command::proto::{self, $kind::Kind};
                 let kind = match value {
                     $($type::$variant $(($value))? $({ $($field),* })? => Kind::$variant(
-                        $(Field::written($value))?
-                        $(proto::$variant { $($field: Field::written($field)),* })?
+                        $(Field::to_wire($value))?
+                        $(proto::$variant { $($field: Field::to_wire($field)),* })?
                     ),)+
                 };
                 Self { kind: Some(kind) }
@@ -124,11 +125,11 @@ macro_rules! one_of {
             }
         }
 
-        $crate::command::field::whole!($type = $type);
+        $crate::command::field::nested_message!($type = $type);
     };
 }
 
-pub(super) use {message, one_of, whole};
+pub(super) use {message, nested_message, one_of};
 
 pub(super) fn required<T>(value: Option<T>, field: &'static str) -> Result<T, CommandError> {
     value.ok_or(CommandError::Missing(field))
@@ -138,11 +139,11 @@ fn out_of_range(field: &'static str, value: impl Into<u64>) -> CommandError {
     CommandError::OutOfRange { field, value: value.into() }
 }
 
-/// Values that are written as they are.
-macro_rules! plain {
+/// Implements [`Field`] for types that are their own wire type.
+macro_rules! identity {
     ($($type:ty),+) => {$(
         impl Field<$type> for $type {
-            fn written(&self) -> $type {
+            fn to_wire(&self) -> $type {
                 Self::clone(self)
             }
 
@@ -153,13 +154,13 @@ macro_rules! plain {
     )+};
 }
 
-plain!(bool, u32, u64, String, Vec<u8>);
+identity!(bool, u32, u64, String, Vec<u8>);
 
-/// Numbers with a type of their own.
-macro_rules! number {
+/// Implements [`Field`] for integer newtypes.
+macro_rules! newtype {
     ($($type:ident: $wire:ty),+) => {$(
         impl Field<$wire> for $type {
-            fn written(&self) -> $wire {
+            fn to_wire(&self) -> $wire {
                 self.0
             }
 
@@ -170,13 +171,13 @@ macro_rules! number {
     )+};
 }
 
-number!(NodeId: u64, SessionId: u64, GroupId: u32, Epoch: u64, Revision: u64, UnixMs: u64);
+newtype!(NodeId: u64, SessionId: u64, GroupId: u32, Epoch: u64, Revision: u64, UnixMs: u64);
 
-/// Numbers that are wider in messages.
+/// Implements [`Field`] for integers that are widened to `u32` on the wire.
 macro_rules! narrow {
     ($($type:ty),+) => {$(
         impl Field<u32> for $type {
-            fn written(&self) -> u32 {
+            fn to_wire(&self) -> u32 {
                 (*self).into()
             }
 
@@ -189,11 +190,11 @@ macro_rules! narrow {
 
 narrow!(u8, u16);
 
-/// Choices, by the names that they have in messages too.
-macro_rules! choice {
+/// Implements [`Field`] for enums whose variant names match the protobuf enum.
+macro_rules! enumeration {
     ($($type:ident { $($variant:ident),+ })+) => {$(
         impl Field<i32> for $type {
-            fn written(&self) -> i32 {
+            fn to_wire(&self) -> i32 {
                 match self {
                     $(Self::$variant => super::proto::$type::$variant),+
                 }
@@ -209,7 +210,7 @@ macro_rules! choice {
     )+};
 }
 
-choice! {
+enumeration! {
     Arrival { Moved, First, ByHand }
     BanScope { All, Icmp }
     DownReason {
@@ -224,8 +225,8 @@ choice! {
 }
 
 impl<T: Field<W>, W> Field<Option<W>> for Option<T> {
-    fn written(&self) -> Option<W> {
-        self.as_ref().map(T::written)
+    fn to_wire(&self) -> Option<W> {
+        self.as_ref().map(T::to_wire)
     }
 
     fn read(wire: Option<W>, field: &'static str) -> Result<Self, CommandError> {
@@ -234,8 +235,8 @@ impl<T: Field<W>, W> Field<Option<W>> for Option<T> {
 }
 
 impl<T: Field<W>, W> Field<Vec<W>> for Vec<T> {
-    fn written(&self) -> Vec<W> {
-        self.iter().map(T::written).collect()
+    fn to_wire(&self) -> Vec<W> {
+        self.iter().map(T::to_wire).collect()
     }
 
     fn read(wire: Vec<W>, field: &'static str) -> Result<Self, CommandError> {
@@ -244,8 +245,8 @@ impl<T: Field<W>, W> Field<Vec<W>> for Vec<T> {
 }
 
 impl<T: Field<W>, W> Field<W> for Box<T> {
-    fn written(&self) -> W {
-        T::written(self)
+    fn to_wire(&self) -> W {
+        T::to_wire(self)
     }
 
     fn read(wire: W, field: &'static str) -> Result<Self, CommandError> {
@@ -254,8 +255,8 @@ impl<T: Field<W>, W> Field<W> for Box<T> {
 }
 
 impl<T: Field<W>, W> Field<W> for Arc<T> {
-    fn written(&self) -> W {
-        T::written(self)
+    fn to_wire(&self) -> W {
+        T::to_wire(self)
     }
 
     fn read(wire: W, field: &'static str) -> Result<Self, CommandError> {
@@ -264,7 +265,7 @@ impl<T: Field<W>, W> Field<W> for Arc<T> {
 }
 
 impl Field<u32> for PortId {
-    fn written(&self) -> u32 {
+    fn to_wire(&self) -> u32 {
         self.0.into()
     }
 
@@ -274,7 +275,7 @@ impl Field<u32> for PortId {
 }
 
 impl Field<u32> for Ipv4Addr {
-    fn written(&self) -> u32 {
+    fn to_wire(&self) -> u32 {
         (*self).into()
     }
 
@@ -284,7 +285,7 @@ impl Field<u32> for Ipv4Addr {
 }
 
 impl Field<Vec<u8>> for Ipv6Addr {
-    fn written(&self) -> Vec<u8> {
+    fn to_wire(&self) -> Vec<u8> {
         self.octets().to_vec()
     }
 
@@ -294,7 +295,7 @@ impl Field<Vec<u8>> for Ipv6Addr {
 }
 
 impl Field<Vec<u8>> for [u8; 32] {
-    fn written(&self) -> Vec<u8> {
+    fn to_wire(&self) -> Vec<u8> {
         self.to_vec()
     }
 
@@ -303,13 +304,13 @@ impl Field<Vec<u8>> for [u8; 32] {
     }
 }
 
-fn wrong_length(octets: &[u8], field: &'static str) -> CommandError {
-    out_of_range(field, u64::try_from(octets.len()).unwrap_or(u64::MAX))
+fn wrong_length(bytes: &[u8], field: &'static str) -> CommandError {
+    out_of_range(field, u64::try_from(bytes.len()).unwrap_or(u64::MAX))
 }
 
 impl Field<u64> for MacAddr {
-    /// The six octets as one number, first octet most significant.
-    fn written(&self) -> u64 {
+    /// Encodes the address as a 48-bit big-endian number.
+    fn to_wire(&self) -> u64 {
         let [a, b, c, d, e, f] = self.0;
         u64::from_be_bytes([0, 0, a, b, c, d, e, f])
     }
@@ -323,7 +324,7 @@ impl Field<u64> for MacAddr {
 }
 
 impl Field<String> for Secret {
-    fn written(&self) -> String {
+    fn to_wire(&self) -> String {
         self.expose().to_owned()
     }
 
@@ -333,7 +334,7 @@ impl Field<String> for Secret {
 }
 
 impl Field<String> for ClusterId {
-    fn written(&self) -> String {
+    fn to_wire(&self) -> String {
         self.0.clone()
     }
 
@@ -343,7 +344,7 @@ impl Field<String> for ClusterId {
 }
 
 impl Field<String> for SocketAddr {
-    fn written(&self) -> String {
+    fn to_wire(&self) -> String {
         self.to_string()
     }
 

@@ -1,4 +1,4 @@
-//! Takeovers and ended sessions, to protobuf and back.
+//! Protobuf conversions for takeover records and ended sessions.
 
 use super::field::{Field, message};
 use super::{CommandError, proto};
@@ -6,14 +6,14 @@ use crate::state::{PastSession, Takeover};
 use model::{Epoch, FenceGap, GroupId};
 use std::sync::Arc;
 
-/// For how long a group was without an open fence before that of this epoch.
+/// The outage of a takeover: how long no node had an open fence for the group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct GapNote {
     /// The group.
     pub group: GroupId,
-    /// The epoch of the ownership that ended it.
+    /// The epoch of the new owner.
     pub epoch: Epoch,
-    /// How long.
+    /// The duration of the outage.
     pub gap: FenceGap,
 }
 
@@ -28,7 +28,7 @@ message!(PastSession = PastSession, "past_session" {
 });
 
 impl Field<String> for Arc<str> {
-    fn written(&self) -> String {
+    fn to_wire(&self) -> String {
         String::from(&**self)
     }
 
@@ -37,11 +37,11 @@ impl Field<String> for Arc<str> {
     }
 }
 
-/// A customer with its ended sessions.
+/// A customer's name and ended sessions.
 type Customer<'a> = (&'a Arc<str>, &'a Arc<[PastSession]>);
 
 impl From<Customer<'_>> for proto::SnapshotPast {
     fn from((username, sessions): Customer<'_>) -> Self {
-        Self { username: username.written(), sessions: sessions.iter().map(Into::into).collect() }
+        Self { username: username.to_wire(), sessions: sessions.iter().map(Into::into).collect() }
     }
 }

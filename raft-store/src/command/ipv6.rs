@@ -1,6 +1,6 @@
-//! IPv6 of pools and sessions: its protobuf.
+//! IPv6 session operations, and the protobuf conversions for IPv6 pools and sessions.
 
-use super::field::{Field, message, whole};
+use super::field::{Field, message, nested_message};
 use super::{CommandError, proto};
 use model::{
     Attachment, Authorisation, Ipv6Binding, Ipv6Lease, Ipv6Net, Ipv6Wish, PoolIpv6, Rate,
@@ -8,40 +8,40 @@ use model::{
 };
 use std::net::Ipv4Addr;
 
-/// An IPoE host that has come by IPv6, and what its session shall have. The IPv4 address waits until the host asks
-/// by DHCPv4.
+/// Request for a session for an IPoE host that started with IPv6. An IPv4 address is allocated too, and held until the
+/// host requests it by DHCPv4.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct HostUp {
-    /// Where it is attached.
+    /// The host's port, VLANs and MAC address.
     pub attachment: Attachment,
-    /// Of its link-local address, by which it is asked whether it is still there.
+    /// Interface identifier of the host's link-local address, which is used for liveness probes.
     pub interface_id: u64,
-    /// Exactly this IPv4 address; `None` takes any.
+    /// Required IPv4 address. `None` allocates one.
     pub address: Option<Ipv4Addr>,
-    /// How long the session lasts without another word, in seconds, not 0.
+    /// Session lifetime in seconds unless it is renewed. Must not be 0.
     pub lease_s: u32,
-    /// This pool; `None` leaves the choice to the subscriber's record, then to the group's pools by name.
+    /// Required pool. `None` uses the subscriber's pool, or else the group's pools in name order.
     pub pool: Option<String>,
     /// Overrides the subscriber's and the pool's rate.
     pub rate: Option<Rate>,
-    /// What the login gave besides.
+    /// Attributes returned by authentication.
     pub authorisation: Option<Box<Authorisation>>,
-    /// What it shall have of IPv6; `None` leaves all of it to the pool.
+    /// Requested IPv6 prefixes. `None` allocates them from the pool.
     pub ipv6: Option<Box<Ipv6Wish>>,
 }
 
-/// What the DHCPv6 client of a session has from now on: new, for longer, or less than before.
+/// The complete DHCPv6 bindings of a session after a request, renewal or release.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LeaseIpv6 {
     /// The session.
     pub session: SessionId,
     /// The client's DUID.
     pub duid: Vec<u8>,
-    /// Its address.
+    /// The address binding (IA_NA).
     pub address: Option<Ipv6Binding>,
-    /// Its delegated prefix.
+    /// The delegated prefix (IA_PD).
     pub prefix: Option<Ipv6Binding>,
-    /// From the time of this entry, in seconds, not 0.
+    /// Lease time in seconds, counted from this entry. Must not be 0.
     pub lease_s: u32,
 }
 
@@ -61,7 +61,7 @@ message!(HostUp = HostUp, "host_up" {
 
 impl From<&Ipv6Net> for proto::Ipv6Net {
     fn from(net: &Ipv6Net) -> Self {
-        Self { address: net.address().written(), prefix_len: net.prefix_len().written() }
+        Self { address: net.address().to_wire(), prefix_len: net.prefix_len().to_wire() }
     }
 }
 
@@ -77,4 +77,4 @@ impl TryFrom<proto::Ipv6Net> for Ipv6Net {
     }
 }
 
-whole!(Ipv6Net = Ipv6Net);
+nested_message!(Ipv6Net = Ipv6Net);

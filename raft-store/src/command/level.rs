@@ -1,71 +1,69 @@
-//! Since which replicated level members understand what.
+//! Cluster levels: the feature version that every member supports.
+//!
+//! Each constant is the minimum level for one feature. The leader raises the level once all members are upgraded.
 
-/// The replicated level that this build understands; a node stops when the cluster's level passes
-/// it.
+/// The highest level that this build supports. A node stops if the cluster level exceeds it.
 pub const LEVEL_SUPPORTED: u32 = 8;
 
-/// The level from which on [`super::Command::Documents`] may be proposed.
+/// Level that adds [`super::Command::Documents`].
 pub const LEVEL_DOCUMENTS: u32 = 2;
 
-/// The level from which on [`super::Command::ChangeApiUser`] may be proposed, and users may have more than
-/// a name, a password and one of the roles `admin` and `operator`.
+/// Level that adds [`super::Command::ChangeApiUser`], custom roles, and API user fields beyond name, password and role.
 pub const LEVEL_API_USERS: u32 = 3;
 
-/// The level from which on static subscribers and bans may be proposed.
+/// Level that adds static subscribers and bans.
 pub const LEVEL_POLICY: u32 = 3;
 
-/// The level from which on a pool may have reservations.
+/// Level that adds DHCP reservations.
 pub const LEVEL_RESERVATIONS: u32 = 4;
 
-/// The level from which on nodes can be drained and replaced in one step, static subscribers bound to a
-/// line, and former holders of port blocks looked up.
+/// Level that adds node draining, atomic node replacement, binding a static subscriber to an access line, and the CGNAT
+/// log.
 pub const LEVEL_OPERATIONS: u32 = 4;
 
-/// The level from which on sessions may name their line, their limits and what a login gave them, accounting
-/// records are in the log, and pools have options and IPv6.
+/// Level that adds circuit IDs, session limits, RADIUS attributes, replicated accounting records, and pool options and
+/// IPv6.
 pub const LEVEL_ACCESS: u32 = 5;
 
-/// The level from which on a change may ask for a version of a session.
+/// Level that adds preconditions on a session's revision.
 pub const LEVEL_VERSIONS: u32 = 6;
 
-/// The level from which on a pool's network may lie behind routers.
+/// Level that adds routed pools, whose clients are behind DHCP relay agents.
 pub const LEVEL_ROUTED: u32 = 6;
 
-/// The level from which on beginnings of sessions give way before any end when too many accounting records wait.
+/// Level at which a full accounting queue drops Start records before Stop records.
 pub const LEVEL_ENDS_LAST: u32 = 6;
 
-/// The level from which on IPoE hosts may have a session by IPv6 alone.
+/// Level that adds IPv6-only IPoE sessions.
 pub const LEVEL_HOSTS: u32 = 6;
 
-/// The level from which on a login may give DNS servers by their IPv6 addresses.
+/// Level that adds IPv6 DNS servers to the authorisation attributes.
 pub const LEVEL_DNS_V6: u32 = 6;
 
-/// The level from which on operators can say of a DHCP subscriber what outlives its lease.
+/// Level that adds DHCP subscriber policies that outlive a lease.
 pub const LEVEL_LEASE_POLICY: u32 = 6;
 
-/// The level from which on a user that is put without a password keeps the one it has.
+/// Level at which updating a subscriber with an empty password keeps the stored password.
 pub const LEVEL_KEPT_PASSWORDS: u32 = 6;
 
-/// The level from which on a member can be removed that owns a group, which then has no owner.
+/// Level at which a member that owns a group can be removed, leaving the group without an owner.
 pub const LEVEL_LOST_OWNERS: u32 = 7;
 
-/// The level from which on port blocks are given out from all over the public addresses.
+/// Level at which CGNAT port blocks are spread over all public addresses instead of allocated lowest first.
 pub const LEVEL_SPREAD_BLOCKS: u32 = 7;
 
-/// The level from which on a host is known by its hardware address on its line alone, and a line by the name that the
-/// access network gives it.
+/// Level at which hosts are identified by attachment instead of client identifier, and access lines by circuit ID.
 pub(crate) const LEVEL_HOSTS_AND_LINES: u32 = 8;
 
-/// The level from which on a document may be written as parts of another, and a pool changed without naming all of its
-/// reservations.
+/// Level that adds document patches and incremental changes to a pool's reservations.
 pub const LEVEL_PARTS: u32 = 8;
 
-/// The level from which on users have a state, a plan and words, many of them come in one entry, sessions a NAS-Port of their own, and what
-/// users have carried is kept by day.
+/// Level that adds subscriber suspension, plans and notes, bulk subscriber updates, unique NAS-Port values, and daily
+/// usage.
 pub const LEVEL_CUSTOMERS: u32 = 8;
 
-/// The level from which on a group knows how it came to its owner, and may go to a better one by itself.
+/// Level at which a group records how it got its owner and can move to a preferred node automatically.
 pub const LEVEL_PREFERRED: u32 = 8;
 
-/// The level from which on ended sessions and takeovers are remembered.
+/// Level that adds the history of ended sessions and takeovers.
 pub(crate) const LEVEL_HISTORY: u32 = 8;

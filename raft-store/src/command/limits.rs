@@ -1,21 +1,20 @@
-//! How many PPPoE sessions there may be beside a new one, and the line that it came by: their protobuf.
+//! PPPoE session limits, and the protobuf conversions for limits and access line identifiers.
 
 use super::field::Field;
 use super::{CommandError, proto};
 use model::AgentIds;
 
-/// How many PPPoE sessions a subscriber may have. The new one counts; 0 is no limit.
+/// Limits on concurrent PPPoE sessions, including the new one. 0 means unlimited.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct SessionLimits {
-    /// Of one host: port, VLANs and MAC address. Its oldest session always gives way, for only the host itself
-    /// can have dialled anew.
+    /// Limit per host (port, VLANs and MAC address). Reaching it always replaces the oldest session, since the host
+    /// itself has reconnected.
     pub per_host: u16,
-    /// Of one line: port and VLANs.
+    /// Limit per access line (port and VLANs).
     pub per_line: u16,
-    /// Of one user, in all groups.
+    /// Limit per user, across all groups.
     pub per_user: u16,
-    /// What happens when line or user have as many already: the new session is refused, else the oldest one
-    /// gives way.
+    /// Whether reaching the line or user limit refuses the new session instead of replacing the oldest.
     pub deny: bool,
 }
 
@@ -26,8 +25,8 @@ impl Default for SessionLimits {
 }
 
 impl Field<Option<proto::SessionLimits>> for SessionLimits {
-    /// Absent for the default, whose octets are those of earlier builds.
-    fn written(&self) -> Option<proto::SessionLimits> {
+    /// Omits the default so that the encoding matches older builds.
+    fn to_wire(&self) -> Option<proto::SessionLimits> {
         (*self != Self::default()).then(|| proto::SessionLimits {
             per_host: self.per_host.into(),
             per_line: self.per_line.into(),
@@ -36,7 +35,7 @@ impl Field<Option<proto::SessionLimits>> for SessionLimits {
         })
     }
 
-    /// No writer sets more than 16 bits; what is more is no limit that could be reached.
+    /// Saturates values above 16 bits. No writer produces them, and such a limit could not be reached.
     fn read(
         message: Option<proto::SessionLimits>,
         _field: &'static str,
@@ -53,8 +52,8 @@ impl Field<Option<proto::SessionLimits>> for SessionLimits {
 }
 
 impl Field<Option<proto::AgentIds>> for AgentIds {
-    /// Absent when nothing is known, as in the octets of earlier builds.
-    fn written(&self) -> Option<proto::AgentIds> {
+    /// Omits empty identifiers so that the encoding matches older builds.
+    fn to_wire(&self) -> Option<proto::AgentIds> {
         let Self { circuit_id, remote_id } = self;
         (*self != Self::default()).then(|| proto::AgentIds {
             circuit_id: circuit_id.clone(),

@@ -1,6 +1,6 @@
-//! Static subscribers and bans: their part of commands, and its protobuf.
+//! Commands for static subscribers, DHCP subscriber policies and bans, and their protobuf conversions.
 
-use super::field::{Field, message, required, whole};
+use super::field::{Field, message, nested_message, required};
 use super::{Command, CommandError, proto};
 use crate::state::{LeaseHolder, LeasePolicy};
 use model::{
@@ -8,42 +8,42 @@ use model::{
 };
 use std::net::Ipv4Addr;
 
-/// A static subscriber as an operator wants it.
+/// Request to add or update a static subscriber.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PutStatic {
-    /// The group that serves it; the address lies in a network of its IPoE pools.
+    /// The group that serves it. The address must be in the subnet of one of the group's IPoE pools.
     pub group: GroupId,
-    /// Its address, held by nobody else. Inside a pool's range it is no longer leased to others.
+    /// Its address, which must be unused. An address inside a pool's range is withheld from DHCP.
     pub address: Ipv4Addr,
-    /// What is fixed of it.
+    /// Its MAC address and access line bindings, and whether it is allowed.
     pub fixed: StaticSession,
-    /// Its rate; `None` takes the pool's, or leaves a known subscriber's alone.
+    /// Its rate. `None` keeps an existing subscriber's rate, or uses the pool's for a new one.
     pub rate: Option<Rate>,
-    /// Where it was heard while it waited to be let in; ignored where `fixed` does not admit it.
+    /// Where it was seen as a pending host. Ignored if that conflicts with the bindings in `fixed`.
     pub seen: Option<Attachment>,
 }
 
-/// One change of a static subscriber.
+/// A change to a static subscriber.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum StaticEdit {
-    /// Lets its packets pass, or drops them.
+    /// Allows or drops its traffic.
     Allow(bool),
-    /// Shapes it.
+    /// Sets its rate limit.
     Rate(Rate),
     /// Binds the address to a MAC address.
     Bind(MacAddr),
-    /// Lifts the binding to a MAC address.
+    /// Removes the MAC address binding.
     Unbind,
-    /// Binds the address to a port and its VLANs, or lifts that binding.
+    /// Binds the address to a port and VLANs, or removes that binding.
     Line(Option<Line>),
 }
 
-/// One change of what holds for a DHCP subscriber.
+/// A change to the policy of a DHCP subscriber.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum LeaseEdit {
-    /// Lets its packets pass, or keeps them out over any number of leases.
+    /// Allows or drops its traffic. The setting persists across leases.
     Allow(bool),
-    /// Shapes it: for good when its address is reserved, else until its session ends.
+    /// Sets its rate limit: permanently for a reserved address, otherwise until the session ends.
     Rate(Rate),
 }
 
@@ -53,9 +53,9 @@ message!(PutStatic = PutStatic, "put_static" { group, address, fixed, rate, seen
 impl From<&Line> for proto::Line {
     fn from(line: &Line) -> Self {
         Self {
-            port: line.port.written(),
-            outer_vlan: line.vlans.outer.written(),
-            inner_vlan: line.vlans.inner.written(),
+            port: line.port.to_wire(),
+            outer_vlan: line.vlans.outer.to_wire(),
+            inner_vlan: line.vlans.inner.to_wire(),
         }
     }
 }
@@ -74,17 +74,17 @@ impl TryFrom<proto::Line> for Line {
     }
 }
 
-whole!(Line = Line);
+nested_message!(Line = Line);
 
-/// An edit with the address it is for.
+/// Encodes an edit of the static subscriber at `address`.
 pub(super) fn edit_message(address: Ipv4Addr, edit: StaticEdit) -> proto::EditStatic {
     use proto::edit_static::Edit;
     let edit = match edit {
         StaticEdit::Allow(allowed) => Edit::Allow(allowed),
-        StaticEdit::Rate(rate) => Edit::Rate(rate.written()),
-        StaticEdit::Bind(mac) => Edit::Bind(mac.written()),
+        StaticEdit::Rate(rate) => Edit::Rate(rate.to_wire()),
+        StaticEdit::Bind(mac) => Edit::Bind(mac.to_wire()),
         StaticEdit::Unbind => Edit::Unbind(proto::Unbind {}),
-        StaticEdit::Line(Some(line)) => Edit::BindLine(line.written()),
+        StaticEdit::Line(Some(line)) => Edit::BindLine(line.to_wire()),
         StaticEdit::Line(None) => Edit::UnbindLine(proto::Unbind {}),
     };
     proto::EditStatic { address: address.into(), edit: Some(edit) }
@@ -104,12 +104,12 @@ pub(super) fn edit(message: proto::EditStatic) -> Result<Command, CommandError> 
     Ok(Command::EditStatic { address: message.address.into(), edit })
 }
 
-/// As [`edit_message`], for a lease.
+/// Encodes an edit of the DHCP subscriber at `address`.
 pub(super) fn lease_edit_message(address: Ipv4Addr, edit: LeaseEdit) -> proto::EditLease {
     use proto::edit_lease::Edit;
     let edit = match edit {
         LeaseEdit::Allow(allowed) => Edit::Allow(allowed),
-        LeaseEdit::Rate(rate) => Edit::Rate(rate.written()),
+        LeaseEdit::Rate(rate) => Edit::Rate(rate.to_wire()),
     };
     proto::EditLease { address: address.into(), edit: Some(edit) }
 }
@@ -128,7 +128,7 @@ pub(crate) fn ban_message(network: Ipv4Net, scope: BanScope) -> proto::BanRule {
     proto::BanRule {
         address: network.address().into(),
         prefix_len: network.prefix_len().into(),
-        scope: scope.written(),
+        scope: scope.to_wire(),
     }
 }
 
@@ -144,14 +144,14 @@ pub(super) fn ban_rule(message: proto::BanRule) -> Result<(Ipv4Net, BanScope), C
 impl From<&LeasePolicy> for proto::SnapshotLeasePolicy {
     fn from(policy: &LeasePolicy) -> Self {
         let client = match policy.holder {
-            LeaseHolder::Client(mac) => Some(mac.written()),
+            LeaseHolder::Client(mac) => Some(mac.to_wire()),
             LeaseHolder::Reserved(_) => None,
         };
         Self {
             address: policy.address.into(),
             client,
             disallowed: policy.disallowed,
-            rate: policy.rate.written(),
+            rate: policy.rate.to_wire(),
         }
     }
 }

@@ -1,4 +1,4 @@
-//! Types generated from `proto/commands.proto` and `proto/snapshot.proto`.
+//! Types generated from the `tandem.store.v1` protobuf package.
 
 #![allow(
     clippy::all,

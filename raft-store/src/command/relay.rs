@@ -1,4 +1,4 @@
-//! Routers in front of subscribers: their protobuf.
+//! Protobuf conversions for a pool's DHCP relay agents.
 
 use super::field::Field;
 use super::{CommandError, proto};
@@ -7,21 +7,21 @@ use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
 
 impl Field<Vec<proto::Relay>> for BTreeMap<Ipv4Addr, Relay> {
-    fn written(&self) -> Vec<proto::Relay> {
+    fn to_wire(&self) -> Vec<proto::Relay> {
         let message = |(address, relay): (&Ipv4Addr, &Relay)| proto::Relay {
-            address: address.written(),
-            line: relay.line.written(),
-            mac: relay.mac.written(),
+            address: address.to_wire(),
+            line: relay.line.to_wire(),
+            mac: relay.mac.to_wire(),
         };
         self.iter().map(message).collect()
     }
 
     fn read(messages: Vec<proto::Relay>, _field: &'static str) -> Result<Self, CommandError> {
-        let one = |message: proto::Relay| {
+        let decode = |message: proto::Relay| {
             let line = Field::read(message.line, "relay.line")?;
             let mac = Field::read(message.mac, "relay.mac")?;
             Ok((message.address.into(), Relay { line, mac }))
         };
-        messages.into_iter().map(one).collect()
+        messages.into_iter().map(decode).collect()
     }
 }

@@ -1,11 +1,11 @@
-//! The answers of `apply`.
+//! Replies and refusals returned by `apply`.
 
 use super::{CommandError, proto};
 use model::{Collection, Epoch, GroupId, NodeId, Revision, Session};
 use prost::Message as _;
 use std::sync::Arc;
 
-/// The answer to a command.
+/// The result of applying a command.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Reply {
     /// Applied.
@@ -14,57 +14,60 @@ pub enum Reply {
     Acquired {
         /// The group.
         group: GroupId,
-        /// Its owner from now on.
+        /// The new owner.
         owner: NodeId,
-        /// The epoch of that ownership.
+        /// The new epoch.
         epoch: Epoch,
-        /// The owner before.
+        /// The previous owner.
         previous: Option<NodeId>,
     },
-    /// One answer for each operation of a batch, in its order.
+    /// One reply per operation of a session batch, in order.
     Sessions(Vec<OpReply>),
     /// The id of the node that joined.
     NodeId(NodeId),
-    /// All of a document batch was done.
+    /// A document batch was applied.
     Documents {
-        /// The key of each operation, in their order.
+        /// The key of each operation, in order.
         keys: Vec<String>,
     },
-    /// Nothing was changed.
+    /// The command was refused and changed nothing.
     Refused(Refusal),
 }
 
 impl Reply {
-    /// The bytes of a reply, for the network and the snapshot.
+    /// Encodes the reply for the network and for snapshots.
     #[must_use]
     pub fn encode(&self) -> Vec<u8> {
         proto::Reply::from(self).encode_to_vec()
     }
 
-    /// Reads what [`Reply::encode`] wrote.
+    /// Decodes the output of [`Reply::encode`].
     ///
     /// # Errors
-    /// [`CommandError`] when the bytes are damaged, or come from a build that knows more than this.
+    /// [`CommandError`] if the bytes are corrupt or come from a newer build.
     pub fn decode(bytes: &[u8]) -> Result<Self, CommandError> {
         proto::Reply::decode(bytes)?.try_into()
     }
 }
 
-/// The answer to one operation of a batch.
+/// The result of one operation in a session batch.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum OpReply {
-    /// The session as it is now.
+    /// The session after the operation.
     Session(Arc<Session>),
-    /// Applied; there is no session to show.
+    /// Applied; there is no session to return.
     Done,
-    /// This operation changed nothing.
+    /// The operation was refused and changed nothing.
     Refused(Refusal),
 }
 
-/// Why a command or an operation changed nothing.
+/// The reason a command or operation was refused.
+///
+/// Replies are cached in the replicated state, so the strings in `InUse` and `Invalid` end up in snapshots and in the
+/// state digest. All builds that can share a cluster must produce the same strings.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Refusal {
-    /// The node does not own the group at that epoch, or the epoch to acquire is not a new one.
+    /// The node does not own the group at that epoch, or the epoch to acquire is not above the current one.
     #[error("the group is at epoch {current}")]
     StaleEpoch {
         /// The group's epoch.
@@ -73,20 +76,19 @@ pub enum Refusal {
     /// No address is free.
     #[error("pool {pool:?} has no free address")]
     PoolExhausted {
-        /// The pool that was asked first.
+        /// The first pool that was tried.
         pool: String,
     },
-    /// No port block is free.
+    /// No CGNAT port block is free.
     #[error("pool {pool:?} has no free port block")]
     NatExhausted {
         /// The pool.
         pool: String,
     },
-    /// Another session holds the address, it is set aside for another user, or it rests after a
-    /// decline.
+    /// The address is held by another session, reserved for another subscriber, or quarantined after a DHCPDECLINE.
     #[error("the address is taken")]
     AddressTaken,
-    /// The address is not one that the pool may hand out.
+    /// The pool cannot assign this address.
     #[error("the address is outside the pool")]
     AddressOutsidePool,
     /// Another client has this PPPoE SESSION_ID.
@@ -110,10 +112,10 @@ pub enum Refusal {
     /// There is no such API user.
     #[error("no such API user")]
     UnknownApiUser,
-    /// The cluster exists.
-    #[error("the cluster is bootstrapped already")]
+    /// The cluster is already bootstrapped.
+    #[error("the cluster is already bootstrapped")]
     AlreadyBootstrapped,
-    /// The cluster does not exist yet.
+    /// The cluster is not bootstrapped yet.
     #[error("the cluster is not bootstrapped yet")]
     NotBootstrapped,
     /// The join token does not exist, was used, has expired, or is for another role.
@@ -128,24 +130,23 @@ pub enum Refusal {
     /// Something depends on the object.
     #[error("in use: {0}")]
     InUse(String),
-    /// The reply to this repetition is no longer remembered; the first try was applied or
-    /// overtaken.
-    #[error("the client has gone far beyond this sequence number")]
+    /// The request is a retry whose cached reply has been evicted. The original was applied or superseded.
+    #[error("the request's sequence number is too old")]
     SequenceTooOld,
-    /// A value makes no sense.
+    /// A value is invalid.
     #[error("invalid: {0}")]
     Invalid(String),
-    /// A document is not as the operation expects it.
+    /// A document does not meet the operation's precondition.
     #[error("{collection} {key:?} is {}", modified(*revision))]
     DocumentConflict {
         /// Its collection.
         collection: Collection,
         /// Its key.
         key: String,
-        /// When it was last written; `None` when it is not there.
+        /// Its current revision; `None` if it does not exist.
         revision: Option<Revision>,
     },
-    /// A document that must be there is not.
+    /// A required document does not exist.
     #[error("there is no {collection} {key:?}")]
     DocumentUnknown {
         /// Its collection.
@@ -153,13 +154,13 @@ pub enum Refusal {
         /// Its key.
         key: String,
     },
-    /// An API user is not as the change expects it.
+    /// An API user does not meet the precondition.
     #[error("the API user is {}", modified(*revision))]
     ApiUserConflict {
-        /// Its last conditional change; `None` when it is not there.
+        /// Its current revision; `None` if it does not exist.
         revision: Option<Revision>,
     },
-    /// A collection takes no more.
+    /// A collection has reached its limit.
     #[error("the collection {collection} is full")]
     CollectionFull {
         /// The collection.
@@ -174,19 +175,19 @@ pub enum Refusal {
     /// The address is bound to another MAC address or line.
     #[error("the address is bound to another MAC address or line")]
     BoundElsewhere,
-    /// The line or the user has as many sessions as it may.
-    #[error("the line or the user has as many sessions as it may")]
+    /// The session limit of the access line or user is reached.
+    #[error("the session limit of the access line or user is reached")]
     TooManySessions,
-    /// A session is not as the change expects it.
+    /// A session is not at the expected revision.
     #[error("the session is at revision {revision}")]
     SessionConflict {
-        /// Its last change.
+        /// Its current revision.
         revision: Revision,
     },
 }
 
 impl Refusal {
-    /// The stable name, as in counters and API error codes.
+    /// Returns the stable name used in metrics and API error codes.
     #[must_use]
     pub fn label(&self) -> &'static str {
         match self {

@@ -1,4 +1,4 @@
-//! Reservations of a pool: their protobuf.
+//! Protobuf conversions for a pool's DHCP reservations.
 
 use super::field::Field;
 use super::proto::reservation::Client;
@@ -8,11 +8,11 @@ use model::{ClientMark, Reservation};
 use std::net::Ipv4Addr;
 
 impl Field<Vec<proto::Reservation>> for OrdMap<Ipv4Addr, Reservation> {
-    fn written(&self) -> Vec<proto::Reservation> {
+    fn to_wire(&self) -> Vec<proto::Reservation> {
         let message = |(address, reservation): (&Ipv4Addr, &Reservation)| proto::Reservation {
-            address: address.written(),
+            address: address.to_wire(),
             client: Some(match &reservation.client {
-                ClientMark::Mac(mac) => Client::Mac(mac.written()),
+                ClientMark::Mac(mac) => Client::Mac(mac.to_wire()),
                 ClientMark::ClientId(id) => Client::ClientId(id.clone()),
                 ClientMark::CircuitId(id) => Client::CircuitId(id.clone()),
             }),
@@ -23,7 +23,7 @@ impl Field<Vec<proto::Reservation>> for OrdMap<Ipv4Addr, Reservation> {
     }
 
     fn read(messages: Vec<proto::Reservation>, _field: &'static str) -> Result<Self, CommandError> {
-        let one = |message: proto::Reservation| {
+        let decode = |message: proto::Reservation| {
             let client = match message.client {
                 Some(Client::Mac(mac)) => ClientMark::Mac(Field::read(mac, "reservation.mac")?),
                 Some(Client::ClientId(id)) => ClientMark::ClientId(id),
@@ -33,6 +33,6 @@ impl Field<Vec<proto::Reservation>> for OrdMap<Ipv4Addr, Reservation> {
             let (hostname, description) = (message.hostname, message.description);
             Ok((Ipv4Addr::from(message.address), Reservation { client, hostname, description }))
         };
-        messages.into_iter().map(one).collect()
+        messages.into_iter().map(decode).collect()
     }
 }

@@ -1,46 +1,45 @@
-//! What begins a session, and how it stands in the log.
+//! Operations that start a PPPoE or DHCP session, and their protobuf conversions.
 
 use super::SessionLimits;
 use super::field::message;
 use model::{AgentIds, Attachment, Authorisation, Ipv6Wish, MacAddr, Rate};
 use std::net::Ipv4Addr;
 
-/// A PPPoE client that is authenticated, and the session that it shall have.
+/// Request for a session for an authenticated PPPoE client.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PppoeUp {
-    /// Where it is attached.
+    /// The client's port, VLANs and MAC address.
     pub attachment: Attachment,
-    /// The SESSION_ID that PADS told it, unique in the group.
+    /// The SESSION_ID sent in the PADS, unique within the group.
     pub sid: u16,
     /// PPP user name.
     pub username: String,
     /// Our magic number.
     pub local_magic: u32,
-    /// The peer's magic number, 0 when it negotiated none.
+    /// The peer's magic number, or 0 if none was negotiated.
     pub peer_magic: u32,
-    /// What the peer can receive, in octets.
+    /// The peer's MRU, in octets.
     pub mtu: u16,
-    /// What we can receive, in octets.
+    /// Our MRU, in octets.
     pub mru: u16,
     /// Overrides the subscriber's and the pool's rate.
     pub rate: Option<Rate>,
-    /// Exactly this address; `None` leaves the choice to the subscriber's record and the pool.
+    /// Required address. `None` uses the subscriber's fixed address or allocates from the pool.
     pub address: Option<Ipv4Addr>,
-    /// This pool; `None` leaves the choice to the subscriber's record, then to the group's
-    /// pools by name.
+    /// Required pool. `None` uses the subscriber's pool, or else the group's pools in name order.
     pub pool: Option<String>,
-    /// The line that it came by.
+    /// Circuit ID and remote ID of the access line.
     pub agent: AgentIds,
-    /// Which other sessions give way, or keep this one out.
+    /// Limits that decide whether older sessions are replaced or this one is refused.
     pub limits: SessionLimits,
-    /// What the login gave besides.
+    /// Attributes returned by authentication.
     pub authorisation: Option<Box<Authorisation>>,
-    /// What it shall have of IPv6; `None` leaves all of it to the pool.
+    /// Requested IPv6 prefixes. `None` allocates them from the pool.
     pub ipv6: Option<Box<Ipv6Wish>>,
 }
 
 impl PppoeUp {
-    /// A session for which the cluster chooses all that it can, on a link of the usual size: what simulations and tests begin with.
+    /// Returns a request with default values and an MTU of 1492, for simulations and tests.
     #[must_use]
     pub fn new(attachment: Attachment, sid: u16, username: impl Into<String>) -> Self {
         Self {
@@ -62,35 +61,35 @@ impl PppoeUp {
     }
 }
 
-/// A DHCP client, and the lease that it shall have.
+/// Request for a DHCP lease.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LeaseGrant {
-    /// Where it is attached. Another client's lease there gives way.
+    /// The client's port, VLANs and MAC address. Any other lease at this attachment is replaced.
     pub attachment: Attachment,
-    /// Option 61, empty when the hardware address identifies the client.
+    /// Option 61; empty if the client is identified by its MAC address.
     pub client_id: Vec<u8>,
     /// Option 12.
     pub hostname: String,
     /// Option 82, as received.
     pub relay_info: Vec<u8>,
-    /// Exactly this address; `None` keeps the client's, or takes any.
+    /// Required address. `None` keeps the client's address or allocates one.
     pub address: Option<Ipv4Addr>,
-    /// Length of the lease in seconds, not 0.
+    /// Lease time in seconds. Must not be 0.
     pub lease_s: u32,
-    /// This pool, as with `PppoeUp`.
+    /// Required pool; see [`PppoeUp::pool`].
     pub pool: Option<String>,
     /// Overrides the subscriber's and the pool's rate.
     pub rate: Option<Rate>,
-    /// What the login gave besides.
+    /// Attributes returned by authentication.
     pub authorisation: Option<Box<Authorisation>>,
-    /// IPv6, as with `PppoeUp`.
+    /// Requested IPv6 prefixes; see [`PppoeUp::ipv6`].
     pub ipv6: Option<Box<Ipv6Wish>>,
-    /// The router that the client is behind.
+    /// MAC address of the router in front of a routed client.
     pub router: Option<MacAddr>,
 }
 
 impl LeaseGrant {
-    /// The same for a lease.
+    /// Returns a request with default values, for simulations and tests.
     #[must_use]
     pub fn new(attachment: Attachment, lease_s: u32) -> Self {
         Self {

@@ -1,4 +1,4 @@
-//! The bytes of the log and of replies, frozen: a log written by any build must stay readable.
+//! Golden tests for the encoding of commands and replies: a log written by any build must stay readable.
 
 use super::*;
 use model::{
@@ -16,7 +16,7 @@ mod policy;
 mod routed;
 mod subscribers;
 
-/// `name hex`, one sample a line. Lines are added, never changed: logs out there hold them.
+/// One `name hex` sample per line. Only add lines: deployed logs contain these encodings.
 const FROZEN: &str = include_str!("tests/frozen.txt");
 
 fn attachment() -> Attachment {
@@ -185,14 +185,15 @@ fn commands() -> Vec<Command> {
             ops: vec![op],
         })
     };
-    let mut commands = vec![
+    let removed = vec![Ipv4Addr::new(100, 64, 0, 8)];
+let mut commands = vec![
         Command::Bootstrap(Box::new(bootstrap)),
         Command::PutNode(node()),
         Command::RemoveNode(NodeId(7)),
         Command::PutGroup(group()),
         Command::RemoveGroup(GroupId(1)),
         Command::PutPool(pool()),
-        Command::EditPool { pool: Box::new(edit_pool()), gone: vec![Ipv4Addr::new(100, 64, 0, 8)] },
+        Command::EditPool { pool: Box::new(edit_pool()), removed },
         Command::RemovePool("homes".to_owned()),
         Command::PutSubscriber(subscriber()),
         Command::PutSubscribers(vec![Subscriber {
@@ -237,7 +238,7 @@ fn commands() -> Vec<Command> {
     commands
 }
 
-/// With every field of a user.
+/// Returns a command that sets every field of an API user.
 fn change_api_user() -> Command {
     let user = ApiUser {
         role: ApiRole::new("noc"),
@@ -257,7 +258,7 @@ fn change_api_user() -> Command {
     Command::ChangeApiUser { username, user: Some(Box::new(user)), expect }
 }
 
-/// One batch for each operation, with every condition, kind of key and companion.
+/// Returns one batch per operation, covering every precondition, every kind of key, and `also`.
 fn documents() -> Vec<Command> {
     let put = |key, expect| DocumentOp::Put {
         collection: Collection::Setting,
@@ -279,9 +280,9 @@ fn documents() -> Vec<Command> {
         key: DocKey::FromRevision,
         base: DocumentBase { collection, key, revision: Revision(300) },
         parts: vec![
-            Part::Keep { from: 0, octets: 300 },
+            Part::Keep { from: 0, len: 300 },
             Part::Insert(b"correct horse".to_vec()),
-            Part::Keep { from: 310, octets: 5 },
+            Part::Keep { from: 310, len: 5 },
         ],
         expect: Expect::Absent,
     };
@@ -293,9 +294,9 @@ fn documents() -> Vec<Command> {
     ]
 }
 
-/// The place of a variant among its kind. A new one does not compile before it has a place, and
-/// then a sample.
-fn place(command: &Command) -> usize {
+/// Numbers the variants. A new variant fails to compile until it has a number, and fails the test until it has a
+/// sample.
+fn variant_index(command: &Command) -> usize {
     match command {
         Command::Bootstrap(_) => 0,
         Command::PutNode(_) => 1,
@@ -451,7 +452,7 @@ fn frozen(name: &str) -> Option<Vec<u8>> {
     Some(hex::decode(line).expect("hexadecimal"))
 }
 
-/// Compares each sample with its frozen bytes, and reads those back.
+/// Checks that each sample encodes to its frozen bytes and decodes from them.
 #[track_caller]
 fn assert_frozen<T: PartialEq + fmt::Debug>(
     samples: Vec<(String, T)>,
@@ -474,9 +475,9 @@ fn assert_frozen<T: PartialEq + fmt::Debug>(
 
 #[test]
 fn the_bytes_of_every_command_are_frozen() {
-    let mut places: Vec<_> = commands().iter().map(place).collect();
-    places.sort_unstable();
-    assert_eq!(places, (0..48).collect::<Vec<_>>(), "every variant has a sample");
+    let mut indexes: Vec<_> = commands().iter().map(variant_index).collect();
+    indexes.sort_unstable();
+    assert_eq!(indexes, (0..48).collect::<Vec<_>>(), "every variant has a sample");
     let name = |command: &Command| {
         let op = if let Command::Sessions(batch) = command {
             batch.ops[0].label()
@@ -492,7 +493,7 @@ fn the_bytes_of_every_command_are_frozen() {
 }
 
 #[test]
-fn what_a_group_knows_of_its_place_is_frozen() {
+fn group_placement_encoding_is_frozen() {
     let placement = Placement {
         preempt: true,
         hold_down_s: 10,
@@ -506,11 +507,11 @@ fn what_a_group_knows_of_its_place_is_frozen() {
 }
 
 #[test]
-fn a_bootstrap_above_level_1_is_something_that_older_builds_cannot_mistake() {
+fn a_bootstrap_above_level_1_uses_a_variant_that_older_builds_reject() {
     let first = commands().remove(0);
     let Command::Bootstrap(bootstrap) = &first else { panic!("{first:?}") };
     let leveled = Command::Bootstrap(Box::new(Bootstrap { level: 2, ..(**bootstrap).clone() }));
-    let field = |command: &Command| command.encode()[0] >> 3; // of a tag below 16
+    let field = |command: &Command| command.encode()[0] >> 3; // the field number, if below 16
     assert_eq!(field(&first), 1);
     assert_ne!(field(&leveled), 1, "older builds ignore a field, but stop at a variant");
     assert_frozen(
@@ -529,7 +530,7 @@ fn the_bytes_of_every_reply_are_frozen() {
 fn the_bytes_of_an_entry_are_frozen() {
     let entry = Entry {
         at: UnixMs(1_700_000_000_000),
-        client: Some((5, 6)),
+        client: Some(RequestId::new(5, 6)),
         trace: Some("00-4bf92f3577b34da6a3ce929d0e0e4736-00f067aa0ba902b7-01".to_owned()),
         command: Command::Expire,
     };
@@ -539,7 +540,7 @@ fn the_bytes_of_an_entry_are_frozen() {
 }
 
 #[test]
-fn every_enumeration_value_survives() {
+fn every_enum_value_round_trips() {
     let reasons = [
         DownReason::UserRequest,
         DownReason::LostCarrier,

@@ -24,12 +24,12 @@ fn a_certificate_names_its_node_and_cluster() {
 }
 
 #[test]
-fn a_signed_request_gets_the_names_of_the_authority_not_its_own() {
+fn the_ca_ignores_names_requested_in_a_csr() {
     let cluster = ClusterId("lab".to_owned());
     let ca = ClusterCa::generate(&cluster).unwrap();
     let key = KeyPair::generate().unwrap();
-    let greedy = CertificateParams::new(vec![node_name(&cluster, NodeId(1))]).unwrap();
-    let csr = greedy.serialize_request(&key).unwrap().pem().unwrap();
+    let impersonating = CertificateParams::new(vec![node_name(&cluster, NodeId(1))]).unwrap();
+    let csr = impersonating.serialize_request(&key).unwrap().pem().unwrap();
     let pem = ca.sign_csr(&csr, NodeId(9), &cluster, &[]).unwrap();
     let der = CertificateDer::from_pem_slice(pem.as_bytes()).unwrap();
     assert_eq!(peer_node_id(&der), Some((cluster.clone(), NodeId(9))));
@@ -66,7 +66,7 @@ fn a_saved_identity_is_private_and_reads_back_the_same() {
 }
 
 #[test]
-fn a_cluster_id_that_is_no_dns_label_is_refused() {
+fn a_cluster_id_must_be_a_dns_label() {
     for bad in ["", "Lab", "a.b", "-a", "a_b", &"x".repeat(64)] {
         let err = ClusterCa::generate(&ClusterId(bad.to_owned())).unwrap_err();
         assert_eq!(err.label(), "cluster_name", "{bad:?}");

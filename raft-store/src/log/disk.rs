@@ -1,24 +1,24 @@
-//! How the disk under the log does. Readable at any time, without waiting for the disk.
+//! Latency monitor for the disk that holds the Raft log. Reading it never blocks on I/O.
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// Flushes that the recent latency is the median of: one outlier among them moves nothing.
+/// Number of recent flushes in the median, so that a single outlier has no effect.
 const RECENT: usize = 5;
 
-/// A reading of the disk under the log.
+/// Current latency figures of the disk that holds the Raft log.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct DiskHealth {
     /// Age of the oldest write whose flush has not returned.
     pub unfinished: Option<Duration>,
-    /// Median of the last few writes, flush included; `None` before the first.
+    /// Median duration of the last few writes, including the flush. `None` before the first flush.
     pub recent: Option<Duration>,
-    /// How long ago the last flush returned.
+    /// Time since the last flush returned.
     pub last_ended: Option<Duration>,
 }
 
-/// Kept by the writer thread; its lock is never held during I/O.
+/// Flush timings, updated by the writer thread. The lock is never held during I/O.
 #[derive(Debug, Default)]
 pub(crate) struct DiskWatch {
     times: Mutex<Times>,
@@ -37,12 +37,12 @@ impl DiskWatch {
         self.times.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// A batch is about to be written.
+    /// Records the start of a batch.
     pub(super) fn begin(&self, now: Instant) {
         self.lock().began = Some(now);
     }
 
-    /// The batch is written; only one that was `flushed` says how fast the disk is.
+    /// Records the end of a batch. Only a `flushed` batch counts as a latency sample.
     pub(super) fn end(&self, now: Instant, flushed: bool) {
         let mut times = self.lock();
         let Some(began) = times.began.take() else { return };
@@ -56,13 +56,13 @@ impl DiskWatch {
 
     pub(crate) fn read(&self, now: Instant) -> DiskHealth {
         let times = self.lock();
-        let known = times.flushes.min(RECENT);
+        let samples = times.flushes.min(RECENT);
         let mut recent = times.recent;
-        let recent = &mut recent[..known];
+        let recent = &mut recent[..samples];
         recent.sort_unstable();
         DiskHealth {
             unfinished: times.began.map(|at| now.saturating_duration_since(at)),
-            recent: recent.get(known / 2).copied(),
+            recent: recent.get(samples / 2).copied(),
             last_ended: times.ended.map(|at| now.saturating_duration_since(at)),
         }
     }
@@ -77,7 +77,7 @@ mod tests {
     }
 
     #[test]
-    fn an_unfinished_flush_ages_and_the_median_forgives_an_outlier() {
+    fn a_pending_flush_ages_and_the_median_ignores_an_outlier() {
         let watch = DiskWatch::default();
         let start = Instant::now();
         assert_eq!(watch.read(start), DiskHealth::default());
@@ -101,7 +101,7 @@ mod tests {
     }
 
     #[test]
-    fn a_batch_without_a_flush_says_nothing_about_the_disk() {
+    fn a_batch_without_a_flush_is_not_sampled() {
         let watch = DiskWatch::default();
         let now = Instant::now();
         watch.begin(now);

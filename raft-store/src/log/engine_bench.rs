@@ -1,5 +1,6 @@
-//! How fast the engines are on the disk under `TMPDIR`, through the writer and encrypted, as a node uses them. As a test it makes sure
-//! that nothing is lost on the way; as a measurement, on a quiet machine:
+//! Benchmark of the log engines on the disk under `TMPDIR`, using the writer thread and encryption as a node does.
+//!
+//! By default it runs briefly as a test that nothing is lost. To measure, run this on an idle machine:
 //! `FIGURES=all TMPDIR=/var/tmp cargo test --release -p raft-store --lib -- --nocapture figures_of_the_engines`
 
 use super::tests::{cluster, vault};
@@ -13,12 +14,12 @@ use tokio::sync::oneshot;
 use tokio::time::Instant;
 
 const CALLERS: [usize; 3] = [1, 16, 64];
-const PAYLOADS_OCTETS: [usize; 2] = [200, 20_000];
+const PAYLOADS_BYTES: [usize; 2] = [200, 20_000];
 const ENTRIES_PER_FLUSH: u64 = 1000;
-/// Removed at a time, as by the writer.
+/// Entries purged per step, as in the writer.
 const REMOVALS_AT_ONCE: u64 = 256;
 
-/// How long callers write, and for each log that is opened, how many entries it has and how many are purged.
+/// Returns the duration of each write run, and the (entries, purged entries) of each log to open.
 fn size() -> (Duration, &'static [(u64, u64)]) {
     match std::env::var("FIGURES") {
         Ok(_) => (Duration::from_secs(3), &[(100_000, 20_000), (1_000_000, 20_000)]),
@@ -26,19 +27,20 @@ fn size() -> (Duration, &'static [(u64, u64)]) {
     }
 }
 
-type Make = dyn Fn(&Path) -> Result<SealedEngine, LogError>;
+type OpenEngine = dyn Fn(&Path) -> Result<SealedEngine, LogError>;
 
-fn record(index: u64, octets: usize) -> Record {
-    let payload = Bytes::from(vec![0x5a; octets]);
+fn record(index: u64, bytes: usize) -> Record {
+    let payload = Bytes::from(vec![0x5a; bytes]);
     Record { position: Position { term: 1, index }, kind: RecordKind::Normal, payload }
 }
 
-fn opened(make: &Make, dir: &Path) -> Opened {
-    open(Arc::new(make(&dir.join("log")).unwrap()), dir, &cluster(), NodeId(1)).unwrap()
+fn opened(open_engine: &OpenEngine, dir: &Path) -> Opened {
+    open(Arc::new(open_engine(&dir.join("log")).unwrap()), dir, &cluster(), NodeId(1)).unwrap()
 }
 
-/// Callers that each write an entry, wait until it is durable, and write the next; returns how long each took.
-async fn write(opened: Opened, callers: usize, octets: usize) -> Vec<Duration> {
+/// Runs `callers` concurrent writers, each waiting for one entry to be durable before it writes the next. Returns the
+/// sorted latencies.
+async fn write(opened: Opened, callers: usize, bytes: usize) -> Vec<Duration> {
     let counters = Arc::new(Counters::default());
     let failed = Box::new(|e| panic!("{e}"));
     let (writer, handle) = Writer::start(opened, counters, failed).unwrap();
@@ -54,7 +56,7 @@ async fn write(opened: Opened, callers: usize, octets: usize) -> Vec<Duration> {
                 {
                     let mut index = next.lock().await;
                     let done = Box::new(move |result| drop(tx.send(result)));
-                    let records = vec![record(*index, octets)];
+                    let records = vec![record(*index, bytes)];
                     handle.send(Op::Append { records, queued, done }).await.unwrap();
                     *index += 1;
                 }
@@ -75,19 +77,19 @@ async fn write(opened: Opened, callers: usize, octets: usize) -> Vec<Duration> {
     times
 }
 
-/// Octets that files occupy.
-fn occupied(path: &Path) -> u64 {
+/// Returns the disk usage of `path` in bytes.
+fn disk_usage(path: &Path) -> u64 {
     use std::os::unix::fs::MetadataExt as _;
     let meta = std::fs::metadata(path).unwrap();
     if !meta.is_dir() {
         return meta.blocks() * 512;
     }
-    std::fs::read_dir(path).unwrap().map(|entry| occupied(&entry.unwrap().path())).sum()
+    std::fs::read_dir(path).unwrap().map(|entry| disk_usage(&entry.unwrap().path())).sum()
 }
 
-fn log(name: &str, make: &Make, (entries, purged): (u64, u64)) {
+fn log(name: &str, open_engine: &OpenEngine, (entries, purged): (u64, u64)) {
     let dir = tempfile::tempdir().unwrap();
-    let mut log = opened(make, dir.path());
+    let mut log = opened(open_engine, dir.path());
     for from in (0..entries).step_by(usize::try_from(ENTRIES_PER_FLUSH).unwrap()) {
         let frames: Vec<_> = (from..from + ENTRIES_PER_FLUSH)
             .map(|index| (index, frame::encode(&record(index, 200))))
@@ -98,9 +100,9 @@ fn log(name: &str, make: &Make, (entries, purged): (u64, u64)) {
     let last = Some(Position { term: 1, index: entries - 1 });
     log.mark_file.write(&mark::Mark { last, vote: None }, true).unwrap();
     drop(log);
-    let size = occupied(dir.path());
+    let size = disk_usage(dir.path());
     let start = Instant::now();
-    let log = opened(make, dir.path());
+    let log = opened(open_engine, dir.path());
     let took = start.elapsed();
     assert_eq!(log.last.unwrap().index, entries - 1);
     let (start, mut longest) = (Instant::now(), Duration::ZERO);
@@ -117,14 +119,14 @@ fn log(name: &str, make: &Make, (entries, purged): (u64, u64)) {
     );
 }
 
-pub(crate) fn figures(name: &str, make: &Make) {
+pub(crate) fn figures(name: &str, open_engine: &OpenEngine) {
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build().unwrap();
-    for octets in PAYLOADS_OCTETS {
+    for bytes in PAYLOADS_BYTES {
         for callers in CALLERS {
             let dir = tempfile::tempdir().unwrap();
-            let times = runtime.block_on(write(opened(make, dir.path()), callers, octets));
+            let times = runtime.block_on(write(opened(open_engine, dir.path()), callers, bytes));
             println!(
-                "{name:9} | {octets:6} octets | {callers:2} callers | {:7.0} writes/s | median {:8.1?} | p99 {:8.1?}",
+                "{name:9} | {bytes:6} bytes | {callers:2} callers | {:7.0} writes/s | median {:8.1?} | p99 {:8.1?}",
                 times.len() as f64 / size().0.as_secs_f64(),
                 times[times.len() / 2],
                 times[times.len() * 99 / 100]
@@ -132,7 +134,7 @@ pub(crate) fn figures(name: &str, make: &Make) {
         }
     }
     for log in size().1 {
-        self::log(name, make, *log);
+        self::log(name, open_engine, *log);
     }
 }
 

@@ -1,21 +1,21 @@
-//! The octets of one record or value, with their checksum.
+//! Checksummed framing of log records and metadata values.
 //!
 //! ```text
 //! record:  crc32c (4) | kind (1) | term (8) | index (8) | payload
 //! value:   crc32c (4) | value
 //! ```
-//! All integers are little-endian; the checksum covers all that follows it.
+//! All integers are little-endian; the checksum covers everything after it.
 
 use super::{Position, Record, RecordKind};
 use bytes::Bytes;
 
-const CRC_OCTETS: usize = 4;
-const HEADER_OCTETS: usize = CRC_OCTETS + 1 + 8 + 8;
+const CRC_BYTES: usize = 4;
+const HEADER_BYTES: usize = CRC_BYTES + 1 + 8 + 8;
 
-/// A stored frame is not what was written.
+/// A stored frame is corrupt.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum FrameError {
-    #[error("{have} octets, a record has at least {HEADER_OCTETS}")]
+    #[error("{have} bytes, a record has at least {HEADER_BYTES}")]
     Short { have: usize },
     #[error("checksum {found:#010x}, computed {computed:#010x}")]
     Checksum { found: u32, computed: u32 },
@@ -26,18 +26,18 @@ pub(crate) enum FrameError {
 }
 
 pub(crate) fn encode(record: &Record) -> Vec<u8> {
-    let mut out = Vec::with_capacity(HEADER_OCTETS + record.payload.len());
-    out.extend_from_slice(&[0; CRC_OCTETS]);
+    let mut out = Vec::with_capacity(HEADER_BYTES + record.payload.len());
+    out.extend_from_slice(&[0; CRC_BYTES]);
     out.push(record.kind as u8);
     out.extend_from_slice(&record.position.term.to_le_bytes());
     out.extend_from_slice(&record.position.index.to_le_bytes());
     out.extend_from_slice(&record.payload);
-    seal(&mut out);
+    write_checksum(&mut out);
     out
 }
 
 pub(crate) fn decode(key: u64, frame: &[u8]) -> Result<Record, FrameError> {
-    let body = open(frame)?;
+    let body = verify_checksum(frame)?;
     let short = FrameError::Short { have: frame.len() };
     let (kind, rest) = body.split_first().ok_or(short)?;
     let (term, rest) = rest.split_first_chunk::<8>().ok_or(short)?;
@@ -57,24 +57,24 @@ pub(crate) fn decode(key: u64, frame: &[u8]) -> Result<Record, FrameError> {
 }
 
 pub(crate) fn encode_value(value: &[u8]) -> Vec<u8> {
-    let mut out = vec![0; CRC_OCTETS];
+    let mut out = vec![0; CRC_BYTES];
     out.extend_from_slice(value);
-    seal(&mut out);
+    write_checksum(&mut out);
     out
 }
 
 pub(crate) fn decode_value(frame: &[u8]) -> Result<&[u8], FrameError> {
-    open(frame)
+    verify_checksum(frame)
 }
 
-fn seal(frame: &mut [u8]) {
-    let crc = crc32c::crc32c(&frame[CRC_OCTETS..]);
-    frame[..CRC_OCTETS].copy_from_slice(&crc.to_le_bytes());
+fn write_checksum(frame: &mut [u8]) {
+    let crc = crc32c::crc32c(&frame[CRC_BYTES..]);
+    frame[..CRC_BYTES].copy_from_slice(&crc.to_le_bytes());
 }
 
-fn open(frame: &[u8]) -> Result<&[u8], FrameError> {
+fn verify_checksum(frame: &[u8]) -> Result<&[u8], FrameError> {
     let (crc, body) =
-        frame.split_first_chunk::<CRC_OCTETS>().ok_or(FrameError::Short { have: frame.len() })?;
+        frame.split_first_chunk::<CRC_BYTES>().ok_or(FrameError::Short { have: frame.len() })?;
     let found = u32::from_le_bytes(*crc);
     let computed = crc32c::crc32c(body);
     if found == computed { Ok(body) } else { Err(FrameError::Checksum { found, computed }) }

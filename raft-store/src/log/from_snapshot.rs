@@ -1,4 +1,4 @@
-//! A log that begins after a snapshot, for a store that was made from one.
+//! Initialises the log of a store that is created from a snapshot.
 
 use super::mark::Mark;
 use super::verify::{KEY_COMMITTED, KEY_PURGED, KEY_VOTE, Opened, encode_position, encode_vote};
@@ -6,7 +6,7 @@ use super::{Position, StoredVote};
 use std::io;
 
 impl Opened {
-    /// Notes in a new and empty log that everything up to `last` is in the snapshot, and that `vote` was given.
+    /// Records in an empty log that the snapshot covers everything up to `last`, and stores `vote`.
     pub(crate) fn begin_after(mut self, last: Position, vote: StoredVote) -> io::Result<()> {
         let engine = &self.engine;
         engine.meta_put(KEY_PURGED, &encode_position(last))?;

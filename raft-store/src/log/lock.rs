@@ -1,19 +1,19 @@
-//! One process at a time.
+//! File lock that gives one process exclusive access to the log.
 
 use std::fs::{File, TryLockError};
 use std::io;
 use std::path::Path;
 use std::time::Duration;
 
-/// The lock is tried for three seconds: a store lets go of its files a moment after it was closed.
+/// Retry for three seconds, because a store releases its files shortly after it is closed.
 const TRIES: u32 = 300;
 const PAUSE: Duration = Duration::from_millis(10);
 
-/// Locks a file or folder, for as long as the result lives.
+/// Locks a file or directory until the returned handle is dropped.
 ///
 /// # Errors
-/// `WouldBlock` when another process keeps it.
-#[expect(clippy::disallowed_methods, reason = "no call waits for a file lock with a bound")]
+/// `WouldBlock` if another process holds the lock.
+#[expect(clippy::disallowed_methods, reason = "there is no file lock call with a timeout")]
 pub(super) fn lock(path: &Path) -> io::Result<File> {
     let handle = File::open(path)?;
     for _ in 0..TRIES {

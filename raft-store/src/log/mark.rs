@@ -1,12 +1,12 @@
-//! What this node has acknowledged, kept beside the engine.
+//! The mark file: a record of the last acknowledged entry and vote, stored outside the engine.
 //!
-//! An engine that loses its tail (a truncated file, a half-written segment that recovery drops) looks to Raft like a node
-//! that never had those entries, and a quorum of such nodes forgets committed data. The mark says how far the log must reach
-//! and which vote it must hold. It is written after the engine's flush, so it never promises more than the disk has; it is
-//! lowered before a truncation. Votes sync it, appends do not: after a power loss it may be older than the log, which only
-//! makes the check weaker, never wrong.
+//! An engine that loses its tail (a truncated file, or a torn segment dropped during recovery) looks to Raft like a
+//! node that never had those entries, and a quorum of such nodes loses committed data. The mark gives the minimum log
+//! position and vote, so the loss is detected on open. It is written after the engine's flush, so it is never ahead of
+//! the disk, and it is lowered before a truncation. Votes sync it; appends do not. After a power failure it may
+//! therefore lag the log, which weakens the check but never makes it fail wrongly.
 //!
-//! Two slots in two disk sectors are written in turn; each is one aligned write of less than a sector.
+//! Two slots in separate disk sectors are written alternately. Each write is aligned and smaller than a sector.
 
 use super::{Position, StoredVote};
 use crate::files::sync_data;
@@ -16,19 +16,19 @@ use std::os::unix::fs::FileExt as _;
 use std::path::Path;
 
 const MAGIC: [u8; 4] = *b"TMRK";
-const SLOT_OCTETS: usize = 64;
-const SLOT_STRIDE_OCTETS: u64 = 4096;
+const SLOT_BYTES: usize = 64;
+const SLOT_STRIDE_BYTES: u64 = 4096;
 
-/// The promises.
+/// Lower bounds for the stored log and vote.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Mark {
-    /// The log reaches at least to here.
+    /// The log extends at least to this position.
     pub(crate) last: Option<Position>,
-    /// The vote is at least this one.
+    /// The stored vote is at least this one.
     pub(crate) vote: Option<StoredVote>,
 }
 
-/// The open file.
+/// The open mark file.
 #[derive(Debug)]
 pub(crate) struct MarkFile {
     file: File,
@@ -36,20 +36,20 @@ pub(crate) struct MarkFile {
 }
 
 impl MarkFile {
-    /// Opens or makes the file; the second value is `None` when it did not exist, or holds no valid slot.
+    /// Opens or creates the file. The mark is `None` if the file is new or has no valid slot.
     pub(crate) fn open(path: &Path) -> io::Result<(Self, Option<Mark>)> {
         let file =
             OpenOptions::new().read(true).write(true).create(true).truncate(false).open(path)?;
         super::sync_parent(path)?;
         let mut best: Option<(u64, Mark)> = None;
         for slot in [0, 1] {
-            let mut octets = [0; SLOT_OCTETS];
-            match file.read_exact_at(&mut octets, slot * SLOT_STRIDE_OCTETS) {
+            let mut bytes = [0; SLOT_BYTES];
+            match file.read_exact_at(&mut bytes, slot * SLOT_STRIDE_BYTES) {
                 Ok(()) => {}
                 Err(e) if e.kind() == io::ErrorKind::UnexpectedEof => continue,
                 Err(e) => return Err(e),
             }
-            if let Some((sequence, mark)) = decode(&octets)
+            if let Some((sequence, mark)) = decode(&bytes)
                 && best.is_none_or(|(s, _)| s < sequence)
             {
                 best = Some((sequence, mark));
@@ -59,10 +59,10 @@ impl MarkFile {
         Ok((Self { file, sequence }, best.map(|(_, m)| m)))
     }
 
-    /// Writes the mark; `durable` also waits for the disk.
+    /// Writes the mark, and syncs it if `durable` is set.
     pub(crate) fn write(&mut self, mark: &Mark, durable: bool) -> io::Result<()> {
         let sequence = self.sequence + 1;
-        self.file.write_all_at(&encode(sequence, mark), (sequence % 2) * SLOT_STRIDE_OCTETS)?;
+        self.file.write_all_at(&encode(sequence, mark), (sequence % 2) * SLOT_STRIDE_BYTES)?;
         if durable {
             sync_data(&self.file)?;
         }
@@ -71,14 +71,14 @@ impl MarkFile {
     }
 }
 
-fn encode(sequence: u64, mark: &Mark) -> [u8; SLOT_OCTETS] {
+fn encode(sequence: u64, mark: &Mark) -> [u8; SLOT_BYTES] {
     let vote = mark.vote.unwrap_or(StoredVote { term: 0, node: 0, committed: false });
     let last = mark.last.unwrap_or_default();
     let flags = u64::from(mark.vote.is_some())
         | (u64::from(vote.committed) << 1)
         | (u64::from(mark.last.is_some()) << 2);
     let words = [sequence, last.term, last.index, vote.term, vote.node, flags];
-    let mut out = [0; SLOT_OCTETS];
+    let mut out = [0; SLOT_BYTES];
     out[..4].copy_from_slice(&MAGIC);
     for (chunk, word) in out[8..56].chunks_exact_mut(8).zip(words) {
         chunk.copy_from_slice(&word.to_le_bytes());
@@ -88,13 +88,13 @@ fn encode(sequence: u64, mark: &Mark) -> [u8; SLOT_OCTETS] {
     out
 }
 
-fn decode(octets: &[u8; SLOT_OCTETS]) -> Option<(u64, Mark)> {
-    let crc = u32::from_le_bytes(octets[56..60].try_into().ok()?);
-    if octets[..4] != MAGIC || crc32c::crc32c(&octets[..56]) != crc {
+fn decode(bytes: &[u8; SLOT_BYTES]) -> Option<(u64, Mark)> {
+    let crc = u32::from_le_bytes(bytes[56..60].try_into().ok()?);
+    if bytes[..4] != MAGIC || crc32c::crc32c(&bytes[..56]) != crc {
         return None;
     }
     let mut words = [0; 6];
-    for (word, chunk) in words.iter_mut().zip(octets[8..56].chunks_exact(8)) {
+    for (word, chunk) in words.iter_mut().zip(bytes[8..56].chunks_exact(8)) {
         *word = u64::from_le_bytes(chunk.try_into().ok()?);
     }
     let [sequence, last_term, last_index, vote_term, node, flags] = words;

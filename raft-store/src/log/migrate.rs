@@ -1,8 +1,8 @@
-//! A log of sled, carried over into files of our own.
+//! Migrates a sled log to the segment engine.
 //!
-//! sled can lose what it was told to keep when the power is cut, so a node does not stay with it unless it is asked to. Octets are
-//! copied as they are, sealed; whoever opens the log verifies them afterwards. Both logs lie in one folder, and as long as sled's
-//! main file is there, the log is sled's: an interrupted copy is made anew at the next start.
+//! sled can lose flushed writes on power failure, so a node migrates unless it is configured to use sled. Frames are
+//! copied still encrypted, and are verified when the log is opened. Both logs share one directory. The sled log is
+//! authoritative while its main file exists, so an interrupted migration restarts from scratch.
 
 use super::sealed::KEY_FORMAT;
 use super::verify::{KEY_COMMITTED, KEY_OWNER, KEY_PURGED, KEY_VOTE};
@@ -12,23 +12,23 @@ use std::io;
 use std::ops::ControlFlow;
 use std::path::Path;
 
-/// Payload that is written at once.
-const BATCH_OCTETS: usize = 1 << 20;
+/// Bytes written per batch.
+const BATCH_BYTES: usize = 1 << 20;
 
-/// Turns a log of sled in `log` into one of [`SegmentEngine`]; does nothing when there is none.
+/// Converts the sled log in the directory `log` to a [`SegmentEngine`] log. Does nothing if there is no sled log.
 ///
 /// # Errors
-/// Whatever the disk says; the log is still sled's then.
-pub(crate) fn carry_over(log: &Path) -> io::Result<()> {
+/// Any I/O error. The sled log is then still authoritative.
+pub(crate) fn migrate_from_sled(log: &Path) -> io::Result<()> {
     if SledEngine::is_in(log) {
         SegmentEngine::remove(log)?;
         copy(&SledEngine::open(log)?, &SegmentEngine::open(log)?)?;
         let main = log.join(SledEngine::MAIN_FILE);
         std::fs::remove_file(&main)?;
         sync_parent(&main)?;
-        tracing::info!(log = %log.display(), "the log was carried over from sled into files of our own");
+        tracing::info!(log = %log.display(), "migrated the Raft log from sled to segment files");
     }
-    // What is left of sled means nothing without its main file. A power cut may have kept it from an earlier start.
+    // Always remove sled's other files: a power failure may have interrupted an earlier cleanup.
     SledEngine::remove_rest(log)
 }
 
@@ -38,14 +38,14 @@ fn copy(from: &dyn LogEngine, to: &dyn LogEngine) -> io::Result<()> {
             to.meta_put(key, &value)?;
         }
     }
-    let (mut batch, mut octets, mut failed) = (Vec::new(), 0, Ok(()));
+    let (mut batch, mut bytes, mut failed) = (Vec::new(), 0, Ok(()));
     from.range(0, u64::MAX, &mut |index, frame| {
-        octets += frame.len();
+        bytes += frame.len();
         batch.push((index, frame.to_vec()));
-        if octets < BATCH_OCTETS {
+        if bytes < BATCH_BYTES {
             return ControlFlow::Continue(());
         }
-        octets = 0;
+        bytes = 0;
         failed = to.append_batch(&std::mem::take(&mut batch));
         if failed.is_ok() { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
     })?;
@@ -59,7 +59,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_interrupted_copy_is_made_anew_and_holds_everything() {
+    fn an_interrupted_migration_restarts_and_loses_nothing() {
         let dir = tempfile::tempdir().unwrap();
         let log = dir.path().join("log");
         let entries: Vec<_> = (5..40).map(|n: u64| (n, vec![7; 300 * 1000])).collect();
@@ -68,16 +68,16 @@ mod tests {
         sled.meta_put(KEY_VOTE, b"vote").unwrap();
         sled.flush().unwrap();
         drop(sled);
-        // What a try left that was cut short.
+        // Simulate an interrupted copy.
         let partial = SegmentEngine::open(&log).unwrap();
         partial.append_batch(&[(99, vec![1])]).unwrap();
         drop(partial);
         for _ in 0..2 {
-            carry_over(&log).unwrap();
-            // And what one left that was cut short when only sled's main file was gone.
+            migrate_from_sled(&log).unwrap();
+            // Simulate an interruption right after sled's main file was removed.
             std::fs::create_dir_all(log.join("blobs")).unwrap();
             std::fs::write(log.join("conf"), "x").unwrap();
-            carry_over(&log).unwrap();
+            migrate_from_sled(&log).unwrap();
             let mut found = vec![];
             let new = SegmentEngine::open(&log).unwrap();
             new.range(0, u64::MAX, &mut |index, frame| {

@@ -1,8 +1,8 @@
-//! Power cuts under the log.
+//! Power failure tests for the log.
 //!
-//! This test binary runs again under a kernel of its own (Debian's package user-mode-linux), with the store on ext4 on a
-//! disk image. That kernel is killed while it writes, so what it had not been told to keep is gone. After the next start,
-//! the store must hold exactly what it held after one of the writes, and none that was acknowledged may be missing.
+//! The test binary re-runs itself under User-Mode Linux (Debian package user-mode-linux), with the store on an ext4
+//! disk image. That kernel is killed during writes, which loses everything not yet synced. After a reboot the store
+//! must equal its state after some operation, with no acknowledged operation missing.
 
 use super::tests::{cluster, vault};
 use super::*;
@@ -18,12 +18,12 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// Operations that may be written and not yet acknowledged.
-const UNDER_WAY_MAX: u64 = 4096;
-/// Where the disk is mounted inside.
-const MOUNTED: &str = "/mnt";
+/// Maximum operations that are written but not yet acknowledged.
+const IN_FLIGHT_MAX: u64 = 4096;
+/// Mount point of the disk in the guest.
+const MOUNT_POINT: &str = "/mnt";
 
-/// What the store holds after so many operations of the script.
+/// The expected contents of the store after a number of operations.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 struct Model {
     entries: BTreeMap<u64, u64>,
@@ -39,15 +39,15 @@ enum Step {
     Purge(Position),
 }
 
-/// The payload that an entry must have.
+/// Returns the expected payload of an entry.
 fn payload(term: u64, index: u64) -> Bytes {
-    let octets = match index % 97 {
+    let bytes = match index % 97 {
         0 => 200_000,
         n if n % 16 == 0 => 20_000,
         _ => 200,
     };
     let mut payload = format!("{term} {index} ").into_bytes();
-    payload.resize(octets, b'x');
+    payload.resize(bytes, b'x');
     payload.into()
 }
 
@@ -56,7 +56,7 @@ impl Model {
         self.entries.last_key_value().map(|(i, t)| Position { term: *t, index: *i }).or(self.purged)
     }
 
-    /// The `n`th operation, always the same.
+    /// Generates and applies the `n`th operation, deterministically.
     fn step(&mut self, n: u64) -> Step {
         let chance = crc32c::crc32c(&n.to_le_bytes());
         let next = self.last().map_or(0, |p| p.index + 1);
@@ -99,7 +99,7 @@ impl Model {
     }
 }
 
-/// Opens the store and finds the operation after which it was like that.
+/// Opens the store and finds the operation count at which the model matches it.
 fn check(dir: &Path, acknowledged: u64) -> (Opened, Model, u64) {
     let engine = SegmentEngine::open(&dir.join("log")).unwrap();
     let engine = Arc::new(SealedEngine::open(engine, vault()).unwrap());
@@ -113,7 +113,7 @@ fn check(dir: &Path, acknowledged: u64) -> (Opened, Model, u64) {
     };
     opened.engine.range(0, u64::MAX, each).unwrap();
     let mut model = Model::after(acknowledged);
-    for n in acknowledged..acknowledged + UNDER_WAY_MAX {
+    for n in acknowledged..acknowledged + IN_FLIGHT_MAX {
         found.term = model.term;
         if found == model {
             return (opened, model, n);
@@ -129,13 +129,12 @@ fn check(dir: &Path, acknowledged: u64) -> (Opened, Model, u64) {
     );
 }
 
-/// Runs inside the machine that the tests below start, which says how far it had come: checks the store, then writes until the
-/// power is cut.
+/// Guest side of the tests below: checks the store against `ACKNOWLEDGED`, then writes until it is killed.
 #[tokio::test]
-async fn inside() {
+async fn guest() {
     let Ok(acknowledged) = std::env::var("ACKNOWLEDGED") else { return };
     let acknowledged = acknowledged.parse().unwrap();
-    let (opened, mut model, begin) = check(Path::new(MOUNTED), acknowledged);
+    let (opened, mut model, begin) = check(Path::new(MOUNT_POINT), acknowledged);
     println!("\nfound {begin}");
     let failed = Box::new(|reason| println!("\nfailed: {reason}"));
     let (_writer, handle) = Writer::start(opened, Arc::new(Counters::default()), failed).unwrap();
@@ -150,7 +149,7 @@ async fn inside() {
                 refused.fetch_add(1, Ordering::Relaxed);
                 return;
             }
-            // One write for a line, or the cut could leave half a number.
+            // Write each line in one call, so that a kill cannot leave a partial number.
             drop(std::io::stdout().write_all(format!("done {}\n", n + 1).as_bytes()));
         });
         let op = match model.step(n) {
@@ -168,14 +167,14 @@ struct Machine {
 }
 
 impl Machine {
-    /// Starts a kernel with `disk`, whose first process runs [`inside`].
+    /// Boots a guest kernel on the disk image in `dir`. Its init process runs [`guest`].
     fn start(dir: &Path, acknowledged: u64, fault: &str) -> Self {
         let disk = dir.join("disk");
         let init = dir.join("init.sh");
         let binary = std::env::current_exe().unwrap();
         let script = format!(
-            "#!/bin/sh\nexport PATH=/usr/sbin:/usr/bin:/sbin:/bin\nmount -t proc proc /proc\nmount -t ext4 /dev/ubda {MOUNTED}\n\
-             {fault}\nACKNOWLEDGED={acknowledged} {} --exact log::powercut::inside --nocapture 2>&1\n\
+            "#!/bin/sh\nexport PATH=/usr/sbin:/usr/bin:/sbin:/bin\nmount -t proc proc /proc\nmount -t ext4 /dev/ubda {MOUNT_POINT}\n\
+             {fault}\nACKNOWLEDGED={acknowledged} {} --exact log::powercut::guest --nocapture 2>&1\n\
              echo ended\necho o > /proc/sysrq-trigger\nsleep 5\n",
             binary.display()
         );
@@ -197,76 +196,76 @@ impl Machine {
         Self { child }
     }
 
-    /// Cuts the power `after` the first acknowledgement, unless it ends before; returns how many operations were acknowledged, and
-    /// what else was said.
+    /// Kills the guest at time `after` past the first acknowledgement, unless it exits earlier. Returns the number of
+    /// acknowledged operations and the remaining output.
     fn cut(mut self, after: Duration) -> (u64, String) {
         let output = BufReader::new(self.child.stdout.take().unwrap());
-        let (mut done, mut said, mut cut_at) = (0, String::new(), None);
+        let (mut done, mut text, mut cut_at) = (0, String::new(), None);
         for line in output.lines().map_while(Result::ok) {
             if let Some(n) = line.trim_end().strip_prefix("done ") {
                 done = n.parse().unwrap();
                 if *cut_at.get_or_insert_with(|| Instant::now() + after) <= Instant::now() {
-                    // The kernel has threads of its own for its disk.
+                    // Kill the whole process group: the guest kernel has separate disk I/O threads.
                     let group = format!("-{}", self.child.id());
                     let killed = Command::new("kill").args(["-9", "--", &group]).status().unwrap();
                     assert!(killed.success());
                     break;
                 }
             } else {
-                said.push_str(&line);
-                said.push('\n');
+                text.push_str(&line);
+                text.push('\n');
             }
         }
         self.child.wait().unwrap();
-        assert!(said.contains("found"), "{said}");
-        (done, said)
+        assert!(text.contains("found"), "{text}");
+        (done, text)
     }
 }
 
-/// A folder with a new disk; `None` where there is no such kernel.
-fn disk(octets: u64) -> Option<tempfile::TempDir> {
+/// Creates a directory with a new disk image. Returns `None` if User-Mode Linux is not installed.
+fn disk(bytes: u64) -> Option<tempfile::TempDir> {
     if Command::new("linux.uml").arg("--version").output().is_err() {
         println!("SKIPPED: no power cuts without Debian's package user-mode-linux");
         return None;
     }
     let dir = tempfile::tempdir().unwrap();
     let disk = dir.path().join("disk");
-    std::fs::File::create(&disk).unwrap().set_len(octets).unwrap();
+    std::fs::File::create(&disk).unwrap().set_len(bytes).unwrap();
     assert!(Command::new("mkfs.ext4").arg("-q").arg(&disk).status().unwrap().success());
     Some(dir)
 }
 
 #[test]
-fn what_was_acknowledged_survives_power_cuts() {
+fn acknowledged_writes_survive_power_failures() {
     let Some(dir) = disk(256 << 20) else { return };
     let cuts = std::env::var("CUTS").map_or(3, |text| text.parse().unwrap());
     let mut acknowledged = 0;
-    // Each start checks what the cut before it has left.
+    // Each boot verifies the state left by the previous power failure.
     for cut in 0..=cuts {
         let after = Duration::from_millis(u64::from(crc32c::crc32c(&[cut]) % 1500));
-        let (done, said) = Machine::start(dir.path(), acknowledged, "").cut(after);
-        assert!(done > acknowledged, "{said}");
+        let (done, text) = Machine::start(dir.path(), acknowledged, "").cut(after);
+        assert!(done > acknowledged, "{text}");
         println!("cut {cut} after {after:?}: {done} operations acknowledged");
         acknowledged = done;
     }
 }
 
 #[test]
-fn a_disk_that_is_full_or_read_only_ends_the_log_and_costs_nothing_that_was_acknowledged() {
+fn a_full_or_read_only_disk_stops_the_writer_without_losing_acknowledged_writes() {
     let rows = [
         ("full", 6 << 20, ""),
         ("read-only", 64 << 20, "(sleep 3; echo u > /proc/sysrq-trigger) &"),
     ];
-    for (name, octets, fault) in rows {
-        let Some(dir) = disk(octets) else { return };
-        let (done, said) = Machine::start(dir.path(), 0, fault).cut(Duration::MAX / 4);
+    for (name, bytes, fault) in rows {
+        let Some(dir) = disk(bytes) else { return };
+        let (done, text) = Machine::start(dir.path(), 0, fault).cut(Duration::MAX / 4);
         assert!(
-            done > 0 && said.contains("failed: the Raft log cannot be written"),
-            "{name}: {said}"
+            done > 0 && text.contains("failed: the Raft log cannot be written"),
+            "{name}: {text}"
         );
-        assert!(said.contains("ended") && !said.contains("panicked"), "{name}: {said}");
+        assert!(text.contains("ended") && !text.contains("panicked"), "{name}: {text}");
         println!("{name}: {done} operations acknowledged");
-        // It opens as it is, full or not.
+        // The store must open again, even if the disk is still full.
         Machine::start(dir.path(), done, "").cut(Duration::ZERO);
     }
 }

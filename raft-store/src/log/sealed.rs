@@ -1,15 +1,15 @@
-//! An engine whose disk holds only sealed octets.
+//! Encryption layer that wraps another log engine.
 //!
 //! ```text
 //! entry, value:  version (1) | sealed frame
 //! "format":      framed value: version (1) | check value of the key (16)
 //! ```
-//! What is sealed is the frame with its checksum, as an engine alone would hold it. Its place, the index or the name of the
-//! value, is authenticated with it. The value under `format` is the only one in the clear: it tells a wrong key from damage.
+//! The whole frame is encrypted, including its checksum. The entry's index or the value's name is the associated data.
+//! Only the `format` value is stored in plaintext; it distinguishes a wrong key from corruption.
 
 use super::frame;
 use super::{KEY_OWNER, LogEngine, LogError};
-use crate::vault::{CHECK_OCTETS, Purpose, Unreadable, Vault};
+use crate::vault::{CHECK_BYTES, Purpose, Unreadable, Vault};
 use std::io;
 use std::ops::ControlFlow;
 use std::sync::Arc;
@@ -17,23 +17,23 @@ use std::sync::Arc;
 const VERSION: u8 = 1;
 pub(super) const KEY_FORMAT: &str = "format";
 
-/// [`LogEngine`] on another, sealing everything.
+/// A [`LogEngine`] that encrypts everything it stores in an inner engine.
 pub(crate) struct SealedEngine {
     inner: Box<dyn LogEngine>,
     vault: Arc<Vault>,
 }
 
 impl SealedEngine {
-    /// Makes sure that the engine was written with this key, or is new.
+    /// Wraps `inner` after checking that it is new or was written with this key.
     pub(crate) fn open(inner: impl LogEngine, vault: Arc<Vault>) -> Result<Self, LogError> {
-        let mine = [&[VERSION][..], &vault.check_value()].concat();
+        let expected = [&[VERSION][..], &vault.check_value()].concat();
         match inner.meta_get(KEY_FORMAT)? {
             Some(stored) => {
                 let stored = frame::decode_value(&stored)
                     .map_err(|e| LogError::Corrupt(format!("{KEY_FORMAT}: {e}")))?;
                 match stored.split_first() {
-                    Some((&VERSION, check)) if check.len() == CHECK_OCTETS => {
-                        if stored != mine {
+                    Some((&VERSION, check)) if check.len() == CHECK_BYTES => {
+                        if stored != expected {
                             return Err(LogError::WrongKey);
                         }
                     }
@@ -43,29 +43,29 @@ impl SealedEngine {
             }
             None if inner.meta_get(KEY_OWNER)?.is_some() => return Err(LogError::Unencrypted),
             None => {
-                inner.meta_put(KEY_FORMAT, &frame::encode_value(&mine))?;
+                inner.meta_put(KEY_FORMAT, &frame::encode_value(&expected))?;
                 inner.flush()?;
             }
         }
         Ok(Self { inner: Box::new(inner), vault })
     }
 
-    fn seal(&self, purpose: Purpose, place: &[u8], plain: &[u8]) -> io::Result<Vec<u8>> {
+    fn seal(&self, purpose: Purpose, aad: &[u8], plain: &[u8]) -> io::Result<Vec<u8>> {
         let mut out = vec![VERSION];
-        self.vault.seal(purpose, place, plain, &mut out)?;
+        self.vault.seal(purpose, aad, plain, &mut out)?;
         Ok(out)
     }
 }
 
-/// Opens octets in `buffer`, which holds them with their version.
+/// Checks the version byte of `buffer` and decrypts the rest in place.
 fn open<'a>(
     vault: &Vault,
     purpose: Purpose,
-    place: &[u8],
+    aad: &[u8],
     buffer: &'a mut [u8],
 ) -> Result<&'a [u8], Unreadable> {
     match buffer.split_first_mut() {
-        Some((&mut VERSION, sealed)) => vault.open(purpose, place, sealed),
+        Some((&mut VERSION, sealed)) => vault.open(purpose, aad, sealed),
         Some(_) | None => Err(Unreadable),
     }
 }
@@ -129,7 +129,7 @@ impl LogEngine for SealedEngine {
         self.inner.flush()
     }
 
-    fn size_octets(&self) -> io::Result<u64> {
-        self.inner.size_octets()
+    fn size_bytes(&self) -> io::Result<u64> {
+        self.inner.size_bytes()
     }
 }

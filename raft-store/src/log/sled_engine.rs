@@ -1,10 +1,10 @@
-//! The log in sled 0.34.
+//! Log engine on sled 0.34.
 //!
-//! sled flushes by itself every half second by default; here only the writer thread does, because only what it flushed may be
-//! acknowledged. sled can panic on a damaged file, so opening is fenced by `catch_unwind`.
+//! sled's periodic flush is disabled: only the writer thread flushes, and it acknowledges only what it has flushed.
+//! sled can panic on a corrupt file, so opening is wrapped in `catch_unwind`.
 //!
-//! What sled calls a flush ends with `sync_file_range`, which leaves the file's length and the disk's own cache as they are,
-//! and values above some 128 KiB go to files of their own (`blobs/`) that it never syncs. Both are synced here.
+//! sled's own flush is not durable. It uses `sync_file_range`, which syncs neither the file length nor the disk cache,
+//! and it never syncs the `blobs/` files that hold values above about 128 KiB. This engine syncs both.
 
 use super::LogEngine;
 use super::lock::lock;
@@ -17,14 +17,14 @@ use std::ops::ControlFlow;
 use std::path::{Path, PathBuf};
 use std::sync::{Mutex, PoisonError};
 
-/// sled's page cache; the newest entries are cached above the engine already.
-const CACHE_OCTETS: u64 = 32 << 20;
-/// Removals per batch: a batch is one record of sled's own log and must fit its buffer.
+/// Size of sled's page cache. Recent entries are also cached above the engine.
+const CACHE_BYTES: u64 = 32 << 20;
+/// Removals per batch. A batch is one record in sled's log and must fit its buffer.
 const REMOVALS_PER_BATCH: u64 = 1024;
 const ENTRIES: &[u8] = b"raft-log";
 const META: &[u8] = b"raft-meta";
 
-/// [`LogEngine`] on sled.
+/// A [`LogEngine`] on sled.
 #[derive(Debug)]
 pub(crate) struct SledEngine {
     db: sled::Db,
@@ -35,7 +35,7 @@ pub(crate) struct SledEngine {
     blobs: Blobs,
 }
 
-/// The files with large values.
+/// sled's blob files, which hold large values.
 #[derive(Debug)]
 struct Blobs {
     dir: PathBuf,
@@ -43,7 +43,7 @@ struct Blobs {
 }
 
 impl Blobs {
-    /// Syncs the files that are not known to be synced, and their names; returns all that there are.
+    /// Syncs new blob files and their directory. Returns the names of all blob files.
     fn sync(&self) -> io::Result<BTreeSet<OsString>> {
         let names: io::Result<BTreeSet<_>> =
             std::fs::read_dir(&self.dir)?.map(|entry| Ok(entry?.file_name())).collect();
@@ -54,7 +54,7 @@ impl Blobs {
         for path in new {
             match File::open(&path) {
                 Ok(file) => file.sync_all()?,
-                // sled has removed it meanwhile.
+                // sled removed it in the meantime.
                 Err(e) if e.kind() == io::ErrorKind::NotFound => {}
                 Err(e) => return Err(e),
             }
@@ -65,15 +65,15 @@ impl Blobs {
 }
 
 impl SledEngine {
-    /// Without it there is no store.
+    /// sled's main file. Its presence marks a sled log.
     pub(super) const MAIN_FILE: &str = "db";
 
-    /// Whether `dir` holds a store of sled.
+    /// Returns whether `dir` contains a sled log.
     pub(crate) fn is_in(dir: &Path) -> bool {
         dir.join(Self::MAIN_FILE).exists()
     }
 
-    /// Removes what sled has beside its main file.
+    /// Removes all of sled's files except the main file.
     pub(super) fn remove_rest(dir: &Path) -> io::Result<()> {
         let entries = match std::fs::read_dir(dir) {
             Err(e) if e.kind() == io::ErrorKind::NotFound => return Ok(()),
@@ -92,20 +92,20 @@ impl SledEngine {
         Ok(())
     }
 
-    /// Opens or makes the store in `dir`. Blocks for up to three seconds while another holds it.
+    /// Opens or creates the log in `dir`. Blocks for up to three seconds if it is locked.
     ///
     /// # Errors
-    /// `WouldBlock` when another process has the store; else what sled says, or the text of its panic.
+    /// `WouldBlock` if another process holds the lock; otherwise sled's error or panic message.
     pub(crate) fn open(dir: &Path) -> io::Result<Self> {
         create_dir(dir)?;
-        // sled itself only tries once, and the threads of a store that was just closed hold it a little longer than it lives.
+        // Wait for the lock here: sled tries only once, and its background threads hold the lock briefly after a close.
         match lock(&dir.join(Self::MAIN_FILE)) {
             Err(e) if e.kind() != io::ErrorKind::NotFound => return Err(e),
             Ok(_) | Err(_) => {}
         }
         let config = sled::Config::new()
             .path(dir)
-            .cache_capacity(CACHE_OCTETS)
+            .cache_capacity(CACHE_BYTES)
             .flush_every_ms(None)
             .mode(sled::Mode::HighThroughput);
         let opened =
@@ -115,13 +115,13 @@ impl SledEngine {
                 let meta = db.open_tree(META)?;
                 let file = File::open(dir.join(Self::MAIN_FILE))?;
                 let blobs = Blobs { dir: dir.join("blobs"), synced: Mutex::default() };
-                // sled has made files and a folder, and none of their names is durable yet.
+                // sled does not sync the files and directory that it creates.
                 File::open(dir.join("conf"))?.sync_all()?;
                 sync_parent(&blobs.dir)?;
                 Ok(Self { db, entries, meta, file, blobs })
             }));
         match opened {
-            Ok(result) => result.map_err(other),
+            Ok(result) => result.map_err(to_io_error),
             Err(panic) => {
                 let text = panic
                     .downcast_ref::<String>()
@@ -137,18 +137,18 @@ impl SledEngine {
         let mut batch = sled::Batch::default();
         let mut pending = 0;
         for key in keys {
-            batch.remove(key.map_err(other)?);
+            batch.remove(key.map_err(to_io_error)?);
             pending += 1;
             if pending == REMOVALS_PER_BATCH {
-                self.entries.apply_batch(std::mem::take(&mut batch)).map_err(other)?;
+                self.entries.apply_batch(std::mem::take(&mut batch)).map_err(to_io_error)?;
                 pending = 0;
             }
         }
-        self.entries.apply_batch(batch).map_err(other)
+        self.entries.apply_batch(batch).map_err(to_io_error)
     }
 }
 
-fn other(e: sled::Error) -> io::Error {
+fn to_io_error(e: sled::Error) -> io::Error {
     match e {
         sled::Error::Io(e) => e,
         e @ (sled::Error::CollectionNotFound(_)
@@ -166,7 +166,7 @@ impl LogEngine for SledEngine {
         for (index, frame) in frames {
             batch.insert(&index.to_be_bytes(), frame.as_slice());
         }
-        self.entries.apply_batch(batch).map_err(other)
+        self.entries.apply_batch(batch).map_err(to_io_error)
     }
 
     fn range(
@@ -179,9 +179,9 @@ impl LogEngine for SledEngine {
             return Ok(());
         }
         for item in self.entries.range(from.to_be_bytes()..to.to_be_bytes()) {
-            let (key, frame) = item.map_err(other)?;
+            let (key, frame) = item.map_err(to_io_error)?;
             let key: [u8; 8] = key.as_ref().try_into().map_err(|_| {
-                io::Error::new(io::ErrorKind::InvalidData, "a key of the log is not eight octets")
+                io::Error::new(io::ErrorKind::InvalidData, "a key of the log is not eight bytes")
             })?;
             if each(u64::from_be_bytes(key), &frame).is_break() {
                 break;
@@ -199,26 +199,27 @@ impl LogEngine for SledEngine {
     }
 
     fn meta_get(&self, key: &str) -> io::Result<Option<Vec<u8>>> {
-        Ok(self.meta.get(key).map_err(other)?.map(|v| v.to_vec()))
+        Ok(self.meta.get(key).map_err(to_io_error)?.map(|v| v.to_vec()))
     }
 
     fn meta_put(&self, key: &str, value: &[u8]) -> io::Result<()> {
-        self.meta.insert(key, value).map(drop).map_err(other)
+        self.meta.insert(key, value).map(drop).map_err(to_io_error)
     }
 
     fn flush(&self) -> io::Result<()> {
-        // Large values first: sled ends its log before a record whose value it cannot read.
+        // Sync blobs first: on recovery, sled truncates its log at a record whose blob is unreadable.
         let earlier = self.blobs.sync()?;
-        self.db.flush().map_err(other)?;
-        // Readers rearrange pages, so large values may have come since. Those that were there before are whole by now.
+        self.db.flush().map_err(to_io_error)?;
+        // Readers can rewrite pages and create blobs concurrently. Only those seen before the flush are known to be
+        // complete.
         let names = self.blobs.sync()?;
         let synced = names.intersection(&earlier).cloned().collect();
         *self.blobs.synced.lock().unwrap_or_else(PoisonError::into_inner) = synced;
         sync_data(&self.file)
     }
 
-    fn size_octets(&self) -> io::Result<u64> {
-        self.db.size_on_disk().map_err(other)
+    fn size_bytes(&self) -> io::Result<u64> {
+        self.db.size_on_disk().map_err(to_io_error)
     }
 }
 
@@ -227,7 +228,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_store_that_is_let_go_meanwhile_opens_and_one_in_use_is_named() {
+    fn open_waits_for_the_lock_and_reports_a_store_in_use() {
         let dir = tempfile::tempdir().unwrap();
         drop(SledEngine::open(dir.path()).unwrap());
         let holder = File::open(dir.path().join("db")).unwrap();

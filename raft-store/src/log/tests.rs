@@ -1,4 +1,4 @@
-//! The same tests for each engine.
+//! Runs the conformance tests against each log engine.
 
 use super::Done;
 use crate::vault::Vault;
@@ -18,7 +18,7 @@ pub(super) fn vault() -> Arc<Vault> {
     Arc::new(Vault::new(&[7; 32]))
 }
 
-/// A call back, and where its result arrives.
+/// Returns a completion callback and the receiver of its result.
 pub(super) fn waiter() -> (Done, oneshot::Receiver<io::Result<()>>) {
     let (tx, rx) = oneshot::channel();
     (Box::new(move |r| drop(tx.send(r))), rx)

@@ -1,4 +1,4 @@
-//! Opening a log: read everything, believe nothing.
+//! Opens a log and verifies every entry, the vote and the mark file.
 
 use super::frame::{self, FrameError};
 use super::mark::{Mark, MarkFile};
@@ -13,17 +13,17 @@ pub(super) const KEY_VOTE: &str = "vote";
 pub(super) const KEY_COMMITTED: &str = "committed";
 pub(super) const KEY_PURGED: &str = "purged";
 pub(super) const KEY_OWNER: &str = "owner";
-/// The file beside the engine, see [`Mark`].
+/// Name of the file that holds the [`Mark`].
 pub(crate) const MARK_FILE: &str = "mark";
-/// Written by probes of the disk and never read.
+/// Written by disk probes and never read.
 pub(super) const KEY_PROBE: &str = "probe";
 
-/// Why a log cannot be used.
+/// Error opening a log.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum LogError {
     #[error("reading or writing the log")]
     Io(#[source] io::Error),
-    /// The store contradicts itself or its mark.
+    /// The log is inconsistent with itself or with its mark.
     #[error("{0}")]
     Corrupt(String),
     #[error("the store belongs to {found}, not to {expected}")]
@@ -32,12 +32,12 @@ pub(crate) enum LogError {
     WrongKey,
     #[error("the store was written by a build that did not encrypt it")]
     Unencrypted,
-    #[error("the store has format version {0}, which this build does not know")]
+    #[error("the store has format version {0}, which this build does not support")]
     Format(u8),
 }
 
 impl From<io::Error> for LogError {
-    /// An engine tells damage from a failing disk by the kind of its error.
+    /// Engines report corruption as `InvalidData` or `UnexpectedEof`.
     fn from(e: io::Error) -> Self {
         if matches!(e.kind(), io::ErrorKind::InvalidData | io::ErrorKind::UnexpectedEof) {
             Self::Corrupt(e.to_string())
@@ -57,11 +57,11 @@ pub(crate) struct Opened {
     pub(crate) purged: Option<Position>,
     /// Last entry, or `purged` when there is none.
     pub(crate) last: Option<Position>,
-    /// Where the log changes members, in order.
+    /// Indexes of the membership entries, in order.
     pub(crate) memberships: Vec<u64>,
 }
 
-/// Verifies the log in `engine`, whose mark lies in `dir`, and ties a new one to its owner.
+/// Verifies the log in `engine` against the mark file in `dir`. A new log is bound to `cluster` and `node`.
 pub(crate) fn open(
     engine: Arc<dyn LogEngine>,
     dir: &Path,
@@ -74,7 +74,7 @@ pub(crate) fn open(
     let committed = read(engine.as_ref(), KEY_COMMITTED, decode_position)?;
     let purged = read(engine.as_ref(), KEY_PURGED, decode_position)?;
     if let Some(purged) = purged {
-        // A crash between noting the purge and removing its entries leaves some of them.
+        // Finish a purge that a crash interrupted.
         engine.purge(purged.index)?;
     }
     let (last, memberships) = scan(engine.as_ref(), purged)?;
@@ -108,7 +108,7 @@ fn check_owner(
     }
 }
 
-/// Checks every entry; returns the last one, and where members change.
+/// Verifies every entry. Returns the last position and the indexes of the membership entries.
 fn scan(
     engine: &dyn LogEngine,
     purged: Option<Position>,
@@ -117,9 +117,9 @@ fn scan(
     let mut last = None;
     let mut memberships = Vec::new();
     let mut fault = None;
-    engine.range(0, u64::MAX, &mut |key, octets| {
+    engine.range(0, u64::MAX, &mut |key, bytes| {
         let next = previous.map_or(0, |p| p.index + 1);
-        let record = match frame::decode(key, octets) {
+        let record = match frame::decode(key, bytes) {
             Ok(record) => record,
             Err(e) => {
                 fault = Some(format!("entry {key}: {e}"));
@@ -147,7 +147,7 @@ fn scan(
 fn check_mark(opened: &Opened, marked: bool) -> Result<(), LogError> {
     if !marked && (opened.last.is_some() || opened.vote.is_some()) {
         return Err(LogError::Corrupt(
-            "the file that says what was acknowledged is missing or damaged".to_owned(),
+            "the mark file, which records acknowledged writes, is missing or corrupt".to_owned(),
         ));
     }
     let mark = opened.mark;
@@ -175,7 +175,7 @@ fn read<T>(
     let Some(frame) = engine.meta_get(key)? else { return Ok(None) };
     let value = frame::decode_value(&frame).map_err(|e| corrupt(key, e))?;
     let value = decode(value)
-        .ok_or_else(|| LogError::Corrupt(format!("{key} has {} octets", value.len())))?;
+        .ok_or_else(|| LogError::Corrupt(format!("{key} has {} bytes", value.len())))?;
     Ok(Some(value))
 }
 
@@ -187,8 +187,8 @@ pub(super) fn encode_position(p: Position) -> Vec<u8> {
     frame::encode_value(&[p.term.to_le_bytes(), p.index.to_le_bytes()].concat())
 }
 
-fn decode_position(octets: &[u8]) -> Option<Position> {
-    let (term, index) = octets.split_first_chunk::<8>()?;
+fn decode_position(bytes: &[u8]) -> Option<Position> {
+    let (term, index) = bytes.split_first_chunk::<8>()?;
     let index: [u8; 8] = index.try_into().ok()?;
     Some(Position { term: u64::from_le_bytes(*term), index: u64::from_le_bytes(index) })
 }
@@ -200,8 +200,8 @@ pub(super) fn encode_vote(v: StoredVote) -> Vec<u8> {
     )
 }
 
-fn decode_vote(octets: &[u8]) -> Option<StoredVote> {
-    let (term, rest) = octets.split_first_chunk::<8>()?;
+fn decode_vote(bytes: &[u8]) -> Option<StoredVote> {
+    let (term, rest) = bytes.split_first_chunk::<8>()?;
     let (node, committed) = rest.split_first_chunk::<8>()?;
     let committed: [u8; 8] = committed.try_into().ok()?;
     Some(StoredVote {

@@ -1,8 +1,8 @@
-//! The one thread that writes the log.
+//! The log writer thread.
 //!
-//! It takes all that has queued up, writes it, flushes once, and only then calls everybody back: that is the group commit.
-//! Vote, entries, truncation and purge pass through the same queue, because Raft needs them in order. After a failed write
-//! or flush nothing on disk can be trusted, so the thread refuses everything from then on and reports it once.
+//! It implements group commit: it drains the queue, writes everything, flushes once, and then runs the callbacks.
+//! Votes, appends, truncations and purges share one queue because Raft needs them in order. After a failed write or
+//! flush the disk contents cannot be trusted, so the thread reports the error once and fails all later operations.
 
 use super::mark::{Mark, MarkFile};
 use super::verify::{
@@ -17,17 +17,17 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use tokio::sync::mpsc;
 use tokio::time::Instant;
 
-/// Operations waiting for the thread; Raft waits when they are this many.
+/// Queue capacity. Raft blocks while the queue is full.
 const QUEUE_MAX: usize = 1024;
-/// Operations that share one flush.
+/// Maximum operations per flush.
 const COALESCE_MAX: usize = 512;
-/// Purged entries removed at a time: whoever writes meanwhile waits for it.
+/// Purged entries removed per step. Concurrent writes wait for one step.
 const REMOVALS_AT_ONCE: u64 = 256;
 
-/// Told when the operation is durable, or has failed.
+/// Callback that runs once the operation is durable or has failed.
 pub(crate) type Done = Box<dyn FnOnce(io::Result<()>) + Send>;
 
-/// One write.
+/// A write operation.
 pub(crate) enum Op {
     Append {
         records: Vec<Record>,
@@ -38,7 +38,7 @@ pub(crate) enum Op {
         vote: StoredVote,
         done: Done,
     },
-    /// A hint that speeds up a restart; durable with the next flush.
+    /// The commit index, a hint that speeds up restarts. It becomes durable with the next flush.
     Committed(Option<Position>),
     Truncate {
         after: Option<Position>,
@@ -48,11 +48,11 @@ pub(crate) enum Op {
         upto: Position,
         done: Done,
     },
-    /// A small write and a flush, to learn how fast the disk is while nothing else is written.
+    /// A small write and flush that measures disk latency while the log is idle.
     Probe,
 }
 
-/// Sends to the thread.
+/// Handle for sending operations to the writer thread.
 #[derive(Clone)]
 pub(crate) struct WriterHandle {
     queue: mpsc::Sender<Op>,
@@ -65,21 +65,21 @@ impl WriterHandle {
         self.queue.send(op).await.map_err(closed)
     }
 
-    /// One past the highest index that can be read from the engine.
+    /// Returns one past the highest index that can be read from the engine.
     pub(crate) fn written_end(&self) -> u64 {
         self.written.load(Ordering::Acquire)
     }
 }
 
-/// The running thread.
+/// The running writer thread.
 pub(crate) struct Writer {
     thread: std::thread::JoinHandle<()>,
-    /// Weak, so that the thread ends with the last handle.
+    /// Weak, so that the thread exits when the last handle is dropped.
     probes: mpsc::WeakSender<Op>,
 }
 
 impl Writer {
-    /// Starts the thread; `failed` is called once, with the reason, if it has to give up.
+    /// Starts the thread. `failed` is called once, with the reason, if a write fails.
     pub(crate) fn start(
         opened: Opened,
         counters: Arc<Counters>,
@@ -98,7 +98,7 @@ impl Writer {
             written,
             counters,
             probes: 0,
-            wanted_from: 0,
+            purge_target: 0,
             removed: opened.purged.map_or(0, |p| p.index + 1),
             has_written: false,
         };
@@ -108,14 +108,14 @@ impl Writer {
         Ok((Self { thread, probes }, handle))
     }
 
-    /// Asks for a probe without waiting; a full queue needs none.
+    /// Queues a disk probe without blocking. A full queue needs no probe.
     pub(crate) fn probe(&self) {
         if let Some(queue) = self.probes.upgrade() {
             let _ = queue.try_send(Op::Probe);
         }
     }
 
-    /// Waits until the thread has written what was queued; all handles must be gone.
+    /// Waits for the thread to write its queue and exit. All handles must have been dropped.
     pub(crate) fn join(self) {
         if self.thread.join().is_err() {
             tracing::error!("the log writer panicked");
@@ -126,18 +126,18 @@ impl Writer {
 struct State {
     engine: Arc<dyn LogEngine>,
     mark_file: MarkFile,
-    /// What the log holds.
+    /// The current end of the log and the current vote.
     mark: Mark,
-    /// What the mark file says.
+    /// The contents of the mark file.
     marked: Mark,
     written: Arc<AtomicU64>,
     counters: Arc<Counters>,
     probes: u64,
-    /// Entries before this one are purged.
-    wanted_from: u64,
-    /// Entries before this one are gone from the engine, too.
+    /// Entries below this index are logically purged.
+    purge_target: u64,
+    /// Entries below this index have also been removed from the engine.
     removed: u64,
-    /// The last thing done was a batch.
+    /// Whether the previous step wrote a batch rather than removing purged entries.
     has_written: bool,
 }
 
@@ -146,16 +146,16 @@ impl State {
         let mut failed = Some(failed);
         while let Some(batch) = self.next_batch(&mut ops) {
             if failed.is_none() {
-                self.wanted_from = self.removed;
-                refuse(batch);
+                self.purge_target = self.removed;
+                fail_batch(batch);
                 continue;
             }
-            let mut dones = Vec::with_capacity(batch.len());
+            let mut callbacks = Vec::with_capacity(batch.len());
             self.counters.disk.begin(Instant::now());
-            // The engine may panic on a disk that fails. What it held is in doubt then, as after an error.
+            // The engine may panic on a failing disk. Treat that like an I/O error.
             let written = AssertUnwindSafe(|| match batch.is_empty() {
                 true => self.remove_purged().map(|()| false),
-                false => self.write(batch, &mut dones),
+                false => self.write(batch, &mut callbacks),
             });
             let result = std::panic::catch_unwind(written)
                 .unwrap_or_else(|_| Err(io::Error::other("the storage engine panicked")));
@@ -164,30 +164,30 @@ impl State {
                 && let Some(failed) = failed.take()
             {
                 failed(format!(
-                    "the Raft log cannot be written: {e}. Look at the disk that holds the data directory \
-                     (free space, the kernel's log), then start bngd again: it verifies its store before it takes part"
+                    "the Raft log cannot be written: {e}. Check the disk that holds the data directory \
+                     (free space, kernel log), then start bngd again; it verifies the store on startup"
                 ));
             }
-            for done in dones {
+            for done in callbacks {
                 done(copy(&result));
             }
         }
     }
 
-    /// What is to be written together; nothing when purged entries are to be removed meanwhile. `None` at the end.
+    /// Returns the next batch to write, an empty batch if a purge step is due, or `None` on shutdown.
     fn next_batch(&mut self, ops: &mut mpsc::Receiver<Op>) -> Option<Vec<Op>> {
         let mut batch = Vec::new();
-        if self.removed >= self.wanted_from {
+        if self.removed >= self.purge_target {
             batch.push(ops.blocking_recv()?);
         } else if std::mem::take(&mut self.has_written) {
-            // In turn, else a busy log would never get rid of them.
+            // Alternate with writes, or a busy log would never finish the purge.
             return Some(batch);
         }
         while batch.len() < COALESCE_MAX {
             match ops.try_recv() {
                 Ok(op) => batch.push(op),
                 Err(mpsc::error::TryRecvError::Empty) => break,
-                // What is left of the purge is done when the log is opened.
+                // The rest of the purge is done on the next open.
                 Err(mpsc::error::TryRecvError::Disconnected) if batch.is_empty() => return None,
                 Err(mpsc::error::TryRecvError::Disconnected) => break,
             }
@@ -196,20 +196,20 @@ impl State {
         Some(batch)
     }
 
-    /// Writes a batch; returns whether it was flushed.
-    fn write(&mut self, batch: Vec<Op>, dones: &mut Vec<Done>) -> io::Result<bool> {
+    /// Writes a batch and returns whether it was flushed.
+    fn write(&mut self, batch: Vec<Op>, callbacks: &mut Vec<Done>) -> io::Result<bool> {
         let mut outcome = Ok(());
         let mut voted = false;
         let mut probed = false;
         for op in batch {
-            // After a failure the rest is only collected, so that everybody hears of it.
+            // After a failure, skip the remaining writes but still collect their callbacks.
             let result = match op {
                 Op::Append { records, queued, done } => {
-                    dones.push(done);
+                    callbacks.push(done);
                     outcome.and_then(|()| self.append(&records, queued))
                 }
                 Op::Vote { vote, done } => {
-                    dones.push(done);
+                    callbacks.push(done);
                     voted = true;
                     outcome.and_then(|()| {
                         self.mark.vote = Some(vote);
@@ -228,18 +228,18 @@ impl State {
                     })
                 }
                 Op::Truncate { after, done } => {
-                    dones.push(done);
+                    callbacks.push(done);
                     outcome.and_then(|()| self.truncate(after))
                 }
                 Op::Purge { upto, done } => {
-                    dones.push(done);
+                    callbacks.push(done);
                     outcome.and_then(|()| self.purge(upto))
                 }
             };
             outcome = result;
         }
         outcome?;
-        let flush = probed || !dones.is_empty();
+        let flush = probed || !callbacks.is_empty();
         if flush {
             let start = Instant::now();
             self.engine.flush()?;
@@ -250,9 +250,9 @@ impl State {
         Ok(flush)
     }
 
-    /// Removes some of the purged entries.
+    /// Removes the next few purged entries from the engine.
     fn remove_purged(&mut self) -> io::Result<()> {
-        let end = self.wanted_from.min(self.removed + REMOVALS_AT_ONCE);
+        let end = self.purge_target.min(self.removed + REMOVALS_AT_ONCE);
         if let Some(last) = end.checked_sub(1).filter(|_| self.removed < end) {
             self.engine.purge(last)?;
             self.removed = end;
@@ -266,17 +266,17 @@ impl State {
         self.engine.append_batch(&frames)?;
         self.mark.last = Some(last.position);
         self.written.store(last.position.index + 1, Ordering::Release);
-        let octets: usize = records.iter().map(|r| r.payload.len()).sum();
+        let bytes: usize = records.iter().map(|r| r.payload.len()).sum();
         add(&self.counters.entries_appended, u64::try_from(records.len()).unwrap_or(u64::MAX));
-        add(&self.counters.octets_appended, u64::try_from(octets).unwrap_or(u64::MAX));
+        add(&self.counters.bytes_appended, u64::try_from(bytes).unwrap_or(u64::MAX));
         self.counters.append.record(queued.elapsed());
         Ok(())
     }
 
     fn truncate(&mut self, after: Option<Position>) -> io::Result<()> {
         let from = after.map_or(0, |p| p.index + 1);
-        // The promise is taken back before the entries go; these were never committed. What this batch has written before it
-        // is not on the disk yet, so that nothing of it is promised here.
+        // Lower the mark before removing the entries, which were never committed. Start from the mark on disk, because
+        // earlier writes of this batch are not flushed yet.
         self.mark.last = self.mark.last.min(after);
         let kept = Mark { last: self.marked.last.min(after), vote: self.marked.vote };
         if kept != self.marked {
@@ -289,9 +289,9 @@ impl State {
 
     fn purge(&mut self, upto: Position) -> io::Result<()> {
         self.engine.meta_put(KEY_PURGED, &encode_position(upto))?;
-        // There may be 20,000 of them, and Raft must not wait for so much.
+        // Defer the removal: it may cover 20,000 entries and must not block Raft.
         let end = self.written.load(Ordering::Acquire).min(upto.index + 1);
-        self.wanted_from = self.wanted_from.max(end);
+        self.purge_target = self.purge_target.max(end);
         self.mark.last = self.mark.last.max(Some(upto));
         self.written.fetch_max(upto.index + 1, Ordering::AcqRel);
         Ok(())
@@ -306,7 +306,7 @@ impl State {
     }
 }
 
-fn refuse(batch: Vec<Op>) {
+fn fail_batch(batch: Vec<Op>) {
     for op in batch {
         match op {
             Op::Append { done, .. }

@@ -1,8 +1,8 @@
-//! openraft's client side.
+//! Client side of the Raft transport: implements openraft's network traits.
 
 use super::peers::{Client, Lane, Peers, within};
 use super::snapshot::send;
-use super::{KEY_TAKEN_OUT, TAKEN_OUT};
+use super::{KEY_REMOVED, REMOVED_FROM_CLUSTER};
 use crate::metrics::Counters;
 use crate::raft::machine::Published;
 use crate::raft::snapshot::SnapshotHandle;
@@ -26,13 +26,13 @@ use tokio::time::Instant;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Status, Streaming};
 
-/// Append requests on their way to one node.
+/// Maximum append requests in flight to one peer.
 const APPENDS_IN_FLIGHT_MAX: usize = 32;
 
 type RpcError = RPCError<TypeConfig>;
 type AppendItem = Result<StreamAppendResult<TypeConfig>, RpcError>;
 
-/// Makes the clients.
+/// Creates the per-peer clients for openraft.
 pub(crate) struct Factory {
     pub(crate) peers: Arc<Peers>,
     pub(crate) counters: Arc<Counters>,
@@ -70,7 +70,7 @@ impl RaftNetworkFactory<TypeConfig> for Factory {
     }
 }
 
-/// One node, for one purpose.
+/// Client for one peer on one lane.
 pub(crate) struct PeerNetwork {
     peers: Arc<Peers>,
     counters: Arc<Counters>,
@@ -85,7 +85,7 @@ fn unreachable(status: &Status) -> RpcError {
     RPCError::Unreachable(Unreachable::new(status))
 }
 
-fn garbled(e: &WireError) -> RpcError {
+fn malformed(e: &WireError) -> RpcError {
     RPCError::Unreachable(Unreachable::new(e))
 }
 
@@ -94,11 +94,12 @@ impl PeerNetwork {
         self.peers.client(self.target, &self.addr, lane).map_err(|s| unreachable(&s))
     }
 
-    /// What a request was refused with. A member that says that this node is none any more has it from the log.
+    /// Converts an error response. If the peer reports that this node was removed, which it knows from the Raft log,
+    /// stops the store.
     fn refused(&self, status: &Status) -> RpcError {
-        if status.metadata().contains_key(KEY_TAKEN_OUT) {
+        if status.metadata().contains_key(KEY_REMOVED) {
             self.published.fatal.report(format!(
-                "{TAKEN_OUT}, as node {} says. It serves nobody until it joins anew: `bngctl node rejoin`",
+                "{REMOVED_FROM_CLUSTER}, according to node {}. It serves no subscribers until you run `bngctl node rejoin`",
                 self.target
             ));
         }
@@ -119,9 +120,9 @@ impl RaftNetworkV2<TypeConfig> for PeerNetwork {
         request.time_ms = self.published.time_ms(&self.clock);
         let call = client.heartbeat(request);
         let reply = within(option.hard_ttl(), call).await;
-        self.peers.note(self.target, reply.as_ref().err());
+        self.peers.record_heartbeat(self.target, reply.as_ref().err());
         let reply = reply.map_err(|s| self.refused(&s))?;
-        Ok(append_result(reply).map_err(|e| garbled(&e))?.into())
+        Ok(append_result(reply).map_err(|e| malformed(&e))?.into())
     }
 
     fn stream_append<'s, S>(
@@ -137,18 +138,19 @@ impl RaftNetworkV2<TypeConfig> for PeerNetwork {
         }
         Box::pin(async move {
             let mut input = input;
-            // Before the connection: after a failure openraft lets the first request wait, and nothing else.
+            // Wait for the first request before connecting: openraft implements its backoff by delaying only that
+            // request.
             let Some(first) = input.next().await else {
                 return Ok(futures::stream::empty().boxed());
             };
             let mut client = self.client(Lane::Append)?;
-            let limits = self.peers.limits();
+            let timeouts = self.peers.timeouts();
             let (requests, outgoing) = mpsc::channel(APPENDS_IN_FLIGHT_MAX);
             let sent = Instant::now();
-            // There is room: the channel is new.
+            // Cannot fail: the channel is empty.
             drop(requests.try_send(first.into()));
             let call = client.append(ReceiverStream::new(outgoing));
-            let replies = within(limits.connect + limits.append_answer, call)
+            let replies = within(timeouts.connect + timeouts.append_timeout, call)
                 .await
                 .map_err(|s| unreachable(&s))?;
             let pipeline = Pipeline {
@@ -156,13 +158,13 @@ impl RaftNetworkV2<TypeConfig> for PeerNetwork {
                 requests: Some(requests),
                 replies,
                 in_flight: VecDeque::from([sent]),
-                answer_within: limits.append_answer,
+                reply_timeout: timeouts.append_timeout,
             };
             let stream = futures::stream::unfold(Some(pipeline), |pipeline| async move {
                 let mut pipeline = pipeline?;
                 let item = pipeline.next().await?;
-                let go_on = matches!(item, Ok(Ok(_)));
-                Some((item, go_on.then_some(pipeline)))
+                let keep_open = matches!(item, Ok(Ok(_)));
+                Some((item, keep_open.then_some(pipeline)))
             });
             Ok(stream.boxed())
         })
@@ -176,7 +178,7 @@ impl RaftNetworkV2<TypeConfig> for PeerNetwork {
         let mut client = self.client(Lane::Control)?;
         let call = client.vote(proto::VoteRequest::from(rpc));
         let reply = within(option.hard_ttl(), call).await.map_err(|s| self.refused(&s))?;
-        reply.try_into().map_err(|e| garbled(&e))
+        reply.try_into().map_err(|e| malformed(&e))
     }
 
     async fn pre_vote(
@@ -187,7 +189,7 @@ impl RaftNetworkV2<TypeConfig> for PeerNetwork {
         let mut client = self.client(Lane::Control)?;
         let call = client.pre_vote(proto::VoteRequest::from(rpc));
         let reply = within(option.hard_ttl(), call).await.map_err(|s| self.refused(&s))?;
-        reply.try_into().map_err(|e| garbled(&e))
+        reply.try_into().map_err(|e| malformed(&e))
     }
 
     async fn full_snapshot(
@@ -224,7 +226,7 @@ impl RaftNetworkV2<TypeConfig> for PeerNetwork {
         Ok(if reply.refused.is_empty() {
             Ok(())
         } else {
-            // openraft only logs this; the log position it names stands for the peer's text.
+            // openraft only logs this error and it cannot carry the peer's reason, so log the reason here.
             tracing::warn!(peer = self.target, reason = reply.refused, "leader transfer refused");
             let expected = req.last_log_id().copied();
             Err(TransferLeaderError::LogNotFlushed { expected, actual: None })
@@ -232,17 +234,17 @@ impl RaftNetworkV2<TypeConfig> for PeerNetwork {
     }
 }
 
-/// A stream of append requests and their answers, which come in the same order.
+/// Pipelined append requests and their in-order responses.
 ///
-/// openraft's stream of requests is polled here and not inside the HTTP client, because it holds a lock for as long as it
-/// exists: it has to go away together with the stream of answers.
+/// openraft's request stream is polled here rather than by the HTTP client. It holds a lock for its whole lifetime, so
+/// it must be dropped together with the response stream.
 struct Pipeline<S> {
     input: Option<S>,
     requests: Option<mpsc::Sender<proto::AppendRequest>>,
     replies: Streaming<proto::AppendReply>,
-    /// When the requests that wait for an answer were sent.
+    /// Send times of the requests that await a response.
     in_flight: VecDeque<Instant>,
-    answer_within: Duration,
+    reply_timeout: Duration,
 }
 
 impl<S> Pipeline<S>
@@ -251,17 +253,17 @@ where
 {
     async fn next(&mut self) -> Option<AppendItem> {
         loop {
-            let due = self.in_flight.front().map(|sent| *sent + self.answer_within);
+            let due = self.in_flight.front().map(|sent| *sent + self.reply_timeout);
             let overdue = async {
                 match due {
                     Some(due) => tokio::time::sleep_until(due).await,
                     None => std::future::pending().await,
                 }
             };
-            let room = self.in_flight.len() < APPENDS_IN_FLIGHT_MAX;
+            let has_capacity = self.in_flight.len() < APPENDS_IN_FLIGHT_MAX;
             let request = async {
                 match self.input.as_mut() {
-                    Some(input) if room => input.next().await,
+                    Some(input) if has_capacity => input.next().await,
                     Some(_) | None => std::future::pending().await,
                 }
             };
@@ -269,33 +271,33 @@ where
                 biased;
                 reply = self.replies.message() => {
                     self.in_flight.pop_front();
-                    return self.answer(reply);
+                    return self.map_reply(reply);
                 }
                 request = request => match request {
                     Some(request) => {
-                        // There is room: the channel holds as many as may be in flight.
+                        // Cannot be full: the capacity equals the in-flight limit.
                         if let Some(requests) = &self.requests {
                             drop(requests.try_send(request.into()));
                         }
                         self.in_flight.push_back(Instant::now());
                     }
                     None => {
-                        // The last answers are still to come; the server then ends the stream.
+                        // Keep reading the remaining responses; the server then ends the stream.
                         self.input = None;
                         self.requests = None;
                     }
                 },
                 () = overdue => {
-                    let text = format!("no answer to an append within {:?}", self.answer_within);
+                    let text = format!("no response to an append within {:?}", self.reply_timeout);
                     return Some(Err(unreachable(&Status::deadline_exceeded(text))));
                 }
             }
         }
     }
 
-    fn answer(&self, reply: Result<Option<proto::AppendReply>, Status>) -> Option<AppendItem> {
+    fn map_reply(&self, reply: Result<Option<proto::AppendReply>, Status>) -> Option<AppendItem> {
         match reply {
-            Ok(Some(reply)) => Some(append_result(reply).map_err(|e| garbled(&e))),
+            Ok(Some(reply)) => Some(append_result(reply).map_err(|e| malformed(&e))),
             Ok(None) if self.input.is_none() => None,
             Ok(None) => Some(Err(unreachable(&Status::unavailable("the peer ended the stream")))),
             Err(status) => Some(Err(unreachable(&status))),

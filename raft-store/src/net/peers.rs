@@ -1,6 +1,6 @@
-//! Connections to the other nodes: made when first needed, kept open, remade when they fail.
+//! Connection pool for peers. Connections are opened lazily, kept alive, and reopened after a failure.
 
-use super::{KEY_CLUSTER, KEY_FROM, KEY_VERSION, Limits, MESSAGE_OCTETS_MAX, PROTOCOL_VERSION};
+use super::{KEY_CLUSTER, KEY_FROM, KEY_VERSION, MESSAGE_BYTES_MAX, PROTOCOL_VERSION, Timeouts};
 use crate::RaftTiming;
 use crate::identity::Identity;
 use crate::raft::wire::proto::raft_client::RaftClient;
@@ -14,16 +14,16 @@ use tonic::service::interceptor::InterceptedService;
 use tonic::transport::{Channel, Endpoint};
 use tonic::{Code, Request, Status};
 
-/// Flow control windows: a snapshot fills the pipe of a long link.
-const STREAM_WINDOW_OCTETS: u32 = 2 << 20;
-const CONNECTION_WINDOW_OCTETS: u32 = 4 << 20;
+/// HTTP/2 flow control windows, large enough for a snapshot to fill a high-latency link.
+const STREAM_WINDOW_BYTES: u32 = 2 << 20;
+const CONNECTION_WINDOW_BYTES: u32 = 4 << 20;
 
-/// A member that does not answer for so long is worth a line in the log.
-const SILENT_FOR: Duration = Duration::from_secs(1);
-/// Between two such lines.
-const SAY_EVERY: Duration = Duration::from_secs(60);
+/// Time without a heartbeat response after which a warning is logged.
+const WARN_AFTER: Duration = Duration::from_secs(1);
+/// Minimum interval between those warnings.
+const WARN_INTERVAL: Duration = Duration::from_secs(60);
 
-/// What a connection is for.
+/// Traffic class. Each lane has its own connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Lane {
     /// Votes and heartbeats.
@@ -32,21 +32,21 @@ pub(crate) enum Lane {
     Append,
     /// Snapshots.
     Bulk,
-    /// Forwarded proposals and all else.
+    /// Forwarded proposals and all other requests.
     Forward,
 }
 
-pub(crate) type Client = RaftClient<InterceptedService<Channel, Stamp>>;
+pub(crate) type Client = RaftClient<InterceptedService<Channel, SenderMetadata>>;
 
-/// Writes into each request who sends it.
+/// Interceptor that adds the sender's node id, cluster id and protocol version to each request.
 #[derive(Clone, Debug)]
-pub(crate) struct Stamp {
+pub(crate) struct SenderMetadata {
     from: MetadataValue<Ascii>,
     cluster: MetadataValue<Ascii>,
     version: MetadataValue<Ascii>,
 }
 
-impl Interceptor for Stamp {
+impl Interceptor for SenderMetadata {
     fn call(&mut self, mut request: Request<()>) -> Result<Request<()>, Status> {
         let metadata = request.metadata_mut();
         metadata.insert(KEY_FROM, self.from.clone());
@@ -70,17 +70,17 @@ struct Peer {
 #[derive(Debug)]
 pub(crate) struct Peers {
     identity: Identity,
-    stamp: Stamp,
-    limits: Limits,
+    sender_metadata: SenderMetadata,
+    timeouts: Timeouts,
     peers: Mutex<BTreeMap<u64, Arc<Peer>>>,
     silent: Mutex<BTreeMap<u64, Silence>>,
 }
 
-/// A node that does not answer heartbeats.
+/// Tracks a peer that is not responding to heartbeats.
 #[derive(Clone, Copy, Debug)]
 struct Silence {
     since: Instant,
-    said: Option<Instant>,
+    logged_at: Option<Instant>,
 }
 
 impl Peers {
@@ -88,40 +88,47 @@ impl Peers {
         let ascii = |text: String| {
             MetadataValue::try_from(text.as_str()).map_err(|_| format!("{text:?} is not ASCII"))
         };
-        let stamp = Stamp {
+        let sender_metadata = SenderMetadata {
             from: ascii(identity.node.to_string())?,
             cluster: ascii(identity.cluster_id.0.clone())?,
             version: ascii(PROTOCOL_VERSION.to_string())?,
         };
-        let limits = Limits::new(timing);
-        Ok(Self { identity, stamp, limits, peers: Mutex::default(), silent: Mutex::default() })
+        let timeouts = Timeouts::new(timing);
+        Ok(Self {
+            identity,
+            sender_metadata,
+            timeouts,
+            peers: Mutex::default(),
+            silent: Mutex::default(),
+        })
     }
 
-    /// Notes how a heartbeat to `node` went, and says now and then that it does not answer: openraft would say so with
-    /// every heartbeat.
-    pub(super) fn note(&self, node: u64, failure: Option<&Status>) {
+    /// Records the result of a heartbeat to `node` and logs a rate-limited warning while it is unreachable. openraft
+    /// would log every failure.
+    pub(super) fn record_heartbeat(&self, node: u64, failure: Option<&Status>) {
         let mut silent = self.silent.lock().unwrap_or_else(PoisonError::into_inner);
         let Some(status) = failure else {
-            if silent.remove(&node).is_some_and(|silence| silence.said.is_some()) {
-                tracing::info!(event = "TANDEM-PEER-BACK", node, "a member answers again");
+            if silent.remove(&node).is_some_and(|silence| silence.logged_at.is_some()) {
+                tracing::info!(event = "TANDEM-PEER-BACK", node, "member is responding again");
             }
             return;
         };
         let now = Instant::now();
-        let silence = silent.entry(node).or_insert(Silence { since: now, said: None });
-        if now >= silence.since + SILENT_FOR && silence.said.is_none_or(|at| now >= at + SAY_EVERY)
+        let silence = silent.entry(node).or_insert(Silence { since: now, logged_at: None });
+        if now >= silence.since + WARN_AFTER
+            && silence.logged_at.is_none_or(|at| now >= at + WARN_INTERVAL)
         {
-            silence.said = Some(now);
+            silence.logged_at = Some(now);
             let reason = status.message();
-            tracing::warn!(event = "TANDEM-PEER-SILENT", node, reason, "a member does not answer");
+            tracing::warn!(event = "TANDEM-PEER-SILENT", node, reason, "member is not responding");
         }
     }
 
-    pub(super) fn limits(&self) -> Limits {
-        self.limits
+    pub(super) fn timeouts(&self) -> Timeouts {
+        self.timeouts
     }
 
-    /// A client for `node` at `addr`. Nothing is sent yet, and nothing here waits.
+    /// Returns a client for `node` at `addr`. Does not connect or block.
     pub(crate) fn client(&self, node: u64, addr: &str, lane: Lane) -> Result<Client, Status> {
         let peer = self.peer(node, addr)?;
         let channel = match lane {
@@ -130,9 +137,9 @@ impl Peers {
             Lane::Bulk => &peer.bulk,
             Lane::Forward => &peer.forward,
         };
-        Ok(RaftClient::with_interceptor(channel.clone(), self.stamp.clone())
-            .max_decoding_message_size(MESSAGE_OCTETS_MAX)
-            .max_encoding_message_size(MESSAGE_OCTETS_MAX))
+        Ok(RaftClient::with_interceptor(channel.clone(), self.sender_metadata.clone())
+            .max_decoding_message_size(MESSAGE_BYTES_MAX)
+            .max_encoding_message_size(MESSAGE_BYTES_MAX))
     }
 
     fn peer(&self, node: u64, addr: &str) -> Result<Arc<Peer>, Status> {
@@ -160,39 +167,40 @@ impl Peers {
         Ok(Endpoint::from_shared(format!("https://{addr}"))?
             .tls_config(self.identity.tonic_client(model::NodeId(node)))?
             .tcp_nodelay(true)
-            .connect_timeout(self.limits.connect)
-            .http2_keep_alive_interval(self.limits.probe_every)
-            .keep_alive_timeout(self.limits.probe_answer)
+            .connect_timeout(self.timeouts.connect)
+            .http2_keep_alive_interval(self.timeouts.keepalive_interval)
+            .keep_alive_timeout(self.timeouts.keepalive_timeout)
             .keep_alive_while_idle(true)
-            .initial_stream_window_size(STREAM_WINDOW_OCTETS)
-            .initial_connection_window_size(CONNECTION_WINDOW_OCTETS))
+            .initial_stream_window_size(STREAM_WINDOW_BYTES)
+            .initial_connection_window_size(CONNECTION_WINDOW_BYTES))
     }
 
-    /// A connection without the stamp, for tests that forge it.
+    /// Returns a channel without the sender metadata, for tests that forge it.
     #[cfg(test)]
     pub(super) fn channel(&self, node: u64, addr: &str) -> Result<Channel, Status> {
         Ok(self.peer(node, addr)?.control.clone())
     }
 
-    /// Forgets the nodes that are no longer members.
+    /// Drops the connections to nodes for which `keep` returns false.
     pub(crate) fn retain(&self, keep: impl Fn(u64) -> bool) {
         let mut peers = self.peers.lock().unwrap_or_else(PoisonError::into_inner);
         peers.retain(|node, _| keep(*node));
     }
 }
 
-/// Waits for an answer, but not longer than `limit`.
+/// Awaits a gRPC response for at most `limit`.
 pub(crate) async fn within<T>(
     limit: Duration,
     call: impl Future<Output = Result<tonic::Response<T>, Status>>,
 ) -> Result<T, Status> {
     match tokio::time::timeout(limit, call).await {
-        Ok(answer) => answer.map(tonic::Response::into_inner),
-        Err(_) => Err(Status::deadline_exceeded(format!("no answer within {limit:?}"))),
+        Ok(response) => response.map(tonic::Response::into_inner),
+        Err(_) => Err(Status::deadline_exceeded(format!("no response within {limit:?}"))),
     }
 }
 
-/// Whether the request surely did not reach the other node's Raft, so that sending it elsewhere cannot do it twice.
+/// Returns whether the request certainly did not reach the peer's Raft, so that a retry elsewhere cannot apply it
+/// twice.
 pub(crate) fn was_never_sent(status: &Status) -> bool {
     if matches!(status.code(), Code::PermissionDenied | Code::Unauthenticated) {
         return true;

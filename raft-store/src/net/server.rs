@@ -1,8 +1,8 @@
-//! The service side: check who asks, then hand over to Raft or the store.
+//! Server side of the Raft transport: authenticates the peer, then dispatches to Raft or the store.
 
 use super::snapshot::{probe, receive};
 use super::{
-    KEY_CLUSTER, KEY_FROM, KEY_TAKEN_OUT, KEY_VERSION, MESSAGE_OCTETS_MAX, PROTOCOL_VERSION,
+    KEY_CLUSTER, KEY_FROM, KEY_REMOVED, KEY_VERSION, MESSAGE_BYTES_MAX, PROTOCOL_VERSION,
     PROTOCOL_VERSION_MIN,
 };
 use crate::identity::peer_node_id;
@@ -28,28 +28,28 @@ use tonic::transport::Server;
 use tonic::transport::server::TcpIncoming;
 use tonic::{Request, Response, Status, Streaming};
 
-/// Certificates whose names are remembered; more than nodes in any cluster.
+/// Capacity of the cache of parsed certificate names. No cluster has more nodes.
 const NAMES_CACHED_MAX: usize = 64;
-/// A peer that does not finish its TLS handshake is dropped.
-const HANDSHAKE_WITHIN: Duration = Duration::from_secs(5);
-const STREAM_WINDOW_OCTETS: u32 = 2 << 20;
-const CONNECTION_WINDOW_OCTETS: u32 = 4 << 20;
+/// Timeout for the TLS handshake.
+const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
+const STREAM_WINDOW_BYTES: u32 = 2 << 20;
+const CONNECTION_WINDOW_BYTES: u32 = 4 << 20;
 
 type Names = Arc<Mutex<BTreeMap<Vec<u8>, Option<(ClusterId, NodeId)>>>>;
 
-/// The sender, as its certificate proves.
+/// The authenticated sender of a request.
 #[derive(Clone, Copy, Debug)]
 struct Sender(NodeId);
 
-/// Lets only nodes of this cluster in.
+/// Interceptor that accepts only nodes of this cluster.
 #[derive(Clone)]
-struct Gate {
+struct PeerAuth {
     cluster: ClusterId,
     names: Names,
     counters: Arc<Counters>,
 }
 
-impl Gate {
+impl PeerAuth {
     fn name(&self, cert: &[u8]) -> Option<(ClusterId, NodeId)> {
         let mut names = self.names.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some(name) = names.get(cert) {
@@ -72,7 +72,7 @@ impl Gate {
             .ok_or_else(|| Status::unauthenticated("the certificate names no node"))?;
         let text = |key| request.metadata().get(key).and_then(|v| v.to_str().ok()).unwrap_or("");
         if cluster != self.cluster || text(KEY_CLUSTER) != self.cluster.0 {
-            let text = format!("this is cluster {}, you are of {cluster}", self.cluster);
+            let text = format!("this is cluster {}, the peer belongs to {cluster}", self.cluster);
             return Err(Status::permission_denied(text));
         }
         if text(KEY_FROM) != node.to_string() {
@@ -82,14 +82,14 @@ impl Gate {
         let version: u32 = text(KEY_VERSION).parse().unwrap_or(0);
         if version < PROTOCOL_VERSION_MIN {
             return Err(Status::failed_precondition(format!(
-                "protocol version {version}; this node speaks {PROTOCOL_VERSION_MIN} to {PROTOCOL_VERSION}"
+                "protocol version {version}; this node supports {PROTOCOL_VERSION_MIN} to {PROTOCOL_VERSION}"
             )));
         }
         Ok(node)
     }
 }
 
-impl Interceptor for Gate {
+impl Interceptor for PeerAuth {
     fn call(&mut self, mut request: Request<()>) -> Result<Request<()>, Status> {
         match self.check(&request) {
             Ok(node) => {
@@ -107,26 +107,26 @@ impl Interceptor for Gate {
 
 /// Serves until the store stops.
 pub(crate) async fn serve(inner: Arc<Inner>, listener: TcpListener) -> Result<(), String> {
-    let gate = Gate {
+    let auth = PeerAuth {
         cluster: inner.cluster.clone(),
         names: Names::default(),
         counters: Arc::clone(&inner.counters),
     };
-    let limits = inner.peers.limits();
+    let timeouts = inner.peers.timeouts();
     let stop = inner.stop.clone();
-    let tls = inner.identity.tonic_server().timeout(HANDSHAKE_WITHIN);
+    let tls = inner.identity.tonic_server().timeout(HANDSHAKE_TIMEOUT);
     let service = RaftServer::new(Service { inner, receiving: tokio::sync::Mutex::new(()) })
-        .max_decoding_message_size(MESSAGE_OCTETS_MAX)
-        .max_encoding_message_size(MESSAGE_OCTETS_MAX);
+        .max_decoding_message_size(MESSAGE_BYTES_MAX)
+        .max_encoding_message_size(MESSAGE_BYTES_MAX);
     let incoming = TcpIncoming::from(listener).with_nodelay(Some(true));
     Server::builder()
         .tls_config(tls)
         .map_err(|e| e.to_string())?
-        .http2_keepalive_interval(Some(limits.probe_every))
-        .http2_keepalive_timeout(Some(limits.probe_answer))
-        .initial_stream_window_size(STREAM_WINDOW_OCTETS)
-        .initial_connection_window_size(CONNECTION_WINDOW_OCTETS)
-        .add_service(InterceptedService::new(service, gate))
+        .http2_keepalive_interval(Some(timeouts.keepalive_interval))
+        .http2_keepalive_timeout(Some(timeouts.keepalive_timeout))
+        .initial_stream_window_size(STREAM_WINDOW_BYTES)
+        .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
+        .add_service(InterceptedService::new(service, auth))
         .serve_with_incoming_shutdown(incoming, stop.cancelled_owned())
         .await
         .map_err(|e| e.to_string())
@@ -134,7 +134,7 @@ pub(crate) async fn serve(inner: Arc<Inner>, listener: TcpListener) -> Result<()
 
 struct Service {
     inner: Arc<Inner>,
-    /// One snapshot at a time.
+    /// Allows only one incoming snapshot at a time.
     receiving: tokio::sync::Mutex<()>,
 }
 
@@ -143,7 +143,7 @@ fn sender<T>(request: &Request<T>) -> Result<NodeId, Status> {
     sender.map(|s| s.0).ok_or_else(|| Status::unauthenticated("unknown sender"))
 }
 
-#[expect(clippy::needless_pass_by_value, reason = "it is an argument of map_err")]
+#[expect(clippy::needless_pass_by_value, reason = "passed to map_err")]
 fn invalid(e: WireError) -> Status {
     Status::invalid_argument(e.to_string())
 }
@@ -152,8 +152,8 @@ fn stopped(e: impl std::fmt::Display) -> Status {
     Status::unavailable(format!("raft has stopped: {e}"))
 }
 
-/// A vote in a request names its sender; a node that speaks for another is faulty.
-fn own(vote: &Vote, from: NodeId) -> Result<(), Status> {
+/// Checks that the vote in a request belongs to its sender.
+fn check_vote_sender(vote: &Vote, from: NodeId) -> Result<(), Status> {
     if vote.leader_id.voted_for == from.0 {
         Ok(())
     } else {
@@ -167,23 +167,24 @@ fn append_request(
     from: NodeId,
 ) -> Result<AppendEntriesRequest<TypeConfig>, Status> {
     let request = AppendEntriesRequest::try_from(request).map_err(invalid)?;
-    own(&request.vote, from)?;
+    check_vote_sender(&request.vote, from)?;
     Ok(request)
 }
 
 impl Service {
-    /// The sender of a message of Raft, which no former member may send.
+    /// Returns the sender of a Raft message, and rejects removed members.
     ///
-    /// One that comes back with its old disk knows nothing of what happened since. Together with others like it, it may even lead
-    /// again, and what it appends must not reach this log. It is told, so that it stops: it asks for votes, or sends
-    /// heartbeats, long before it could act for anybody.
+    /// A removed node that restarts from its old disk does not know that it was removed. Several such nodes can even
+    /// elect a leader, whose entries must not reach this log. The response makes the node stop, and it gets one for its
+    /// first vote request or heartbeat, long before it could serve subscribers.
     fn peer<T>(&self, request: &Request<T>) -> Result<NodeId, Status> {
         let from = sender(request)?;
-        if !self.inner.is_taken_out(from) {
+        if !self.inner.is_removed(from) {
             return Ok(from);
         }
-        let mut status = Status::permission_denied(format!("node {from} is no member any more"));
-        status.metadata_mut().insert(KEY_TAKEN_OUT, MetadataValue::from_static("1"));
+        let mut status =
+            Status::permission_denied(format!("node {from} was removed from the cluster"));
+        status.metadata_mut().insert(KEY_REMOVED, MetadataValue::from_static("1"));
         Err(status)
     }
 
@@ -193,11 +194,11 @@ impl Service {
     ) -> Result<VoteRequest<TypeConfig>, Status> {
         let from = self.peer(&request)?;
         let request = VoteRequest::try_from(request.into_inner()).map_err(invalid)?;
-        own(&request.vote, from)?;
+        check_vote_sender(&request.vote, from)?;
         Ok(request)
     }
 
-    /// A node that was removed keeps its certificate, but has nothing to ask any more.
+    /// Returns the sender if it is a current member. A removed node still has a valid certificate.
     fn member<T>(&self, request: &Request<T>) -> Result<NodeId, Status> {
         let from = sender(request)?;
         if self.inner.is_member(from) {
@@ -242,7 +243,7 @@ impl RaftApi for Service {
         let last = request.entries.last().map(|e| e.log_id).or(prev);
         let reply = self.inner.raft.append_entries(request).await.map_err(stopped)?;
         if !matches!(reply, AppendEntriesResponse::HigherVote(_)) {
-            self.inner.heard_leader();
+            self.inner.record_leader_heartbeat();
             if time_ms > 0 {
                 self.inner.published.clock.follow(UnixMs(time_ms), Instant::now());
             }
@@ -267,7 +268,7 @@ impl RaftApi for Service {
         });
         let replies = self.inner.raft.stream_append(input);
         let replies = replies.map(|r| r.map(append_reply).map_err(stopped));
-        // Answers already on their way to a leader that is gone need not be waited for.
+        // On shutdown, do not wait for outstanding responses.
         let replies = replies.take_until(self.inner.stop.clone().cancelled_owned());
         Ok(Response::new(replies.boxed()))
     }
@@ -285,12 +286,14 @@ impl RaftApi for Service {
         request: Request<Streaming<proto::SnapshotFrame>>,
     ) -> Result<Response<proto::SnapshotReply>, Status> {
         let from = self.peer(&request)?;
-        let _one = self
+        let _guard = self
             .receiving
             .try_lock()
-            .map_err(|_| Status::resource_exhausted("another snapshot is arriving"))?;
-        let received =
-            receive(&self.inner.snapshots, request.into_inner(), |vote| own(vote, from)).await?;
+            .map_err(|_| Status::resource_exhausted("another snapshot transfer is in progress"))?;
+        let received = receive(&self.inner.snapshots, request.into_inner(), |vote| {
+            check_vote_sender(vote, from)
+        })
+        .await?;
         tracing::info!(peer = %from, last = ?received.meta.last_log_id, "snapshot received");
         let snapshot = Snapshot { meta: received.meta, snapshot: received.handle };
         let reply = self
@@ -309,7 +312,7 @@ impl RaftApi for Service {
         let from = self.peer(&request)?;
         let request = request.into_inner();
         let vote = need_vote(request.from_leader).map_err(invalid)?;
-        own(&vote, from)?;
+        check_vote_sender(&vote, from)?;
         let request = TransferLeaderRequest::new(vote, request.to, request.last.map(Into::into));
         let reply = self.inner.raft.handle_transfer_leader(request).await.map_err(stopped)?;
         let refused = reply.err().map_or_else(String::new, |e| e.to_string());

@@ -1,8 +1,8 @@
-//! Moving a snapshot file: in frames, each with its checksum, going on where an earlier attempt broke off.
+//! Resumable snapshot transfer in checksummed frames.
 
 use super::peers::{Client, within};
 use crate::metrics::{Counters, add};
-use crate::raft::snapshot::{PREFIX_OCTETS, SnapshotDir, SnapshotHandle, read};
+use crate::raft::snapshot::{PREFIX_BYTES, SnapshotDir, SnapshotHandle, read};
 use crate::raft::wire::{need_vote, proto};
 use crate::raft::{Snapshot, SnapshotMeta, Vote};
 use crate::vault::FileKey;
@@ -15,21 +15,21 @@ use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Status, Streaming};
 
-const FRAME_OCTETS: usize = 256 << 10;
+const FRAME_BYTES: usize = 256 << 10;
 /// Frames read ahead of the network.
 const FRAMES_AHEAD: usize = 4;
-/// A frame that is not taken for so long means that the peer is gone.
+/// Time after which a peer that accepts no frame is considered dead.
 const FRAME_STALL: Duration = Duration::from_secs(5);
-/// The receiver checks, syncs and installs the file.
-const INSTALL_WITHIN: Duration = Duration::from_secs(120);
-/// A longer file is refused before anything is stored.
-const FILE_OCTETS_MAX: u64 = 8 << 30;
+/// Timeout for the receiver to verify, sync and install the file.
+const INSTALL_TIMEOUT: Duration = Duration::from_secs(120);
+/// Maximum snapshot size. A larger one is refused before anything is stored.
+const FILE_BYTES_MAX: u64 = 8 << 30;
 
-fn disk(e: &io::Error) -> Status {
+fn io_status(e: &io::Error) -> Status {
     Status::internal(format!("snapshot file: {e}"))
 }
 
-/// Sends a snapshot; returns the receiver's vote after it was installed.
+/// Sends a snapshot and returns the receiver's vote once it is installed.
 pub(super) async fn send(
     mut client: Client,
     vote: Vote,
@@ -51,9 +51,9 @@ pub(super) async fn send(
     });
     let mut first = Some((vote, file));
     loop {
-        let frame = read_frame(handle.clone(), offset).await.map_err(|e| disk(&e))?;
-        let octets = frame.len() as u64;
-        if octets == 0 && first.is_none() {
+        let frame = read_frame(handle.clone(), offset).await.map_err(|e| io_status(&e))?;
+        let len = frame.len() as u64;
+        if len == 0 && first.is_none() {
             break;
         }
         let key = if first.is_some() { handle.key.0.to_vec() } else { Vec::new() };
@@ -62,21 +62,21 @@ pub(super) async fn send(
         let frame = proto::SnapshotFrame { vote, file, offset, data: frame, crc32c, key };
         match tokio::time::timeout(FRAME_STALL, frames.send(frame)).await {
             Ok(Ok(())) => {}
-            // The call has ended; its result says why.
+            // The call has ended; its result has the reason.
             Ok(Err(_)) => break,
             Err(_) => {
                 call.abort();
-                return Err(Status::deadline_exceeded("the peer takes no more of the snapshot"));
+                return Err(Status::deadline_exceeded("the peer stopped accepting snapshot data"));
             }
         }
-        add(&counters.snapshot_octets_sent, octets);
-        offset += octets;
+        add(&counters.snapshot_bytes_sent, len);
+        offset += len;
     }
     drop(frames);
     let abort = call.abort_handle();
-    let reply = tokio::time::timeout(INSTALL_WITHIN, call).await.map_err(|_| {
+    let reply = tokio::time::timeout(INSTALL_TIMEOUT, call).await.map_err(|_| {
         abort.abort();
-        Status::deadline_exceeded("the peer does not finish installing the snapshot")
+        Status::deadline_exceeded("the peer timed out installing the snapshot")
     })?;
     let reply = reply.map_err(|e| Status::internal(e.to_string()))??;
     need_vote(reply.vote).map_err(|e| Status::internal(e.to_string()))
@@ -85,47 +85,47 @@ pub(super) async fn send(
 async fn read_frame(handle: SnapshotHandle, offset: u64) -> io::Result<Vec<u8>> {
     let read = move || {
         let left = handle.length.saturating_sub(offset);
-        let octets = usize::try_from(left).unwrap_or(usize::MAX).min(FRAME_OCTETS);
-        let mut frame = vec![0; octets];
+        let len = usize::try_from(left).unwrap_or(usize::MAX).min(FRAME_BYTES);
+        let mut frame = vec![0; len];
         handle.read_at(&mut frame, offset)?;
         Ok(frame)
     };
     tokio::task::spawn_blocking(read).await.map_err(io::Error::other)?
 }
 
-/// How much of the body of `file` an earlier attempt left here.
+/// Returns how many bytes of `file` were received by earlier attempts.
 pub(super) fn probe(dir: &SnapshotDir, file: &proto::SnapshotProbe) -> Result<u64, Status> {
-    if file.length > FILE_OCTETS_MAX {
-        return Err(Status::invalid_argument(format!("a snapshot of {} octets", file.length)));
+    if file.length > FILE_BYTES_MAX {
+        return Err(Status::invalid_argument(format!("a snapshot of {} bytes", file.length)));
     }
-    let path = dir.partial(file).map_err(|e| disk(&e))?;
+    let path = dir.partial(file).map_err(|e| io_status(&e))?;
     match std::fs::metadata(&path) {
-        Ok(m) => match m.len().checked_sub(PREFIX_OCTETS) {
+        Ok(m) => match m.len().checked_sub(PREFIX_BYTES) {
             Some(have) if have <= file.length => Ok(have),
             Some(_) | None => {
-                std::fs::remove_file(&path).map_err(|e| disk(&e))?;
+                std::fs::remove_file(&path).map_err(|e| io_status(&e))?;
                 Ok(0)
             }
         },
         Err(e) if e.kind() == io::ErrorKind::NotFound => Ok(0),
-        Err(e) => Err(disk(&e)),
+        Err(e) => Err(io_status(&e)),
     }
 }
 
-/// A whole, checked snapshot that has arrived.
+/// A completely received and verified snapshot.
 pub(super) struct Received {
     pub(super) vote: Vote,
     pub(super) meta: SnapshotMeta,
     pub(super) handle: SnapshotHandle,
 }
 
-/// Takes the frames of a snapshot and checks the whole file.
+/// Receives the frames of a snapshot and verifies the complete file.
 pub(super) async fn receive(
     dir: &Arc<SnapshotDir>,
     mut frames: Streaming<proto::SnapshotFrame>,
     expected_vote: impl Fn(&Vote) -> Result<(), Status>,
 ) -> Result<Received, Status> {
-    let stalled = || Status::deadline_exceeded("no more of the snapshot arrives");
+    let stalled = || Status::deadline_exceeded("the snapshot transfer stalled");
     let next = async |frames: &mut Streaming<proto::SnapshotFrame>| {
         tokio::time::timeout(2 * FRAME_STALL, frames.message()).await.map_err(|_| stalled())?
     };
@@ -137,9 +137,9 @@ pub(super) async fn receive(
     let key = std::mem::take(&mut frame.key).try_into().map(FileKey);
     let key = key.map_err(|_| Status::invalid_argument("no key"))?;
     let mut have = probe(dir, &file)?;
-    let path = dir.partial(&file).map_err(|e| disk(&e))?;
+    let path = dir.partial(&file).map_err(|e| io_status(&e))?;
     if have == 0 {
-        dir.begin(&path, &key).map_err(|e| disk(&e))?;
+        dir.begin(&path, &key).map_err(|e| io_status(&e))?;
     }
     let mut frame = Some(frame);
     while let Some(f) = frame {
@@ -147,7 +147,7 @@ pub(super) async fn receive(
         frame = next(&mut frames).await?;
     }
     if have != file.length {
-        return Err(Status::aborted(format!("{have} of {} octets arrived", file.length)));
+        return Err(Status::aborted(format!("{have} of {} bytes arrived", file.length)));
     }
     let dir = Arc::clone(dir);
     let check = move || check(&dir, &path, &file);
@@ -167,7 +167,7 @@ async fn store_frame(
         return Err(Status::aborted(format!("frame at {}, expected {have}", frame.offset)));
     }
     if crc32c::crc32c(&frame.data) != frame.crc32c {
-        return Err(Status::data_loss("the checksum of a frame differs"));
+        return Err(Status::data_loss("frame checksum mismatch"));
     }
     let path = path.to_owned();
     let append = move || -> io::Result<()> {
@@ -176,7 +176,7 @@ async fn store_frame(
     tokio::task::spawn_blocking(append)
         .await
         .map_err(|e| Status::internal(e.to_string()))?
-        .map_err(|e| disk(&e))?;
+        .map_err(|e| io_status(&e))?;
     Ok(end)
 }
 
@@ -193,10 +193,10 @@ fn check(
         Ok((contents, handle)) if contents.meta.last_log_id == file.last.map(Into::into) => {
             Ok((contents.meta, handle))
         }
-        Ok(_) => Err(Status::invalid_argument("the snapshot is of another log position")),
+        Ok(_) => Err(Status::invalid_argument("the snapshot's log position does not match")),
         Err(e) => {
-            // Resuming would only add to the damage.
-            std::fs::remove_file(path).map_err(|e| disk(&e))?;
+            // Delete the corrupt file so that the next attempt does not resume from it.
+            std::fs::remove_file(path).map_err(|e| io_status(&e))?;
             Err(Status::data_loss(e.to_string()))
         }
     }

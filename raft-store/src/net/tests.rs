@@ -1,4 +1,4 @@
-//! What the receiving side refuses, whatever the sender says of itself.
+//! Tests of peer authentication.
 
 use super::peers::Peers;
 use super::{KEY_FROM, KEY_VERSION, Lane, PROTOCOL_VERSION};
@@ -57,7 +57,7 @@ fn code<T>(result: Result<T, Status>) -> Code {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_sender_is_who_its_certificate_says_and_nobody_else() {
+async fn requests_must_match_the_senders_certificate() {
     let cluster = ClusterId("lab".to_owned());
     let ca = ClusterCa::generate(&cluster).unwrap();
     let dir = tempfile::tempdir().unwrap();
@@ -81,26 +81,26 @@ async fn a_sender_is_who_its_certificate_says_and_nobody_else() {
     let propose = proto::ProposeRequest { proposals: vec![], deadline_ms: u64::MAX };
     assert_eq!(code(client.propose(propose).await), Code::PermissionDenied, "not a member");
 
-    // The certificate of node 2 with another name in the request.
+    // Use node 2's certificate with forged request metadata.
     let rows =
         [(KEY_FROM, "3", Code::PermissionDenied), (KEY_VERSION, "0", Code::FailedPrecondition)];
     for (key, value, want) in rows {
         let plain = honest.channel(1, &address).unwrap();
-        let stamp = [
+        let sender_metadata = [
             (KEY_FROM, "2".to_owned()),
             (super::KEY_CLUSTER, "lab".to_owned()),
             (KEY_VERSION, PROTOCOL_VERSION.to_string()),
         ];
         let mut client = proto::raft_client::RaftClient::new(plain);
         let mut request = Request::new(vote(2));
-        for (k, v) in stamp {
+        for (k, v) in sender_metadata {
             request.metadata_mut().insert(k, v.parse().unwrap());
         }
         request.metadata_mut().insert(key, value.parse().unwrap());
         assert_eq!(code(client.pre_vote(request).await), want, "{key}: {value}");
     }
 
-    // A node of another cluster under the same authority gets through TLS if it asks for the right name.
+    // A node of another cluster with the same CA passes the TLS handshake if it uses the right server name.
     let other = ClusterId("other".to_owned());
     let mut neighbour = identity(&ca, 2, &other);
     neighbour.cluster_id = cluster.clone();

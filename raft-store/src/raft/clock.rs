@@ -1,15 +1,15 @@
-//! The replicated time: what the leader stamps into entries.
+//! Cluster time: the replicated timestamp that the leader writes into each entry.
 //!
-//! Every node keeps an estimate of it: the stamp of the newest entry it applied, plus the monotonic time since then. A
-//! leader stamps its estimate, pulled towards its wall clock by at most [`SLEW_PER_MILLE`]. So a leader whose wall clock is
-//! wrong changes the rate of the replicated time by two in a thousand and nothing else: leases end neither early nor never.
+//! Every node estimates it as the last timestamp it saw plus the monotonic time since. The leader stamps its estimate,
+//! slewed towards its wall clock by at most [`SLEW_PER_MILLE`]. A leader with a wrong wall clock therefore changes the
+//! rate of cluster time by at most 0.2 %, and leases neither expire early nor last forever.
 //!
-//! A node that has just started knows only what its own disk says. The next heartbeat tells it the time, and should it lead before it
-//! hears one, it asks the others. Only when none of them knows how much time has passed do the clocks on the walls decide: in a new
-//! cluster, and after all were down at one time. Even then time only moves forward.
+//! A node that has just started knows only the timestamps on its disk. It learns the current time from the next
+//! heartbeat, or queries its peers if it becomes leader first. Wall clocks decide only when no node knows the time: in
+//! a new cluster, or after all nodes were down at once. Even then, cluster time only moves forward.
 //!
-//! A time that is wrong all the same is put right on an operator's word: forward in one step, and back by running at half its speed,
-//! so that it never steps back.
+//! An operator can correct a wrong cluster time. It is stepped forward at once, or corrected backward by running at
+//! half speed, so that it stays monotonic.
 
 use model::UnixMs;
 use std::sync::Mutex;
@@ -17,46 +17,46 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// How fast the replicated time may approach the leader's wall clock.
+/// Maximum rate at which cluster time is slewed towards the leader's wall clock.
 const SLEW_PER_MILLE: u64 = 2;
-/// The same while the time is held back: it runs at half its speed, so leases last twice as long at most, and none ends early.
+/// Slew rate during a backward correction. At half speed, leases last at most twice as long and none expires early.
 const HELD_PER_MILLE: u64 = 500;
 
 #[derive(Clone, Copy, Debug)]
 struct Anchor {
     at: UnixMs,
     seen: Instant,
-    /// Heard from a living leader, or stamped here.
+    /// Whether the time came from a running leader or this node's own stamp, rather than from disk.
     live: bool,
 }
 
-/// This node's estimate of the replicated time.
+/// This node's estimate of the cluster time.
 #[derive(Debug, Default)]
 pub(crate) struct ReplicatedClock {
     anchor: Mutex<Option<Anchor>>,
-    /// Whether a wall clock that is behind may hold the time back.
+    /// Whether a backward correction is in progress.
     held: AtomicBool,
-    /// By how many milliseconds the clocks on the walls took the time forward when nobody knew it.
+    /// How far the wall clocks advanced the cluster time when no node knew it.
     guessed_ms: AtomicU64,
 }
 
 impl ReplicatedClock {
-    /// Notes the stamp of an applied entry; `live` unless it was read from this node's disk at start.
+    /// Records the timestamp of an applied entry. `live` is false for entries replayed from disk at startup.
     pub(crate) fn observe(&self, at: UnixMs, now: Instant, live: bool) {
         let mut anchor = self.lock();
         let estimate = anchor.as_ref().map(|a| estimate(a, now));
         match anchor.as_mut() {
-            // What this node stamped itself, or an entry that waited before it was committed: the estimate knows better.
+            // The entry was stamped earlier, here or before a slow commit, so the estimate is more recent.
             Some(a) if estimate.is_some_and(|e| e >= at) => a.live |= live,
             Some(_) | None => *anchor = Some(Anchor { at, seen: now, live }),
         }
     }
 
-    /// Returns the time for the next entry. The only place where entries get their time.
+    /// Returns the timestamp for the next entry. All entries get their time here.
     pub(crate) fn stamp(&self, wall: UnixMs, now: Instant) -> UnixMs {
         let mut anchor = self.lock();
         let at = self.reading(anchor.as_ref(), wall, now);
-        // Moving the anchor with every stamp would round the slew away; within a second it stays.
+        // Move the anchor at most once per second, or rounding would cancel the slew.
         let settled = anchor.is_some_and(|a| {
             a.live && now.saturating_duration_since(a.seen) < Duration::from_secs(1)
         });
@@ -66,23 +66,23 @@ impl ReplicatedClock {
         at
     }
 
-    /// Returns the replicated time as this node knows it, on a leader the one that it would stamp.
+    /// Returns the current cluster time. On the leader, this is the timestamp the next entry would get.
     pub(crate) fn now(&self, wall: UnixMs, now: Instant) -> UnixMs {
         self.reading(self.lock().as_ref(), wall, now)
     }
 
-    /// The time for a peer; `None` if this node does not know it either.
+    /// Returns the cluster time to report to a peer, or `None` if this node does not know it.
     pub(crate) fn known(&self, wall: UnixMs, now: Instant) -> Option<UnixMs> {
         self.lock().as_ref().filter(|a| a.live).map(|a| self.reading(Some(a), wall, now))
     }
 
-    /// Lets a wall clock that is behind hold the time back, or no longer.
+    /// Starts or ends a backward correction towards the wall clock.
     pub(crate) fn hold(&self, held: bool, wall: UnixMs, now: Instant) {
         let mut anchor = self.lock();
         if self.held.load(Ordering::Relaxed) == held {
             return;
         }
-        // What has passed until here has passed at the former speed.
+        // Account for the time elapsed so far at the old rate.
         if anchor.is_some_and(|a| a.live) {
             let at = self.reading(anchor.as_ref(), wall, now);
             *anchor = Some(Anchor { at, seen: now, live: true });
@@ -90,7 +90,7 @@ impl ReplicatedClock {
         self.held.store(held, Ordering::Relaxed);
     }
 
-    /// Takes the time forward in one step.
+    /// Steps the cluster time forward.
     pub(crate) fn step(&self, by: Duration, wall: UnixMs, now: Instant) {
         let mut anchor = self.lock();
         let at = self.reading(anchor.as_ref(), wall, now);
@@ -98,23 +98,23 @@ impl ReplicatedClock {
             Some(Anchor { at: UnixMs(at.0.saturating_add(millis(by))), seen: now, live: true });
     }
 
-    /// Notes how far the clocks on the walls took the time forward when nobody knew it.
-    pub(crate) fn note_guess(&self, by_ms: u64) {
+    /// Records how far the wall clocks advanced the cluster time when no node knew it.
+    pub(crate) fn record_guess(&self, by_ms: u64) {
         self.guessed_ms.store(by_ms, Ordering::Relaxed);
     }
 
-    /// What [`ReplicatedClock::note_guess`] noted.
+    /// Returns the value recorded by [`ReplicatedClock::record_guess`].
     pub(crate) fn guessed(&self) -> Duration {
         Duration::from_millis(self.guessed_ms.load(Ordering::Relaxed))
     }
 
-    /// Takes the time from the heartbeat of a leader, whose time it is. An estimate that went on by itself for days would take all that
-    /// its own wall clock may pull it by in one step, should this node lead.
+    /// Adopts the time from the leader's heartbeat. Otherwise a follower could accumulate days of slew and apply it in
+    /// one step on becoming leader.
     pub(crate) fn follow(&self, at: UnixMs, now: Instant) {
         *self.lock() = Some(Anchor { at, seen: now, live: true });
     }
 
-    /// Takes the time from a peer, unless this node knows it.
+    /// Adopts a peer's time, unless this node already knows the cluster time.
     pub(crate) fn learn(&self, at: UnixMs, now: Instant) {
         let mut anchor = self.lock();
         if anchor.is_none_or(|a| !a.live) {
@@ -139,7 +139,7 @@ impl ReplicatedClock {
                 if wall > floor {
                     return UnixMs(floor.0 + slew(SLEW_PER_MILLE).min(wall.0 - floor.0));
                 }
-                // Never behind the anchor: elapsed time is at least its own part of a thousand.
+                // The result is never before the anchor, because the slew is a fraction of the elapsed time.
                 let held = self.held.load(Ordering::Relaxed);
                 let back = slew(if held { HELD_PER_MILLE } else { SLEW_PER_MILLE });
                 UnixMs(floor.0 - back.min(floor.0 - wall.0))
@@ -193,7 +193,7 @@ mod tests {
     }
 
     #[test]
-    fn a_time_that_is_held_comes_back_at_half_speed_and_never_steps_back() {
+    fn a_backward_correction_runs_at_half_speed_and_stays_monotonic() {
         const AHEAD: u64 = 7_200_000;
         let start = Instant::now();
         let clock = ReplicatedClock::default();
@@ -201,7 +201,7 @@ mod tests {
         let mut previous = UnixMs(T0 + AHEAD);
         for ms in (0..3 * AHEAD).step_by(700) {
             let (wall, now) = (UnixMs(T0 + ms), after(start, ms));
-            // Its end, too, is no step.
+            // Ending the correction must not cause a step either.
             clock.hold(ms < 2 * AHEAD + 10_000, wall, now);
             let at = clock.stamp(wall, now);
             assert!(at >= previous, "time stepped back at {ms} ms");
@@ -226,7 +226,7 @@ mod tests {
     }
 
     #[test]
-    fn reading_the_time_shows_the_next_stamp_and_moves_nothing() {
+    fn reading_the_time_returns_the_next_stamp_without_side_effects() {
         for wall in [0, T0 + 3 * 3_600_000] {
             let start = Instant::now();
             let (read, unread) = (ReplicatedClock::default(), ReplicatedClock::default());
@@ -243,7 +243,7 @@ mod tests {
     }
 
     #[test]
-    fn a_small_error_is_worked_off() {
+    fn a_small_offset_is_slewed_away() {
         let start = Instant::now();
         let clock = ReplicatedClock::default();
         clock.observe(UnixMs(T0), start, true);
@@ -255,7 +255,7 @@ mod tests {
     }
 
     #[test]
-    fn a_gap_between_leaders_counts_and_a_restart_of_all_trusts_the_wall_clock_forward_only() {
+    fn time_advances_without_a_leader_and_never_goes_back_after_a_full_restart() {
         let start = Instant::now();
         let follower = ReplicatedClock::default();
         follower.observe(UnixMs(T0), start, true);
@@ -275,17 +275,21 @@ mod tests {
         restarted.observe(UnixMs(T0 - 500), after(start, 4_000), false);
         let (tomorrow, right) = (UnixMs(T0 + 86_400_000), UnixMs(T0 + 5_000));
         let none = restarted.known(tomorrow, after(start, 4_000));
-        assert_eq!(none, None, "its disk is no proof of the time");
-        let told = up.known(right, after(start, 5_000)).unwrap();
-        assert_eq!(told, right);
-        restarted.learn(told, after(start, 5_000));
+        assert_eq!(none, None, "a timestamp from disk is not the current time");
+        let reported = up.known(right, after(start, 5_000)).unwrap();
+        assert_eq!(reported, right);
+        restarted.learn(reported, after(start, 5_000));
         assert_eq!(restarted.stamp(tomorrow, after(start, 5_000)), UnixMs(T0 + 5_000));
         restarted.learn(tomorrow, after(start, 5_000));
-        assert_eq!(restarted.known(tomorrow, after(start, 5_000)), Some(right), "it knows");
+        assert_eq!(
+            restarted.known(tomorrow, after(start, 5_000)),
+            Some(right),
+            "a known time is kept"
+        );
     }
 
     #[test]
-    fn a_follower_of_many_days_takes_no_step_when_it_leads() {
+    fn a_long_running_follower_does_not_step_the_time_on_becoming_leader() {
         const DAYS: u64 = 10 * 86_400_000;
         let start = Instant::now();
         let follower = ReplicatedClock::default();
@@ -296,7 +300,7 @@ mod tests {
     }
 
     #[test]
-    fn an_entry_that_waited_does_not_turn_the_estimate_back() {
+    fn a_delayed_entry_does_not_move_the_estimate_back() {
         let start = Instant::now();
         let clock = ReplicatedClock::default();
         assert_eq!(clock.stamp(UnixMs(T0), start), UnixMs(T0));

@@ -1,4 +1,4 @@
-//! The stream of changes: a bounded ring that any number of readers follow, each at its own pace.
+//! Change feed: a bounded ring buffer that any number of readers follow at their own pace.
 
 use crate::change::{Change, ChangeBatch};
 use model::{Revision, Session, SessionKind};
@@ -6,38 +6,39 @@ use std::collections::VecDeque;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use tokio::sync::watch;
 
-/// Batches kept for readers that are behind.
+/// Maximum batches buffered for slow readers.
 const BATCHES_MAX: usize = 65_536;
-/// Octets of these batches. An ordinary session takes about half a kilobyte; with what a RADIUS server gave it, it may take many.
-const OCTETS_MAX: usize = 128 << 20;
+/// Maximum memory used by the buffered batches. A typical session takes about 500 bytes, or several kilobytes with
+/// RADIUS attributes.
+const BYTES_MAX: usize = 128 << 20;
 
-/// The reader is too far behind: what it needs next is no longer kept. It must read the whole state and go on from there.
+/// The reader fell behind and its next changes have been dropped. It must reload the state and follow from there.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("changes up to revision {oldest} are no longer kept")]
-pub struct Gone {
-    /// Following is possible after this revision or a newer one.
+pub struct Lagged {
+    /// The oldest revision after which a reader can follow.
     pub oldest: Revision,
 }
 
 #[derive(Debug)]
 struct Ring {
     batches: VecDeque<Arc<ChangeBatch>>,
-    octets: usize,
-    /// Changes up to here are not kept.
+    bytes: usize,
+    /// Changes up to this revision have been dropped.
     dropped: Revision,
 }
 
-/// What a batch takes in memory, give or take.
-fn octets(batch: &ChangeBatch) -> usize {
+/// Estimates the memory used by a batch.
+fn batch_size(batch: &ChangeBatch) -> usize {
     let trace = batch.trace.as_ref().map_or(0, String::len);
-    size_of::<ChangeBatch>() + trace + batch.changes.iter().map(of_change).sum::<usize>()
+    size_of::<ChangeBatch>() + trace + batch.changes.iter().map(change_size).sum::<usize>()
 }
 
-fn of_change(change: &Change) -> usize {
-    let beside = match change {
+fn change_size(change: &Change) -> usize {
+    let heap = match change {
         Change::SessionUp(session)
         | Change::SessionChanged(session)
-        | Change::SessionDown { session, .. } => of_session(session),
+        | Change::SessionDown { session, .. } => session_size(session),
         Change::PoolChanged(name)
         | Change::SubscriberChanged(name)
         | Change::ApiUserChanged(name) => name.len(),
@@ -48,10 +49,10 @@ fn of_change(change: &Change) -> usize {
         | Change::ClusterChanged
         | Change::BanChanged(_) => 0,
     };
-    size_of::<Change>() + beside
+    size_of::<Change>() + heap
 }
 
-fn of_session(session: &Session) -> usize {
+fn session_size(session: &Session) -> usize {
     let kind = match &session.kind {
         SessionKind::Pppoe(pppoe) => pppoe.agent.circuit_id.len() + pppoe.agent.remote_id.len(),
         SessionKind::Dhcp(dhcp) => {
@@ -59,25 +60,25 @@ fn of_session(session: &Session) -> usize {
         }
         SessionKind::Static(_) => 0,
     };
-    let given = session.authorisation.as_deref().map_or(0, |given| {
-        let terms = &given.terms;
+    let auth = session.authorisation.as_deref().map_or(0, |auth| {
+        let terms = &auth.terms;
         let filters = terms.filters.iter().map(|text| size_of::<String>() + text.len());
         let class = terms.class.iter().map(|class| size_of::<Vec<u8>>() + class.len());
-        size_of_val(given)
-            + given.username.len()
-            + given.nas_identifier.len()
+        size_of_val(auth)
+            + auth.username.len()
+            + auth.nas_identifier.len()
             + filters.chain(class).sum::<usize>()
-            + size_of_val(given.dns.as_slice())
-            + size_of_val(given.routes.as_slice())
-            + size_of_val(given.dns_v6.as_slice())
+            + size_of_val(auth.dns.as_slice())
+            + size_of_val(auth.routes.as_slice())
+            + size_of_val(auth.dns_v6.as_slice())
     });
     let ipv6 = session.ipv6.as_deref().map_or(0, |ipv6| {
         size_of_val(ipv6) + ipv6.pool.len() + ipv6.lease.as_ref().map_or(0, |l| l.duid.len())
     });
-    size_of::<Session>() + session.username.len() + session.pool.len() + kind + given + ipv6
+    size_of::<Session>() + session.username.len() + session.pool.len() + kind + auth + ipv6
 }
 
-/// The ring.
+/// The writing side of the change feed.
 #[derive(Debug)]
 pub(crate) struct Feed {
     ring: Mutex<Ring>,
@@ -86,7 +87,7 @@ pub(crate) struct Feed {
 
 impl Feed {
     pub(crate) fn new() -> Self {
-        let ring = Ring { batches: VecDeque::new(), octets: 0, dropped: Revision(0) };
+        let ring = Ring { batches: VecDeque::new(), bytes: 0, dropped: Revision(0) };
         Self { ring: Mutex::new(ring), newest: watch::Sender::new(Revision(0)) }
     }
 
@@ -99,51 +100,55 @@ impl Feed {
         let Some(newest) = batches.last().map(|b| b.revision) else { return };
         let mut ring = self.lock();
         for batch in batches {
-            ring.octets += octets(&batch);
+            debug_assert!(
+                ring.batches.back().is_none_or(|last| last.revision < batch.revision),
+                "revisions in the change feed must increase"
+            );
+            ring.bytes += batch_size(&batch);
             ring.batches.push_back(Arc::new(batch));
         }
-        while (ring.batches.len() > BATCHES_MAX || ring.octets > OCTETS_MAX)
+        while (ring.batches.len() > BATCHES_MAX || ring.bytes > BYTES_MAX)
             && ring.batches.len() > 1
             && let Some(old) = ring.batches.pop_front()
         {
-            ring.octets -= octets(&old);
+            ring.bytes -= batch_size(&old);
             ring.dropped = old.revision;
         }
         drop(ring);
         self.newest.send_replace(newest);
     }
 
-    /// Empties the ring: the state now is a snapshot at `at`, and how it came there is not known here.
+    /// Clears the buffer after the state was replaced by a snapshot at revision `at`.
     pub(crate) fn reset(&self, at: Revision) {
         let mut ring = self.lock();
         ring.batches.clear();
-        ring.octets = 0;
+        ring.bytes = 0;
         ring.dropped = at;
         drop(ring);
         self.newest.send_replace(at);
     }
 
-    /// A reader of everything after `after`.
-    pub(crate) fn follow(self: &Arc<Self>, after: Revision) -> Result<ChangeFeed, Gone> {
+    /// Returns a reader of the changes after `after`.
+    pub(crate) fn follow(self: &Arc<Self>, after: Revision) -> Result<ChangeFeed, Lagged> {
         let newest = self.newest.subscribe();
         let oldest = self.lock().dropped;
         if after < oldest {
-            return Err(Gone { oldest });
+            return Err(Lagged { oldest });
         }
         Ok(ChangeFeed { feed: Arc::clone(self), newest, after })
     }
 
-    fn next_after(&self, after: Revision) -> Result<Option<Arc<ChangeBatch>>, Gone> {
+    fn next_after(&self, after: Revision) -> Result<Option<Arc<ChangeBatch>>, Lagged> {
         let ring = self.lock();
         if after < ring.dropped {
-            return Err(Gone { oldest: ring.dropped });
+            return Err(Lagged { oldest: ring.dropped });
         }
         let next = ring.batches.partition_point(|b| b.revision <= after);
         Ok(ring.batches.get(next).cloned())
     }
 }
 
-/// Follows the changes of the replicated state: in order, without a gap, none twice.
+/// Reader of the change feed. Delivers every batch exactly once and in order.
 #[derive(Debug)]
 pub struct ChangeFeed {
     feed: Arc<Feed>,
@@ -152,13 +157,13 @@ pub struct ChangeFeed {
 }
 
 impl ChangeFeed {
-    /// Waits for the next batch. Dropping the future loses nothing.
+    /// Waits for the next batch. Cancel safe.
     ///
     /// # Errors
-    /// [`Gone`] when this reader has fallen behind the ring, or a snapshot replaced the state.
-    pub async fn next(&mut self) -> Result<Arc<ChangeBatch>, Gone> {
+    /// [`Lagged`] if the reader fell behind the buffer, or a snapshot replaced the state.
+    pub async fn next(&mut self) -> Result<Arc<ChangeBatch>, Lagged> {
         loop {
-            // Marked as seen before looking, so that a batch pushed in between wakes us.
+            // Mark as seen before checking, so that a concurrent push wakes us.
             self.newest.mark_unchanged();
             self.newest.borrow_and_update();
             if let Some(batch) = self.feed.next_after(self.after)? {
@@ -172,7 +177,7 @@ impl ChangeFeed {
         }
     }
 
-    /// The revision of the batch that [`ChangeFeed::next`] returned last, or where this reader began.
+    /// Returns the revision of the last batch returned by [`ChangeFeed::next`], or the starting revision.
     #[must_use]
     pub fn position(&self) -> Revision {
         self.after
@@ -213,20 +218,20 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_reader_that_falls_out_of_the_ring_is_told_where_it_can_go_on() {
+    async fn a_lagging_reader_gets_the_oldest_available_revision() {
         let feed = Arc::new(Feed::new());
         let mut slow = feed.follow(Revision(0)).unwrap();
-        let quarter = OCTETS_MAX / 4 / size_of::<Change>() - 8;
+        let quarter = BYTES_MAX / 4 / size_of::<Change>() - 8;
         feed.push((1..=10).map(|r| batch(r, quarter)).collect());
-        let gone = slow.next().await.unwrap_err();
-        assert_eq!(gone, Gone { oldest: Revision(6) });
-        assert_eq!(feed.follow(Revision(5)).unwrap_err(), gone);
-        let mut again = feed.follow(gone.oldest).unwrap();
+        let lagged = slow.next().await.unwrap_err();
+        assert_eq!(lagged, Lagged { oldest: Revision(6) });
+        assert_eq!(feed.follow(Revision(5)).unwrap_err(), lagged);
+        let mut again = feed.follow(lagged.oldest).unwrap();
         assert_eq!(again.next().await.unwrap().revision, Revision(7));
     }
 
     #[test]
-    fn a_session_counts_by_what_it_carries() {
+    fn the_size_of_a_session_includes_its_attributes() {
         let session = |class: usize| Session {
             id: model::SessionId(1),
             group: model::GroupId(1),
@@ -250,18 +255,18 @@ mod tests {
             created: Revision(1),
             modified: Revision(1),
         };
-        let of = |class| of_change(&Change::SessionUp(Arc::new(session(class))));
+        let of = |class| change_size(&Change::SessionUp(Arc::new(session(class))));
         assert_eq!(of(10_000) - of(0), 10_000);
         assert!((300..1000).contains(&of(0)), "{}", of(0));
     }
 
     #[tokio::test]
-    async fn a_snapshot_ends_every_older_reader() {
+    async fn a_snapshot_invalidates_older_readers() {
         let feed = Arc::new(Feed::new());
         feed.push(vec![batch(1, 1), batch(2, 1)]);
         let mut reader = feed.follow(Revision(2)).unwrap();
         feed.reset(Revision(50));
-        assert_eq!(reader.next().await.unwrap_err(), Gone { oldest: Revision(50) });
+        assert_eq!(reader.next().await.unwrap_err(), Lagged { oldest: Revision(50) });
         assert!(feed.follow(Revision(50)).is_ok());
     }
 }

@@ -1,4 +1,4 @@
-//! The log as openraft sees it: newest entries in memory, all of them on disk through the writer thread.
+//! openraft's log storage: caches recent entries in memory and persists all entries through the writer thread.
 
 use super::logged_membership::LoggedMembership;
 use super::wire::{log_id, proto};
@@ -17,22 +17,22 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 
-/// Entries kept in memory once they are in the engine.
+/// Maximum cached entries, once they have been written to the engine.
 const CACHE_ENTRIES_MAX: usize = 16_384;
-/// Their payload.
-const CACHE_OCTETS_MAX: usize = 16 << 20;
-/// Payload of one append request, unless its first entry alone is larger.
-const READ_OCTETS_MAX: usize = 1 << 20;
-/// Who asks for so many old entries at once goes on with those that follow.
-const RUN_MIN: u64 = 64;
-/// Payload of what is read for it in advance.
-const AHEAD_OCTETS_MAX: usize = 4 << 20;
+/// Maximum cached payload.
+const CACHE_BYTES_MAX: usize = 16 << 20;
+/// Maximum payload of an append request, unless its first entry alone is larger.
+const READ_BYTES_MAX: usize = 1 << 20;
+/// A read of at least this many uncached entries is treated as sequential and triggers read-ahead.
+const SEQUENTIAL_MIN: u64 = 64;
+/// Maximum payload of a read-ahead.
+const READ_AHEAD_BYTES_MAX: usize = 4 << 20;
 
 #[derive(Debug, Default)]
 struct Cache {
-    /// Consecutive, ending with the newest entry of the log.
+    /// Consecutive entries, ending with the last entry of the log.
     entries: VecDeque<LogEntry>,
-    octets: usize,
+    bytes: usize,
 }
 
 impl Cache {
@@ -41,13 +41,13 @@ impl Cache {
     }
 
     fn push(&mut self, entry: LogEntry) {
-        self.octets += octets(&entry);
+        self.bytes += entry_size(&entry);
         self.entries.push_back(entry);
     }
 
-    /// Forgets old entries, but none that the engine does not have yet.
+    /// Evicts old entries that have already been written to the engine.
     fn trim(&mut self, written_end: u64) {
-        while (self.entries.len() > CACHE_ENTRIES_MAX || self.octets > CACHE_OCTETS_MAX)
+        while (self.entries.len() > CACHE_ENTRIES_MAX || self.bytes > CACHE_BYTES_MAX)
             && self.first().is_some_and(|first| first < written_end)
         {
             self.pop_front();
@@ -56,7 +56,7 @@ impl Cache {
 
     fn pop_front(&mut self) {
         if let Some(entry) = self.entries.pop_front() {
-            self.octets -= octets(&entry);
+            self.bytes -= entry_size(&entry);
         }
     }
 
@@ -64,7 +64,7 @@ impl Cache {
         while self.entries.back().is_some_and(|e| e.log_id.index >= from)
             && let Some(entry) = self.entries.pop_back()
         {
-            self.octets -= octets(&entry);
+            self.bytes -= entry_size(&entry);
         }
     }
 
@@ -74,7 +74,7 @@ impl Cache {
         }
     }
 
-    /// The cached entries of `start..end`.
+    /// Returns the cached entries in `start..end`.
     fn range(&self, start: u64, end: u64) -> impl Iterator<Item = &LogEntry> {
         self.entries
             .iter()
@@ -83,68 +83,68 @@ impl Cache {
     }
 }
 
-fn octets(entry: &LogEntry) -> usize {
+fn entry_size(entry: &LogEntry) -> usize {
     match &entry.payload {
         EntryPayload::Normal(p) => p.0.len(),
         EntryPayload::Blank | EntryPayload::Membership(_) => 64,
     }
 }
 
-/// Old entries that were read before somebody asked for them. A start asks for 64 at a time, and each question to the engine
-/// waits for another thread: on a busy machine that is most of the start.
+/// Read-ahead buffer. At startup openraft reads 64 entries at a time, and each engine read waits for a blocking thread,
+/// which dominates startup on a busy machine.
 #[derive(Debug, Default)]
-struct Ahead {
+struct ReadAhead {
     entries: VecDeque<LogEntry>,
-    /// How often the log was cut: what was read before may be wrong afterwards.
-    cuts: u64,
+    /// Incremented on each truncation or purge, to discard reads that were in flight.
+    generation: u64,
 }
 
-impl Ahead {
-    /// All of `start..end`, or nothing.
+impl ReadAhead {
+    /// Takes the entries in `start..end` if all of them are buffered.
     fn take(&mut self, start: u64, end: u64) -> Option<Vec<LogEntry>> {
-        let is_there = self.entries.front().is_some_and(|e| e.log_id.index == start)
+        let is_buffered = self.entries.front().is_some_and(|e| e.log_id.index == start)
             && self.entries.back().is_some_and(|e| e.log_id.index + 1 >= end);
-        if !is_there {
+        if !is_buffered {
             return None;
         }
         let n = self.entries.partition_point(|e| e.log_id.index < end);
         Some(self.entries.drain(..n).collect())
     }
 
-    fn keep(&mut self, entries: Vec<LogEntry>, cuts: u64) {
-        if cuts == self.cuts {
+    fn keep(&mut self, entries: Vec<LogEntry>, generation: u64) {
+        if generation == self.generation {
             self.entries = entries.into();
         }
     }
 
-    fn cut(&mut self) {
+    fn invalidate(&mut self) {
         self.entries.clear();
-        self.cuts += 1;
+        self.generation += 1;
     }
 }
 
 #[derive(Debug)]
-struct Known {
+struct Shared {
     vote: Option<Vote>,
     committed: Option<LogId>,
     purged: Option<LogId>,
     last: Option<LogId>,
     cache: Cache,
-    ahead: Ahead,
+    read_ahead: ReadAhead,
 }
 
 /// openraft's log storage and log reader.
 #[derive(Clone)]
 pub(crate) struct LogStore {
-    known: Arc<Mutex<Known>>,
+    shared: Arc<Mutex<Shared>>,
     engine: Arc<dyn LogEngine>,
     writer: WriterHandle,
     membership: LoggedMembership,
 }
 
-/// What [`LogStore`] needs of an opened log, before the writer takes it.
+/// The parts of an opened log that [`LogStore`] needs, extracted before the writer takes ownership.
 pub(crate) struct Parts {
-    known: Known,
+    shared: Shared,
     engine: Arc<dyn LogEngine>,
 }
 
@@ -155,45 +155,50 @@ impl LogStore {
             leader_id: super::LeaderId::new(v.term, v.node),
             committed: v.committed,
         };
-        let known = Known {
+        let shared = Shared {
             vote: opened.vote.map(vote),
             committed: opened.committed.map(id),
             purged: opened.purged.map(id),
             last: opened.last.map(id),
             cache: Cache::default(),
-            ahead: Ahead::default(),
+            read_ahead: ReadAhead::default(),
         };
-        Parts { known, engine: Arc::clone(&opened.engine) }
+        Parts { shared, engine: Arc::clone(&opened.engine) }
     }
 
     pub(crate) fn new(parts: Parts, writer: WriterHandle, membership: LoggedMembership) -> Self {
-        Self { known: Arc::new(Mutex::new(parts.known)), engine: parts.engine, writer, membership }
+        Self {
+            shared: Arc::new(Mutex::new(parts.shared)),
+            engine: parts.engine,
+            writer,
+            membership,
+        }
     }
 
-    fn lock(&self) -> MutexGuard<'_, Known> {
-        self.known.lock().unwrap_or_else(PoisonError::into_inner)
+    fn lock(&self) -> MutexGuard<'_, Shared> {
+        self.shared.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     async fn durable(&self, op: impl FnOnce(crate::log::Done) -> Op) -> io::Result<()> {
         let (tx, rx) = oneshot::channel();
-        // The receiver is gone only when openraft is.
+        // The receiver is dropped only when openraft has stopped.
         self.writer.send(op(Box::new(move |result| drop(tx.send(result))))).await?;
         rx.await
             .map_err(|_| io::Error::new(io::ErrorKind::BrokenPipe, "the log writer has stopped"))?
     }
 
-    /// Reads `start..end`, stopping early once `octets_max` are exceeded.
-    async fn read(&self, start: u64, end: u64, octets_max: usize) -> io::Result<Vec<LogEntry>> {
+    /// Reads `start..end`, stopping early once the payload exceeds `bytes_max`.
+    async fn read(&self, start: u64, end: u64, bytes_max: usize) -> io::Result<Vec<LogEntry>> {
         let (cache_first, mut cached) = {
-            let known = self.lock();
-            let start = start.max(known.purged.map_or(0, |p| p.index + 1));
-            let first = known.cache.first().unwrap_or(u64::MAX);
-            (first, known.cache.range(start, end).cloned().collect::<Vec<_>>())
+            let shared = self.lock();
+            let start = start.max(shared.purged.map_or(0, |p| p.index + 1));
+            let first = shared.cache.first().unwrap_or(u64::MAX);
+            (first, shared.cache.range(start, end).cloned().collect::<Vec<_>>())
         };
         let mut out = Vec::new();
         if start < cache_first.min(end) {
             let end = cache_first.min(end);
-            out = self.read_old(start, end, cache_first, octets_max).await?;
+            out = self.read_uncached(start, end, cache_first, bytes_max).await?;
             let stopped = out.last().is_none_or(|e| e.log_id.index + 1 < end);
             if stopped && !out.is_empty() {
                 return Ok(out);
@@ -204,8 +209,8 @@ impl LogStore {
         let keep = out
             .iter()
             .position(|e| {
-                total += octets(e);
-                total > octets_max
+                total += entry_size(e);
+                total > bytes_max
             })
             .unwrap_or(out.len());
         out.truncate(keep.max(1));
@@ -214,28 +219,28 @@ impl LogStore {
 }
 
 impl LogStore {
-    /// Reads `start..end` from the engine, and what follows before `cached` in advance.
-    async fn read_old(
+    /// Reads `start..end` from the engine. A sequential read also prefetches entries up to `cached`.
+    async fn read_uncached(
         &self,
         start: u64,
         end: u64,
         cached: u64,
-        octets_max: usize,
+        bytes_max: usize,
     ) -> io::Result<Vec<LogEntry>> {
-        let cuts = {
-            let mut known = self.lock();
-            if let Some(entries) = known.ahead.take(start, end) {
+        let generation = {
+            let mut shared = self.lock();
+            if let Some(entries) = shared.read_ahead.take(start, end) {
                 return Ok(entries);
             }
-            known.ahead.cuts
+            shared.read_ahead.generation
         };
         let engine = Arc::clone(&self.engine);
         let read = move || {
-            let wanted = read_engine(engine.as_ref(), start, end, octets_max)?;
-            let is_run =
-                end - start >= RUN_MIN && wanted.last().is_some_and(|e| e.log_id.index + 1 == end);
-            let more = match is_run {
-                true => read_engine(engine.as_ref(), end, cached, AHEAD_OCTETS_MAX)?,
+            let wanted = read_engine(engine.as_ref(), start, end, bytes_max)?;
+            let is_sequential = end - start >= SEQUENTIAL_MIN
+                && wanted.last().is_some_and(|e| e.log_id.index + 1 == end);
+            let more = match is_sequential {
+                true => read_engine(engine.as_ref(), end, cached, READ_AHEAD_BYTES_MAX)?,
                 false => Vec::new(),
             };
             Ok::<_, io::Error>((wanted, more))
@@ -243,7 +248,7 @@ impl LogStore {
         let (wanted, more) =
             tokio::task::spawn_blocking(read).await.map_err(io::Error::other)??;
         if !more.is_empty() {
-            self.lock().ahead.keep(more, cuts);
+            self.lock().read_ahead.keep(more, generation);
         }
         Ok(wanted)
     }
@@ -253,7 +258,7 @@ fn read_engine(
     engine: &dyn LogEngine,
     start: u64,
     end: u64,
-    octets_max: usize,
+    bytes_max: usize,
 ) -> io::Result<Vec<LogEntry>> {
     let mut out = Vec::new();
     let mut total = 0;
@@ -263,9 +268,9 @@ fn read_engine(
         .and_then(entry)
     {
         Ok(entry) => {
-            total += octets(&entry);
+            total += entry_size(&entry);
             out.push(entry);
-            if total > octets_max { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
+            if total > bytes_max { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
         }
         Err(e) => {
             fault = Some(format!("log entry {key}: {e}"));
@@ -321,7 +326,7 @@ impl RaftLogReader<TypeConfig> for LogStore {
     }
 
     async fn limited_get_log_entries(&mut self, start: u64, end: u64) -> io::Result<Vec<LogEntry>> {
-        if start >= end { Ok(Vec::new()) } else { self.read(start, end, READ_OCTETS_MAX).await }
+        if start >= end { Ok(Vec::new()) } else { self.read(start, end, READ_BYTES_MAX).await }
     }
 
     async fn read_vote(&mut self) -> io::Result<Option<Vote>> {
@@ -333,8 +338,8 @@ impl RaftLogStorage<TypeConfig> for LogStore {
     type LogReader = Self;
 
     async fn get_log_state(&mut self) -> io::Result<LogState<TypeConfig>> {
-        let known = self.lock();
-        Ok(LogState { last_purged_log_id: known.purged, last_log_id: known.last })
+        let shared = self.lock();
+        Ok(LogState { last_purged_log_id: shared.purged, last_log_id: shared.last })
     }
 
     async fn get_log_reader(&mut self) -> Self {
@@ -367,17 +372,17 @@ impl RaftLogStorage<TypeConfig> for LogStore {
         I::IntoIter: OptionalSend,
     {
         let records = {
-            let mut known = self.lock();
+            let mut shared = self.lock();
             let mut records = Vec::new();
             for entry in entries {
                 records.push(record(&entry));
                 if matches!(entry.payload, EntryPayload::Membership(_)) {
                     self.membership.add(entry.log_id.index);
                 }
-                known.last = Some(entry.log_id);
-                known.cache.push(entry);
+                shared.last = Some(entry.log_id);
+                shared.cache.push(entry);
             }
-            known.cache.trim(self.writer.written_end());
+            shared.cache.trim(self.writer.written_end());
             records
         };
         let done = Box::new(move |result| callback.io_completed(result));
@@ -386,11 +391,11 @@ impl RaftLogStorage<TypeConfig> for LogStore {
 
     async fn truncate_after(&mut self, last: Option<LogId>) -> io::Result<()> {
         {
-            let mut known = self.lock();
-            known.cache.truncate(last.map_or(0, |id| id.index + 1));
-            known.ahead.cut();
-            if known.last.map(|id| id.index) > last.map(|id| id.index) {
-                known.last = last;
+            let mut shared = self.lock();
+            shared.cache.truncate(last.map_or(0, |id| id.index + 1));
+            shared.read_ahead.invalidate();
+            if shared.last.map(|id| id.index) > last.map(|id| id.index) {
+                shared.last = last;
             }
         }
         self.membership.truncate(last.map(|id| id.index));
@@ -399,13 +404,13 @@ impl RaftLogStorage<TypeConfig> for LogStore {
 
     async fn purge(&mut self, upto: LogId) -> io::Result<()> {
         {
-            let mut known = self.lock();
-            known.purged = known.purged.max(Some(upto));
-            known.last = known.last.max(Some(upto));
-            known.cache.purge(upto.index);
-            known.ahead.cut();
+            let mut shared = self.lock();
+            shared.purged = shared.purged.max(Some(upto));
+            shared.last = shared.last.max(Some(upto));
+            shared.cache.purge(upto.index);
+            shared.read_ahead.invalidate();
         }
-        // openraft does nothing else until this returns. Whatever comes later is written later.
+        // Do not wait for the flush: openraft blocks until this returns, and the queue keeps later writes in order.
         self.writer.send(Op::Purge { upto: position(upto), done: Box::new(drop) }).await
     }
 }

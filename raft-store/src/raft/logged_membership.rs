@@ -1,21 +1,21 @@
-//! The newest membership in this node's log, for the quorum lease's voter.
+//! Index of the newest membership entry in this node's log, for the quorum lease voter.
 //!
-//! A voter must tell an owner of a membership before the leader may count this node's acknowledgement of it, so the
-//! index moves with the log itself and not with Raft's status, which comes later.
+//! A voter must report a new membership to the owner before the leader can count this node's acknowledgement of that
+//! entry. The index is therefore updated on append, not from the Raft status, which lags.
 
 use std::collections::VecDeque;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 
-/// Memberships remembered in case the newest are truncated. Raft has at most two that are not committed.
-const KNOWN_MAX: usize = 8;
+/// Membership indexes kept in case the newest are truncated. Raft has at most two uncommitted ones.
+const INDEXES_MAX: usize = 8;
 
-/// Clones share one index.
+/// Tracks the newest membership index. Clones share the state.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct LoggedMembership {
     newest: Arc<AtomicU64>,
-    /// Indexes in order; the last is `newest`.
-    known: Arc<Mutex<VecDeque<u64>>>,
+    /// Indexes in ascending order; the last equals `newest`.
+    indexes: Arc<Mutex<VecDeque<u64>>>,
 }
 
 impl LoggedMembership {
@@ -24,28 +24,28 @@ impl LoggedMembership {
         Arc::clone(&self.newest)
     }
 
-    /// The log, or a snapshot that replaces its beginning, has a membership at `index`.
+    /// Records a membership at `index`, from the log or from a snapshot.
     pub(crate) fn add(&self, index: u64) {
-        self.change(|known| {
-            let at = known.partition_point(|k| *k < index);
-            if known.get(at) != Some(&index) {
-                known.insert(at, index);
+        self.change(|indexes| {
+            let at = indexes.partition_point(|k| *k < index);
+            if indexes.get(at) != Some(&index) {
+                indexes.insert(at, index);
             }
-            if known.len() > KNOWN_MAX {
-                known.pop_front();
+            if indexes.len() > INDEXES_MAX {
+                indexes.pop_front();
             }
         });
     }
 
-    /// The entries after `last` are gone.
+    /// Drops the memberships after `last`.
     pub(crate) fn truncate(&self, last: Option<u64>) {
-        self.change(|known| known.retain(|index| Some(*index) <= last));
+        self.change(|indexes| indexes.retain(|index| Some(*index) <= last));
     }
 
     fn change(&self, change: impl FnOnce(&mut VecDeque<u64>)) {
-        let mut known = self.known.lock().unwrap_or_else(PoisonError::into_inner);
-        change(&mut known);
-        self.newest.store(known.back().copied().unwrap_or(0), Ordering::Release);
+        let mut indexes = self.indexes.lock().unwrap_or_else(PoisonError::into_inner);
+        change(&mut indexes);
+        self.newest.store(indexes.back().copied().unwrap_or(0), Ordering::Release);
     }
 }
 
@@ -54,7 +54,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_truncation_goes_back_to_the_membership_that_is_still_there() {
+    fn a_truncation_falls_back_to_the_previous_membership() {
         let logged = LoggedMembership::default();
         let newest = logged.newest();
         let is = |want: u64, what: &str| {
@@ -77,12 +77,12 @@ mod tests {
     }
 
     #[test]
-    fn only_a_few_are_remembered() {
+    fn the_number_of_stored_indexes_is_bounded() {
         let logged = LoggedMembership::default();
         for index in 0..100 {
             logged.add(index);
         }
         assert_eq!(logged.newest().load(Ordering::Acquire), 99);
-        assert_eq!(logged.known.lock().unwrap().len(), KNOWN_MAX);
+        assert_eq!(logged.indexes.lock().unwrap().len(), INDEXES_MAX);
     }
 }

@@ -1,4 +1,4 @@
-//! The state machine as openraft drives it: apply committed entries, publish, answer; write and read snapshots.
+//! openraft's state machine: applies committed entries, publishes the state, and builds and installs snapshots.
 
 use super::backlog::Backlog;
 use super::clock::ReplicatedClock;
@@ -12,7 +12,7 @@ use crate::fatal::Fatal;
 use crate::metrics::{Counters, add};
 use crate::span_under;
 use crate::state::State;
-use crate::store::{Clock, Opening};
+use crate::store::{Clock, OpenProgress};
 use arc_swap::ArcSwap;
 use futures::{Stream, StreamExt as _};
 use model::{ClusterId, NodeId, Revision};
@@ -23,10 +23,10 @@ use std::sync::Arc;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
-/// Entries applied before the state is published and their proposers are answered.
+/// Maximum entries applied before the state is published and the replies are sent.
 const PUBLISH_EVERY: usize = 256;
 
-/// What the rest of the store sees of the state machine.
+/// State machine outputs that are shared with the rest of the store.
 pub(crate) struct Published {
     pub(crate) node: NodeId,
     pub(crate) state: ArcSwap<State>,
@@ -37,15 +37,15 @@ pub(crate) struct Published {
     pub(crate) membership: LoggedMembership,
     pub(crate) fatal: Fatal,
     pub(crate) backlog: Backlog,
-    /// Told how far the start is.
-    pub(crate) opening: watch::Sender<Opening>,
+    /// Reports startup progress.
+    pub(crate) opening: watch::Sender<OpenProgress>,
 }
 
 impl Published {
     pub(crate) fn new(
         node: NodeId,
         counters: Arc<Counters>,
-        opening: watch::Sender<Opening>,
+        opening: watch::Sender<OpenProgress>,
     ) -> Self {
         Self {
             node,
@@ -61,12 +61,27 @@ impl Published {
         }
     }
 
-    /// The replicated time in a message to a peer: 0 while this node does not know it.
+    /// Makes `state` visible to readers.
+    ///
+    /// Revisions, epochs, the level and the time only grow while a store runs. Recovery and restore build a new
+    /// store offline, so they do not pass through here.
+    fn set_state(&self, state: &State) {
+        let old = self.state.swap(Arc::new(state.clone()));
+        debug_assert!(old.applied() <= state.applied(), "the revision decreased");
+        debug_assert!(old.level() <= state.level(), "the cluster level decreased");
+        debug_assert!(old.time() <= state.time(), "the cluster time decreased");
+        debug_assert!(
+            old.groups().all(|g| state.group(g.id).is_none_or(|new| g.epoch <= new.epoch)),
+            "a group's epoch decreased"
+        );
+    }
+
+    /// Returns the cluster time for a peer message, or 0 if this node does not know it.
     pub(crate) fn time_ms(&self, wall: &Clock) -> u64 {
         self.clock.known(wall(), Instant::now()).map_or(0, |at| at.0)
     }
 
-    /// This build cannot take part any more: what it would apply differs from what newer builds do.
+    /// Reports a fatal error because this build cannot apply what newer builds have written.
     fn too_old(&self, what: &str) -> io::Error {
         let reason = format!("{what}: upgrade this node");
         tracing::error!(event = "TANDEM-NODE-TOO-OLD", supported = LEVEL_SUPPORTED, %reason, "upgrade this node");
@@ -74,7 +89,7 @@ impl Published {
         io::Error::new(io::ErrorKind::InvalidData, reason)
     }
 
-    /// Refuses a state of a level that this build does not know.
+    /// Fails if the state's level is above what this build supports.
     fn check_level(&self, state: &State) -> io::Result<()> {
         let level = state.level();
         if level <= LEVEL_SUPPORTED {
@@ -94,29 +109,29 @@ pub(crate) struct Machine {
     membership: StoredMembership,
     published: Arc<Published>,
     snapshots: Arc<SnapshotDir>,
-    /// Last entry on this node's disk when it started: newer ones came from a living leader.
-    own_upto: u64,
-    /// Last entry of the snapshot that it started with.
-    own_from: u64,
+    /// Last log index on disk at startup. Later entries come from a running leader.
+    replay_end: u64,
+    /// Last index of the snapshot loaded at startup.
+    replay_start: u64,
 }
 
-/// Entries applied but not yet shown to anybody.
+/// Results of entries that are applied but not yet published.
 #[derive(Default)]
 struct Unpublished {
     batches: Vec<ChangeBatch>,
-    answers: Vec<(ApplyResponder<TypeConfig>, Applied)>,
+    replies: Vec<(ApplyResponder<TypeConfig>, Applied)>,
     entries: usize,
 }
 
 impl Machine {
-    /// A machine in the state of the newest snapshot, as the directory has read it.
+    /// Creates the state machine from the snapshot that `snapshots` loaded, if any.
     pub(crate) fn new(
         cluster: ClusterId,
         published: Arc<Published>,
         snapshots: Arc<SnapshotDir>,
-        own_upto: u64,
+        replay_end: u64,
     ) -> Self {
-        // One of a newer level is left to Raft, which hears why it cannot be installed.
+        // Skip a snapshot of a newer level. Raft will try to install it and get the error.
         let loaded =
             snapshots.take_loaded().filter(|loaded| loaded.state.level() <= LEVEL_SUPPORTED);
         let mut this = Self {
@@ -126,20 +141,20 @@ impl Machine {
             membership: StoredMembership::default(),
             published,
             snapshots,
-            own_upto,
-            own_from: 0,
+            replay_end,
+            replay_start: 0,
         };
         if let Some(loaded) = loaded {
             this.replace(loaded.state, &loaded.meta);
-            this.own_from = this.last.map_or(0, |id| id.index);
+            this.replay_start = this.last.map_or(0, |id| id.index);
         }
         this
     }
 
-    /// Goes on from a snapshot.
+    /// Replaces the state with a snapshot's.
     fn replace(&mut self, state: State, meta: &SnapshotMeta) {
         let published = &self.published;
-        // Before anybody hears that the snapshot is in: see `LoggedMembership`.
+        // This must happen before the snapshot is acknowledged; see `LoggedMembership`.
         if let Some(id) = meta.last_membership.log_id() {
             published.membership.add(id.index);
         }
@@ -147,9 +162,9 @@ impl Machine {
         self.last = meta.last_log_id;
         self.membership = meta.last_membership.clone();
         let revision = Revision(self.last.map_or(0, |id| id.index));
-        // When it was taken is not told; the next heartbeat says how late it is.
+        // The snapshot's age is unknown; the next heartbeat supplies the current time.
         published.clock.observe(self.state.time(), Instant::now(), false);
-        published.state.store(Arc::new(self.state.clone()));
+        published.set_state(&self.state);
         published.feed.reset(revision);
         published.applied.send_replace(revision);
         published.backlog.cover(published.backlog.applied());
@@ -185,16 +200,16 @@ impl Machine {
     fn apply_command(
         &mut self,
         id: LogId,
-        octets: &[u8],
+        bytes: &[u8],
         batches: &mut Vec<ChangeBatch>,
     ) -> io::Result<Reply> {
-        let entry = Entry::decode(octets).map_err(|e| {
+        let entry = Entry::decode(bytes).map_err(|e| {
             let what = format!("entry {} cannot be decoded by this build: {e}", id.index);
             self.published.too_old(&what)
         })?;
         let revision = Revision(id.index);
-        let live = id.index > self.own_upto;
-        // What is applied again after a restart was part of its trace before.
+        let live = id.index > self.replay_end;
+        // Do not trace entries again when they are replayed after a restart.
         let trace = entry.trace.as_deref().filter(|_| live);
         let node = self.published.node.0;
         let span = span_under!(trace, "raft.apply", node, revision = id.index);
@@ -210,17 +225,17 @@ impl Machine {
             return;
         }
         add(&self.published.counters.entries_applied, u64::try_from(done.entries).unwrap_or(0));
-        self.published.state.store(Arc::new(self.state.clone()));
+        self.published.set_state(&self.state);
         self.published.feed.push(std::mem::take(&mut done.batches));
         self.published.applied.send_replace(Revision(self.last.map_or(0, |id| id.index)));
-        for (responder, applied) in done.answers.drain(..) {
+        for (responder, applied) in done.replies.drain(..) {
             responder.send(applied);
         }
         done.entries = 0;
         let applied = self.last.map_or(0, |id| id.index);
-        if applied <= self.own_upto {
-            let (done, of) = (applied - self.own_from, self.own_upto - self.own_from);
-            self.published.opening.send_replace(Opening::Applying { done, of });
+        if applied <= self.replay_end {
+            let (done, of) = (applied - self.replay_start, self.replay_end - self.replay_start);
+            self.published.opening.send_replace(OpenProgress::Applying { done, of });
         }
     }
 
@@ -247,7 +262,7 @@ impl RaftStateMachine<TypeConfig> for Machine {
             let (entry, responder) = item?;
             let applied = self.apply_one(entry, &mut done.batches)?;
             done.entries += 1;
-            done.answers.extend(responder.map(|r| (r, applied)));
+            done.replies.extend(responder.map(|r| (r, applied)));
             if done.entries >= PUBLISH_EVERY {
                 self.publish(&mut done);
             }
@@ -280,7 +295,7 @@ impl RaftStateMachine<TypeConfig> for Machine {
             if contents.meta != wanted {
                 return Err(io::Error::new(
                     io::ErrorKind::InvalidData,
-                    "the snapshot file is of another log position than announced",
+                    "the snapshot file does not match the announced log position",
                 ));
             }
             let state = State::from_sections(contents.sections)
@@ -299,12 +314,12 @@ impl RaftStateMachine<TypeConfig> for Machine {
     }
 }
 
-/// Writes a snapshot of the state as it was when this was made.
+/// Writes a snapshot of the state at the time this builder was created.
 pub(crate) struct Builder {
     state: State,
     meta: SnapshotMeta,
     snapshots: Arc<SnapshotDir>,
-    /// Of the backlog.
+    /// The backlog position that the snapshot covers.
     covers: u64,
     published: Arc<Published>,
 }

@@ -1,18 +1,19 @@
-//! Snapshot files.
+//! Snapshot file format and the snapshot directory.
 //!
 //! ```text
 //! prefix:  magic "TNDMSNAP" | version (4) | sealed key of the file (72)
 //! body:    block* | end
 //! block:   length (4) | content, sealed under the file's key
-//! end:     length 0 (4) | seal of nothing (16) | sha256 of the body before it (32)
+//! end:     length 0 (4) | tag of an empty block (16) | sha256 of the body before it (32)
 //! ```
 //! The first block is a `SnapshotHeader` (protobuf). Each other block is a part of one section: kind (4), number of
-//! records (4), then each record's length (4) and octets. Integers are little-endian. A file appears under its name only
-//! when it is whole and durable; two are kept, and the log after the older one, so that one damaged file costs nothing but time.
+//! records (4), then each record's length (4) and bytes. Integers are little-endian. A file gets its final name only
+//! once it is complete and durable. Two snapshots and the log after the older one are kept, so one corrupt file loses
+//! no data.
 //!
-//! Each file has its own key, sealed in the prefix under the node's. The body therefore goes to other nodes as it is, with
-//! the key beside it, and a node that receives it writes a prefix of its own: nothing is encrypted anew, a broken transfer
-//! goes on where it stopped, and its first part on disk is as unreadable as the whole.
+//! Each file has its own key, stored in the prefix and encrypted with the node's key. The body is sent to peers
+//! unchanged, along with the file key, and the receiver writes its own prefix. So nothing is re-encrypted, an
+//! interrupted transfer can resume, and a partial file is encrypted too.
 
 mod reader;
 #[cfg(test)]
@@ -22,7 +23,7 @@ mod writer;
 use super::wire::proto;
 use super::{LogId, SnapshotMeta, StoredMembership};
 use crate::state::{Section, State};
-use crate::vault::{FileKey, KEY_OCTETS, Purpose, SEAL_OCTETS, Unreadable, Vault};
+use crate::vault::{FileKey, KEY_BYTES, Purpose, SEAL_BYTES, Unreadable, Vault};
 use model::ClusterId;
 use std::borrow::Borrow;
 use std::fs::File;
@@ -36,25 +37,25 @@ pub(crate) use writer::write;
 
 const MAGIC: &[u8; 8] = b"TNDMSNAP";
 const VERSION: u32 = 2;
-const PREFIX_LEN: usize = MAGIC.len() + 4 + KEY_OCTETS + SEAL_OCTETS;
-/// Octets of a file before its body.
-pub(crate) const PREFIX_OCTETS: u64 = PREFIX_LEN as u64;
-const DIGEST_OCTETS: usize = 32;
-/// Content of a block, unless one record alone is larger.
-const BLOCK_OCTETS: usize = 256 << 10;
-/// A longer block is damage.
-const BLOCK_OCTETS_MAX: u32 = 64 << 20;
-/// Files kept.
+const PREFIX_LEN: usize = MAGIC.len() + 4 + KEY_BYTES + SEAL_BYTES;
+/// Offset of the body in a file.
+pub(crate) const PREFIX_BYTES: u64 = PREFIX_LEN as u64;
+const DIGEST_BYTES: usize = 32;
+/// Target size of a block. A single larger record gets its own block.
+const BLOCK_BYTES: usize = 256 << 10;
+/// A block above this size is treated as corrupt.
+const BLOCK_BYTES_MAX: u32 = 64 << 20;
+/// Number of snapshots kept.
 const KEEP: usize = 2;
 const PREFIX: &str = "snap-";
 const SUFFIX: &str = ".tandem";
-/// What is added to the name of an unusable file, which stays for whoever looks into the damage.
-const ASIDE_SUFFIX: &str = ".damaged";
+/// Suffix added to a corrupt file, which is kept for diagnosis.
+const DAMAGED_SUFFIX: &str = ".damaged";
 const PARTIAL_PREFIX: &str = "partial-";
-/// Unfinished transfers kept for resuming.
+/// Number of partial transfers kept for resuming.
 const PARTIALS_KEPT: usize = 2;
 
-/// A snapshot cannot be read.
+/// Error reading a snapshot.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum SnapshotError {
     #[error(transparent)]
@@ -65,7 +66,7 @@ pub(crate) enum SnapshotError {
     Version(u32),
     #[error("damaged: {0}")]
     Damaged(String),
-    #[error("of cluster {found}, this is {expected}")]
+    #[error("belongs to cluster {found}, expected {expected}")]
     Cluster { found: String, expected: String },
     #[error("contents: {0}")]
     Contents(String),
@@ -92,35 +93,35 @@ impl From<SnapshotError> for io::Error {
     }
 }
 
-/// A snapshot file that stays readable while this exists, also when its name is gone.
+/// An open snapshot file. It stays readable even if the file is deleted.
 #[derive(Clone, Debug)]
 pub(crate) struct SnapshotHandle {
     pub(crate) file: Arc<File>,
     pub(crate) path: PathBuf,
-    /// Of the body, which is what nodes send each other.
+    /// Length of the body, the part that is sent to peers.
     pub(crate) length: u64,
-    pub(crate) digest: [u8; DIGEST_OCTETS],
+    pub(crate) digest: [u8; DIGEST_BYTES],
     pub(crate) key: FileKey,
 }
 
 impl SnapshotHandle {
     pub(crate) fn open(path: &Path, vault: &Vault) -> Result<Self, SnapshotError> {
         let file = File::open(path)?;
-        let whole = file.metadata()?.len();
-        let short = || SnapshotError::Damaged(format!("{whole} octets are no snapshot"));
-        let length = whole.checked_sub(PREFIX_OCTETS).ok_or_else(short)?;
-        let mut octets = [0; PREFIX_LEN];
-        file.read_exact_at(&mut octets, 0)?;
-        let key = open_prefix(vault, octets)?;
-        let mut digest = [0; DIGEST_OCTETS];
+        let file_len = file.metadata()?.len();
+        let short = || SnapshotError::Damaged(format!("the file is too short ({file_len} bytes)"));
+        let length = file_len.checked_sub(PREFIX_BYTES).ok_or_else(short)?;
+        let mut bytes = [0; PREFIX_LEN];
+        file.read_exact_at(&mut bytes, 0)?;
+        let key = open_prefix(vault, bytes)?;
+        let mut digest = [0; DIGEST_BYTES];
         let at = length.checked_sub(digest.len() as u64).ok_or_else(short)?;
-        file.read_exact_at(&mut digest, PREFIX_OCTETS + at)?;
+        file.read_exact_at(&mut digest, PREFIX_BYTES + at)?;
         Ok(Self { file: Arc::new(file), path: path.to_owned(), length, digest, key })
     }
 
-    /// Reads a part of the body.
-    pub(crate) fn read_at(&self, octets: &mut [u8], offset: u64) -> io::Result<()> {
-        self.file.read_exact_at(octets, PREFIX_OCTETS + offset)
+    /// Reads from the body at `offset`.
+    pub(crate) fn read_at(&self, bytes: &mut [u8], offset: u64) -> io::Result<()> {
+        self.file.read_exact_at(bytes, PREFIX_BYTES + offset)
     }
 }
 
@@ -130,8 +131,8 @@ fn prefix(vault: &Vault, key: &FileKey) -> io::Result<Vec<u8>> {
     Ok(out)
 }
 
-fn open_prefix(vault: &Vault, mut octets: [u8; PREFIX_LEN]) -> Result<FileKey, SnapshotError> {
-    let (start, sealed) = octets.split_at_mut(MAGIC.len() + 4);
+fn open_prefix(vault: &Vault, mut bytes: [u8; PREFIX_LEN]) -> Result<FileKey, SnapshotError> {
+    let (start, sealed) = bytes.split_at_mut(MAGIC.len() + 4);
     let (magic, version) = start.split_at(MAGIC.len());
     if magic != MAGIC {
         return Err(SnapshotError::Magic);
@@ -145,21 +146,21 @@ fn open_prefix(vault: &Vault, mut octets: [u8; PREFIX_LEN]) -> Result<FileKey, S
     Ok(FileKey(key))
 }
 
-/// A file and what it holds.
+/// The newest snapshot and its metadata.
 #[derive(Clone, Debug)]
 pub(crate) struct Current {
     pub(crate) meta: SnapshotMeta,
     pub(crate) handle: SnapshotHandle,
 }
 
-/// The newest snapshot as it was read when the directory was opened.
+/// The state loaded from the newest snapshot at startup.
 #[derive(Debug)]
 pub(crate) struct Loaded {
     pub(crate) meta: SnapshotMeta,
     pub(crate) state: State,
 }
 
-/// The directory of snapshots.
+/// The snapshot directory.
 #[derive(Debug)]
 pub(crate) struct SnapshotDir {
     dir: PathBuf,
@@ -170,7 +171,7 @@ pub(crate) struct SnapshotDir {
 }
 
 impl SnapshotDir {
-    /// Opens the directory and finds the newest snapshot that is whole. A damaged one is set aside under another name.
+    /// Opens the directory and loads the newest valid snapshot. Corrupt ones are renamed with [`DAMAGED_SUFFIX`].
     pub(crate) fn open(dir: PathBuf, cluster: ClusterId, vault: Arc<Vault>) -> io::Result<Self> {
         if !dir.exists() {
             std::fs::create_dir_all(&dir)?;
@@ -179,7 +180,7 @@ impl SnapshotDir {
         for entry in std::fs::read_dir(&dir)? {
             let path = entry?.path();
             if path.extension().is_some_and(|e| e == "tmp") {
-                // A snapshot that a crash cut short.
+                // Left over from a crash during a write.
                 std::fs::remove_file(path)?;
             }
         }
@@ -191,7 +192,7 @@ impl SnapshotDir {
             match checked {
                 Ok((contents, handle)) => {
                     let meta = contents.meta;
-                    // What this build cannot read is whole all the same; who installs it hears why.
+                    // A snapshot that this build cannot decode is not corrupt. Installing it reports the error.
                     if let Ok(state) = State::from_sections(contents.sections) {
                         let loaded = Loaded { meta: meta.clone(), state };
                         *this.loaded.lock().unwrap_or_else(PoisonError::into_inner) = Some(loaded);
@@ -205,11 +206,11 @@ impl SnapshotDir {
                 Err(e) => {
                     tracing::error!(
                         event = "TANDEM-SNAPSHOT-DAMAGED", path = %path.display(), error = %e,
-                        "a snapshot is unusable and set aside; the one before it and the log have the same"
+                        "renamed a corrupt snapshot; using the previous snapshot and the Raft log instead"
                     );
-                    let mut aside = path.clone().into_os_string();
-                    aside.push(ASIDE_SUFFIX);
-                    std::fs::rename(&path, aside)?;
+                    let mut renamed = path.clone().into_os_string();
+                    renamed.push(DAMAGED_SUFFIX);
+                    std::fs::rename(&path, renamed)?;
                 }
             }
         }
@@ -224,13 +225,13 @@ impl SnapshotDir {
         &self.cluster
     }
 
-    /// What was read at the start, once: reading a large state takes longest of all.
+    /// Takes the state loaded at startup, so that the slowest startup step is not repeated.
     pub(crate) fn take_loaded(&self) -> Option<Loaded> {
         self.loaded.lock().unwrap_or_else(PoisonError::into_inner).take()
     }
 
-    /// Index of the last entry in the snapshot before the newest one. It can take its place as long as the log after it
-    /// is there.
+    /// Returns the last index of the second newest snapshot. That snapshot is a usable fallback while the log after it
+    /// exists.
     pub(crate) fn previous(&self) -> io::Result<Option<u64>> {
         let files = self.list(PREFIX)?;
         let name = files.iter().rev().nth(1).and_then(|path| path.file_name()?.to_str());
@@ -254,7 +255,7 @@ impl SnapshotDir {
         self.dir.join(format!("{PREFIX}{index:020}-{term:020}{SUFFIX}"))
     }
 
-    /// Writes and keeps a snapshot.
+    /// Writes a snapshot and makes it the current one.
     pub(crate) fn save(
         &self,
         meta: &SnapshotMeta,
@@ -266,7 +267,7 @@ impl SnapshotDir {
         self.adopt(&tmp, meta)
     }
 
-    /// Gives a whole file its name, and drops older ones.
+    /// Renames a complete file to its final name and deletes older snapshots.
     fn adopt(&self, tmp: &Path, meta: &SnapshotMeta) -> io::Result<SnapshotHandle> {
         let path = self.name(meta.last_log_id);
         std::fs::rename(tmp, &path)?;
@@ -277,13 +278,14 @@ impl SnapshotDir {
         for old in files.iter().rev().skip(KEEP) {
             std::fs::remove_file(old)?;
         }
-        for old in self.list_aside()?.iter().rev().skip(1) {
+        for old in self.list_damaged()?.iter().rev().skip(1) {
             std::fs::remove_file(old)?;
         }
         Ok(handle)
     }
 
-    /// Keeps a file that is whole: one that [`SnapshotDir::partial`] named, or another directory's.
+    /// Makes a complete file the current snapshot. The file is either at a [`SnapshotDir::partial`] path or in another
+    /// directory.
     pub(crate) fn install(
         &self,
         handle: &SnapshotHandle,
@@ -299,7 +301,7 @@ impl SnapshotDir {
         }
         let tmp = target.with_extension("tmp");
         let mut from = File::open(&handle.path).or_else(|_| handle.file.try_clone())?;
-        from.seek(SeekFrom::Start(PREFIX_OCTETS))?;
+        from.seek(SeekFrom::Start(PREFIX_BYTES))?;
         self.begin(&tmp, &handle.key)?;
         let mut to = File::options().append(true).open(&tmp)?;
         io::copy(&mut from.take(handle.length), &mut to)?;
@@ -307,12 +309,12 @@ impl SnapshotDir {
         self.adopt(&tmp, meta)
     }
 
-    /// Where the octets of an incoming file are collected. The name tells files with different contents apart, so that a
-    /// transfer can go on where an earlier one broke off.
+    /// Returns the path for an incoming transfer. It includes the digest, so that a transfer resumes only the same
+    /// file.
     pub(crate) fn partial(&self, file: &proto::SnapshotProbe) -> io::Result<PathBuf> {
         let last = file.last.unwrap_or_default();
         let digest = hex::encode(&file.digest);
-        if digest.len() != 2 * DIGEST_OCTETS {
+        if digest.len() != 2 * DIGEST_BYTES {
             return Err(io::Error::new(io::ErrorKind::InvalidInput, "digest has a wrong length"));
         }
         let name = format!("{PARTIAL_PREFIX}{:020}-{:020}-{digest}", last.index, last.term);
@@ -322,19 +324,19 @@ impl SnapshotDir {
         Ok(self.dir.join(name))
     }
 
-    /// Begins a file with this node's own prefix; the body comes from elsewhere.
+    /// Creates a file with this node's prefix. The caller appends the body.
     pub(crate) fn begin(&self, path: &Path, key: &FileKey) -> io::Result<()> {
         File::create(path)?.write_all(&prefix(&self.vault, key)?)
     }
 
-    /// Files whose name begins with `prefix`, oldest first.
+    /// Lists the files whose name starts with `prefix`, oldest first.
     fn list(&self, prefix: &str) -> io::Result<Vec<PathBuf>> {
         self.select(|name| name.starts_with(prefix) && (prefix != PREFIX || name.ends_with(SUFFIX)))
     }
 
-    /// Unusable files, oldest first.
-    fn list_aside(&self) -> io::Result<Vec<PathBuf>> {
-        self.select(|name| name.ends_with(ASIDE_SUFFIX))
+    /// Lists the files marked as corrupt, oldest first.
+    fn list_damaged(&self) -> io::Result<Vec<PathBuf>> {
+        self.select(|name| name.ends_with(DAMAGED_SUFFIX))
     }
 
     fn select(&self, is_wanted: impl Fn(&str) -> bool) -> io::Result<Vec<PathBuf>> {

@@ -1,4 +1,4 @@
-//! openraft's own conformance suite for storage, on our log and state machine.
+//! Runs openraft's storage conformance suite against our log and state machine.
 
 use super::TypeConfig;
 use super::log_store::LogStore;
@@ -16,7 +16,7 @@ use std::sync::Arc;
 
 struct Fresh;
 
-fn opening() -> tokio::sync::watch::Sender<crate::Opening> {
+fn opening() -> tokio::sync::watch::Sender<crate::OpenProgress> {
     tokio::sync::watch::Sender::default()
 }
 
@@ -30,7 +30,7 @@ impl StoreBuilder<TypeConfig, LogStore, Machine, tempfile::TempDir> for Fresh {
     ) -> Result<(tempfile::TempDir, LogStore, Machine), StorageError<TypeConfig>> {
         let dir = tempfile::tempdir().unwrap();
         let cluster = ClusterId("lab".to_owned());
-        // A key for each store: a snapshot that goes from one to another changes hands.
+        // Use a different key per store, so that snapshot transfers have to re-wrap the file key.
         let vault = Arc::new(Vault::new(&rand_key()));
         let engine = SledEngine::open(&dir.path().join("log")).unwrap();
         let engine = SealedEngine::open(engine, Arc::clone(&vault)).unwrap();
@@ -58,9 +58,9 @@ async fn log_and_state_machine_pass_the_conformance_suite_of_openraft() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_entry_that_this_build_cannot_decode_stops_the_node_and_is_not_skipped() {
     let (_dir, _log, mut machine) = Fresh.build().await.unwrap();
-    let entry = |index, octets: &'static [u8]| super::LogEntry {
+    let entry = |index, bytes: &'static [u8]| super::LogEntry {
         log_id: log_id(1, index),
-        payload: super::LogPayload::Normal(super::Payload(octets.into())),
+        payload: super::LogPayload::Normal(super::Payload(bytes.into())),
     };
     let blank = super::LogEntry { log_id: log_id(1, 0), payload: super::LogPayload::Blank };
     let good = crate::Entry {
@@ -90,7 +90,7 @@ fn machine_at(dir: &std::path::Path) -> (Machine, Arc<Published>, Arc<SnapshotDi
     (machine, published, snapshots)
 }
 
-/// A snapshot of a cluster at `level` whose membership is that of entry 7.
+/// Returns a snapshot of a cluster at `level` with its membership at index 7.
 fn snapshot(level: u32) -> (super::SnapshotMeta, Vec<crate::Section>) {
     let mut state = crate::State::new();
     let address: std::net::SocketAddr = ([127, 0, 0, 1], 1).into();
@@ -139,14 +139,14 @@ async fn a_membership_inside_a_snapshot_counts_before_the_snapshot_is_acknowledg
     machine.install_snapshot(&meta, handle).await.unwrap();
     assert_eq!(newest.load(std::sync::atomic::Ordering::Acquire), 7);
     assert_eq!(*published.applied.borrow(), model::Revision(9));
-    // What is truncated after it does not take it back.
+    // A later truncation keeps the snapshot's membership.
     published.membership.add(12);
     published.membership.truncate(Some(10));
     assert_eq!(newest.load(std::sync::atomic::Ordering::Acquire), 7);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_snapshot_of_a_newer_level_stops_the_node_and_is_not_shown() {
+async fn a_snapshot_of_a_newer_level_stops_the_node_and_is_not_published() {
     let dir = tempfile::tempdir().unwrap();
     let (mut machine, published, snapshots) = machine_at(dir.path());
     let (meta, sections) = snapshot(crate::LEVEL_SUPPORTED + 1);

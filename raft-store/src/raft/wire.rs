@@ -1,4 +1,4 @@
-//! Raft's messages as protobuf, and back. Whatever arrives is checked; a missing field is an error, never a default.
+//! Protobuf conversions for Raft messages. Input is validated: a missing required field is an error, not a default.
 
 use super::{
     CommittedLeaderId, LogEntry, LogId, LogPayload, Membership, Payload, StoredMembership, Vote,
@@ -23,7 +23,7 @@ pub(crate) mod proto {
 
 type StreamResult = Result<Option<LogId>, StreamAppendError<super::TypeConfig>>;
 
-/// A message lacks something, or contradicts itself.
+/// A message is incomplete or inconsistent.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum WireError {
     #[error("the message has no {0}")]
@@ -114,8 +114,8 @@ impl From<LogEntry> for proto::LogEntry {
     fn from(entry: LogEntry) -> Self {
         let payload = match entry.payload {
             EntryPayload::Blank => None,
-            EntryPayload::Normal(Payload(octets)) => {
-                Some(proto::log_entry::Payload::Normal(octets.to_vec()))
+            EntryPayload::Normal(Payload(bytes)) => {
+                Some(proto::log_entry::Payload::Normal(bytes.to_vec()))
             }
             EntryPayload::Membership(m) => Some(proto::log_entry::Payload::Membership((&m).into())),
         };
@@ -124,14 +124,14 @@ impl From<LogEntry> for proto::LogEntry {
 }
 
 impl proto::LogEntry {
-    /// The entry for openraft. Not `TryFrom`: openraft's entry type has a blanket conversion.
+    /// Converts to an openraft entry. `TryFrom` would conflict with openraft's blanket conversion.
     pub(crate) fn into_entry(self) -> Result<LogEntry, WireError> {
         let entry = self;
         let log_id = entry.id.ok_or(WireError::Missing("log id"))?.into();
         let payload = match entry.payload {
             None => LogPayload::Blank,
-            Some(proto::log_entry::Payload::Normal(octets)) => {
-                LogPayload::Normal(Payload(octets.into()))
+            Some(proto::log_entry::Payload::Normal(bytes)) => {
+                LogPayload::Normal(Payload(bytes.into()))
             }
             Some(proto::log_entry::Payload::Membership(m)) => LogPayload::Membership(m.try_into()?),
         };
@@ -168,7 +168,7 @@ impl TryFrom<proto::AppendRequest> for AppendEntriesRequest<super::TypeConfig> {
     }
 }
 
-#[expect(clippy::needless_pass_by_value, reason = "it is an argument of map")]
+#[expect(clippy::needless_pass_by_value, reason = "passed to map")]
 pub(crate) fn append_reply(result: StreamResult) -> proto::AppendReply {
     use proto::append_reply::Result as R;
     let result = match result {
@@ -234,7 +234,7 @@ mod tests {
     use prost::Message as _;
 
     #[test]
-    fn an_append_request_survives_the_wire() {
+    fn an_append_request_round_trips() {
         let voters = BTreeSet::from([1, 2, 3]);
         let nodes: BTreeMap<u64, BasicNode> =
             (1..=4).map(|n| (n, BasicNode::new(format!("10.0.0.{n}:7000")))).collect();
@@ -243,7 +243,7 @@ mod tests {
             LogEntry { log_id: log_id(2, 5), payload: LogPayload::Blank },
             LogEntry {
                 log_id: log_id(3, 6),
-                payload: LogPayload::Normal(Payload(b"octets".as_slice().into())),
+                payload: LogPayload::Normal(Payload(b"bytes".as_slice().into())),
             },
             LogEntry { log_id: log_id(3, 7), payload: LogPayload::Membership(joint) },
         ];
@@ -253,9 +253,9 @@ mod tests {
             entries: entries.clone(),
             leader_commit: None,
         };
-        let octets = proto::AppendRequest::from(request.clone()).encode_to_vec();
+        let bytes = proto::AppendRequest::from(request.clone()).encode_to_vec();
         let back: AppendEntriesRequest<_> =
-            proto::AppendRequest::decode(octets.as_slice()).unwrap().try_into().unwrap();
+            proto::AppendRequest::decode(bytes.as_slice()).unwrap().try_into().unwrap();
         assert_eq!(back.vote, request.vote);
         assert_eq!(back.prev_log_id, request.prev_log_id);
         assert_eq!(back.leader_commit, None);
@@ -263,15 +263,15 @@ mod tests {
     }
 
     #[test]
-    fn a_message_without_what_it_needs_is_refused() {
+    fn an_incomplete_message_is_rejected() {
         let empty = proto::AppendRequest::default();
         let refused = AppendEntriesRequest::try_from(empty).unwrap_err();
         assert_eq!(refused, WireError::Missing("vote"));
-        let stranger = proto::Membership {
+        let unknown_voter = proto::Membership {
             configs: vec![proto::VoterSet { ids: vec![1, 2] }],
             members: vec![proto::Member { id: 1, addr: String::new() }],
         };
-        assert!(matches!(Membership::try_from(stranger), Err(WireError::Membership(_))));
+        assert!(matches!(Membership::try_from(unknown_voter), Err(WireError::Membership(_))));
         assert!(append_result(proto::AppendReply::default()).is_err());
     }
 }

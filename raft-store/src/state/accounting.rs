@@ -1,12 +1,12 @@
-//! Accounting records until a server has them.
+//! Replicated queue of RADIUS accounting records that have not been delivered yet.
 //!
-//! `apply` makes them of the same entries that begin and end sessions, so that no node can die between a session
-//! and its record. They are told to servers by one node after the other, and leave by an
-//! [`AccountingUpdate`](crate::AccountingUpdate).
+//! `apply` creates the records in the same entries that start and end sessions, so a node failure cannot separate a
+//! session from its record. One node at a time sends them to the servers, and an
+//! [`AccountingUpdate`](crate::AccountingUpdate) removes them.
 
 use super::apply::Effects;
 use super::config::invalid;
-use super::{PastSession, State, forget_oldest};
+use super::{PastSession, State, evict_oldest};
 use crate::command::{
     AccountingUpdate, ChangeTerms, LEVEL_CUSTOMERS, LEVEL_ENDS_LAST, LEVEL_HISTORY, Refusal, proto,
 };
@@ -16,97 +16,97 @@ use prost::Message as _;
 use std::ops::Bound;
 use std::sync::Arc;
 
-/// Longest encoding of what a login gives, in octets: a RADIUS packet has 4096.
-const AUTHORISATION_OCTETS_MAX: usize = 8192;
+/// Maximum encoded size of a session's authorisation attributes. A RADIUS packet has at most 4096 octets.
+const AUTHORISATION_BYTES_MAX: usize = 8192;
 
-/// Ended sessions whose traffic is remembered.
-const TOLD_MAX: usize = 8192;
+/// Number of ended sessions whose final counters are cached.
+const FINAL_USAGE_MAX: usize = 8192;
 
-/// Names a record. In the order in which things happened; a session has one beginning and one end.
+/// Identifies an accounting record. Keys sort chronologically; each session has one Start and one Stop.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct AccountingKey {
-    /// When it happened.
+    /// Time of the event.
     pub at: UnixMs,
     /// The session.
     pub session: SessionId,
-    /// Whether it is the end.
+    /// Whether this is the Stop record.
     pub is_stop: bool,
 }
 
 impl AccountingKey {
-    /// That of a session's end.
+    /// Returns the key of a session's Stop record.
     #[must_use]
     pub fn end(at: UnixMs, session: SessionId) -> Self {
         Self { at, session, is_stop: true }
     }
 }
 
-/// What accounting servers are to be told.
+/// A queued accounting Start or Stop record.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct AccountingRecord {
-    /// When it happened.
+    /// Time of the event.
     pub at: UnixMs,
-    /// The session as it was then.
+    /// The session at that time.
     pub session: Arc<Session>,
-    /// How it ended; `None` for a beginning.
+    /// The Stop details; `None` in a Start record.
     pub end: Option<SessionEnd>,
 }
 
-/// How a session ended.
+/// The details of a Stop record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct SessionEnd {
-    /// Why.
+    /// The termination cause.
     pub reason: DownReason,
-    /// What it had carried; `None` until somebody has told it.
+    /// The final counters; `None` until they are reported.
     pub usage: Option<Usage>,
-    /// Who forwarded for it at its end, and so knows best.
+    /// The group's owner when the session ended, which has the most accurate counters.
     pub counted_by: Option<NodeId>,
 }
 
 impl AccountingRecord {
-    /// Records that are kept; beginnings give way first, the oldest before the others: an end says all that they do. In
-    /// the log's order on every node, so changing it takes a new replicated level.
+    /// Queue capacity. When it is full, the oldest Start records are dropped first, since a Stop carries the same data.
+    /// Every node must evict the same records, so changing this needs a new cluster level.
     pub const KEPT: usize = 262_144;
 
-    /// The record's name.
+    /// Returns the record's key.
     #[must_use]
     pub fn key(&self) -> AccountingKey {
         let (at, session) = (self.at, self.session.id);
         AccountingKey { at, session, is_stop: self.end.is_some() }
     }
 
-    /// Whether it can be told: nothing is missing, and of its session nothing is older.
-    fn misses_usage(&self) -> bool {
+    /// Returns whether this is a Stop record that still lacks its final counters.
+    fn lacks_usage(&self) -> bool {
         self.end.is_some_and(|end| end.usage.is_none())
     }
 }
 
-/// The records that wait. A clone is cheap.
+/// The queue of undelivered records. Cloning is cheap.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Accounting {
     records: OrdMap<AccountingKey, Arc<AccountingRecord>>,
-    beginnings: OrdSet<AccountingKey>,
-    /// Those whose session's traffic is not known yet.
+    starts: OrdSet<AccountingKey>,
+    /// Stop records that still lack their final counters.
     uncounted: OrdSet<AccountingKey>,
-    /// How many gave way since the cluster was made.
+    /// Number of records dropped since the cluster was created.
     pub(super) dropped: u64,
-    /// What the sessions had carried that ended last, for those who tell of it. No part of a snapshot.
-    told: OrdMap<AccountingKey, Usage>,
+    /// Final counters of recently ended sessions, for subscriber events. Not included in snapshots.
+    final_usage: OrdMap<AccountingKey, Usage>,
 }
 
 impl Accounting {
-    /// Adds a record; false when it was there. `level` is the replicated one.
+    /// Adds a record and returns whether it is new. `level` is the cluster level.
     pub(super) fn add(&mut self, record: AccountingRecord, level: u32) -> bool {
         let key = record.key();
         if !key.is_stop {
-            self.beginnings.insert(key);
+            self.starts.insert(key);
         }
-        if record.misses_usage() {
+        if record.lacks_usage() {
             self.uncounted.insert(key);
         }
         let is_new = self.records.insert(key, Arc::new(record)).is_none();
         while self.records.len() > AccountingRecord::KEPT
-            && let Some(key) = self.least(level)
+            && let Some(key) = self.eviction_candidate(level)
         {
             self.remove(&key);
             self.dropped += 1;
@@ -114,19 +114,19 @@ impl Accounting {
         is_new
     }
 
-    /// The record that is missed least.
-    fn least(&self, level: u32) -> Option<AccountingKey> {
-        let beginning = self.beginnings.get_min().filter(|_| level >= LEVEL_ENDS_LAST);
-        beginning.or_else(|| self.records.get_min().map(|(key, _)| key)).copied()
+    /// Returns the record to drop when the queue is full.
+    fn eviction_candidate(&self, level: u32) -> Option<AccountingKey> {
+        let start = self.starts.get_min().filter(|_| level >= LEVEL_ENDS_LAST);
+        start.or_else(|| self.records.get_min().map(|(key, _)| key)).copied()
     }
 
     fn remove(&mut self, key: &AccountingKey) {
         self.records.remove(key);
-        self.beginnings.remove(key);
+        self.starts.remove(key);
         self.uncounted.remove(key);
     }
 
-    /// Enters what a session had carried; the record, if nobody had told it before.
+    /// Sets the final counters of a Stop record. Returns the record if it had none before.
     fn count(&mut self, key: &AccountingKey, usage: Usage) -> Option<Arc<AccountingRecord>> {
         self.uncounted.remove(key)?;
         let record = self.records.get_mut(key)?;
@@ -140,26 +140,26 @@ impl Accounting {
     }
 }
 
-/// Refuses what no server has given.
-pub(super) fn check_authorisation(given: Option<&Authorisation>) -> Result<(), Refusal> {
-    let octets = given.map_or(0, |given| proto::Authorisation::from(given).encoded_len());
-    if octets > AUTHORISATION_OCTETS_MAX {
-        return invalid(format!("a login gives at most {AUTHORISATION_OCTETS_MAX} octets"));
+/// Refuses authorisation attributes that are larger than a RADIUS server could have sent.
+pub(super) fn check_authorisation(auth: Option<&Authorisation>) -> Result<(), Refusal> {
+    let size = auth.map_or(0, |auth| proto::Authorisation::from(auth).encoded_len());
+    if size > AUTHORISATION_BYTES_MAX {
+        return invalid(format!("a login gives at most {AUTHORISATION_BYTES_MAX} octets"));
     }
     Ok(())
 }
 
 impl State {
-    /// Notes that a session began.
-    pub(super) fn account_begin(&mut self, session: &Arc<Session>) {
+    /// Queues the Start record of a session that uses accounting.
+    pub(super) fn queue_start(&mut self, session: &Arc<Session>) {
         if session.is_accounted() {
             let (at, session) = (session.started_at, Arc::clone(session));
             self.accounting.add(AccountingRecord { at, session, end: None }, self.level);
         }
     }
 
-    /// Notes that a session ended. One that no server is told of leaves its record when it was counted.
-    pub(super) fn account_end(&mut self, session: &Arc<Session>, reason: DownReason) {
+    /// Records the end of a session. Without RADIUS accounting, the Stop record is kept only until its counters arrive.
+    pub(super) fn queue_stop(&mut self, session: &Arc<Session>, reason: DownReason) {
         if self.level >= LEVEL_HISTORY {
             let past = PastSession::new(session, reason, self.time);
             self.past_sessions.add(session.account(), past);
@@ -172,7 +172,8 @@ impl State {
         }
     }
 
-    /// Takes in what became of records. One that is gone is no error: it may have given way, or be told twice.
+    /// Applies an [`AccountingUpdate`]. Unknown keys are ignored: the record may have been dropped or acknowledged
+    /// already.
     pub(super) fn account(&mut self, update: &AccountingUpdate) -> Result<(), Refusal> {
         let AccountingUpdate { delivered, counted, day } = update;
         if delivered.len() + counted.len() > AccountingUpdate::KEYS_MAX {
@@ -184,8 +185,8 @@ impl State {
             if self.level < LEVEL_CUSTOMERS {
                 continue;
             }
-            self.accounting.told.insert(*key, *usage);
-            forget_oldest(&mut self.accounting.told, TOLD_MAX);
+            self.accounting.final_usage.insert(*key, *usage);
+            evict_oldest(&mut self.accounting.final_usage, FINAL_USAGE_MAX);
             self.count_ended(&record, *usage, *day);
             self.past_sessions.count(record.session.account(), (key.at, key.session), *usage);
             if !record.session.is_accounted() {
@@ -206,10 +207,10 @@ impl State {
         let session = self.session(change.session).map(Arc::clone);
         let session = session.ok_or(Refusal::UnknownSession)?;
         let mut new = Session::clone(&session);
-        // Without a login at a server there are no terms.
-        let given = new.authorisation.as_mut().ok_or(Refusal::UnknownSession)?;
-        given.terms.change(&change.terms);
-        check_authorisation(Some(&**given))?;
+        // A session without authorisation attributes has no terms to change.
+        let auth = new.authorisation.as_mut().ok_or(Refusal::UnknownSession)?;
+        auth.terms.change(&change.terms);
+        check_authorisation(Some(&**auth))?;
         new.rate.down_bps = change.down_bps.unwrap_or(new.rate.down_bps);
         new.rate.up_bps = change.up_bps.unwrap_or(new.rate.up_bps);
         if new != *session {
@@ -218,12 +219,12 @@ impl State {
         Ok(())
     }
 
-    /// Records that no server has yet, the oldest first.
+    /// Returns the undelivered records, oldest first.
     pub fn accounting(&self) -> impl Iterator<Item = &Arc<AccountingRecord>> + '_ {
         self.accounting.iter()
     }
 
-    /// The same, from behind a record on.
+    /// Returns the undelivered records after `key`, oldest first.
     pub fn accounting_after(
         &self,
         key: Option<AccountingKey>,
@@ -232,40 +233,40 @@ impl State {
         self.accounting.records.range((from, Bound::Unbounded)).map(|(_, record)| record)
     }
 
-    /// How many there are.
+    /// Returns the number of undelivered records.
     #[must_use]
     pub fn accounting_len(&self) -> usize {
         self.accounting.records.len()
     }
 
-    /// How many gave way to newer ones since the cluster was made.
+    /// Returns the number of records dropped from the full queue since the cluster was created.
     #[must_use]
     pub fn accounting_dropped(&self) -> u64 {
         self.accounting.dropped
     }
 
-    /// Whether a record waits.
+    /// Returns whether the record is still queued.
     #[must_use]
     pub fn has_accounting(&self, key: &AccountingKey) -> bool {
         self.accounting.records.contains_key(key)
     }
 
-    /// Ends of sessions of which nobody has told yet what they had carried, the oldest first.
+    /// Returns the Stop records that still lack their final counters, oldest first.
     pub fn uncounted(&self) -> impl Iterator<Item = &Arc<AccountingRecord>> + '_ {
         self.accounting.uncounted.iter().filter_map(|key| self.accounting.records.get(key))
     }
 
-    /// What a session had carried at its end, if that was not long ago.
+    /// Returns the final counters of a recently ended session.
     #[must_use]
     pub fn usage_at_end(&self, at: UnixMs, session: SessionId) -> Option<Usage> {
-        self.accounting.told.get(&AccountingKey::end(at, session)).copied()
+        self.accounting.final_usage.get(&AccountingKey::end(at, session)).copied()
     }
 
-    /// Whether a record may be told now: its traffic is known, and the session's beginning is not older news.
+    /// Returns whether a record can be sent. A Stop must have its counters, and its Start must have left the queue.
     #[must_use]
-    pub fn may_tell(&self, record: &AccountingRecord) -> bool {
+    pub fn is_ready_to_send(&self, record: &AccountingRecord) -> bool {
         let (at, session) = (record.session.started_at, record.session.id);
-        let beginning = AccountingKey { at, session, is_stop: false };
-        !record.misses_usage() && (record.end.is_none() || !self.has_accounting(&beginning))
+        let start = AccountingKey { at, session, is_stop: false };
+        !record.lacks_usage() && (record.end.is_none() || !self.has_accounting(&start))
     }
 }

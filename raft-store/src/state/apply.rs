@@ -1,18 +1,18 @@
-//! One entry at a time: same entries in, same state, replies and changes out, on every node and in
-//! every build.
+//! Applies log entries to the state. This is deterministic: the same entries give the same state, replies and changes
+//! on every node and in every build.
 
 use super::State;
-use super::clients::Known;
+use super::clients::Lookup;
 use crate::change::Change;
-use crate::command::{Command, Entry, Refusal, Reply};
+use crate::command::{Command, Entry, Refusal, Reply, RequestId};
 use model::{GroupId, Revision};
 use std::collections::BTreeSet;
 
-/// What one entry has done so far.
+/// The effects accumulated while applying one entry.
 pub(super) struct Effects {
     pub(super) revision: Revision,
     pub(super) changes: Vec<Change>,
-    /// Groups of which a session or setting changed.
+    /// Groups whose sessions or settings changed.
     touched: BTreeSet<GroupId>,
 }
 
@@ -21,7 +21,7 @@ impl Effects {
         Self { revision, changes: Vec::new(), touched: BTreeSet::new() }
     }
 
-    /// Adds what a part of the entry did, which was tried apart.
+    /// Merges the effects of a part of the entry that was applied to a trial copy.
     pub(super) fn join(&mut self, part: Self) {
         self.changes.extend(part.changes);
         self.touched.extend(part.touched);
@@ -31,45 +31,45 @@ impl Effects {
         self.changes.push(change);
     }
 
-    /// Notes that the data plane of a group has something to do.
+    /// Marks a group as changed, so that the data plane must catch up with this revision.
     pub(super) fn touch(&mut self, group: GroupId) {
         self.touched.insert(group);
     }
 }
 
 impl State {
-    /// Applies one entry. Total: a command that cannot be carried out changes nothing and is
-    /// answered with a refusal.
+    /// Applies one entry. Never fails: an invalid command changes nothing and gets a refusal as its reply.
     pub fn apply(&mut self, revision: Revision, entry: &Entry) -> (Reply, Vec<Change>) {
         self.advance(revision);
-        // A new leader's clock may lag; ours never steps back.
+        // Keep time monotonic even if a new leader's clock lags.
         self.time = self.time.max(entry.at);
-        if let Some((client, sequence)) = entry.client {
+        if let Some(RequestId { client, sequence }) = entry.client {
             match self.clients.look_up(client, sequence) {
-                Known::New => {}
-                Known::Reply(reply) => return ((*reply).clone(), Vec::new()),
-                Known::TooOld => return (Reply::Refused(Refusal::SequenceTooOld), Vec::new()),
+                Lookup::New => {}
+                Lookup::Reply(reply) => return ((*reply).clone(), Vec::new()),
+                Lookup::TooOld => return (Reply::Refused(Refusal::SequenceTooOld), Vec::new()),
             }
         }
         let mut effects = Effects::new(revision);
         let reply = self.run(&entry.command, &mut effects).unwrap_or_else(Reply::Refused);
         for id in effects.touched {
             if let Some(group) = self.groups.get_mut(&id) {
+                debug_assert!(group.revision <= revision, "the revision of group {id} decreased");
                 group.revision = revision;
             }
         }
-        if let Some((client, sequence)) = entry.client {
+        if let Some(RequestId { client, sequence }) = entry.client {
             self.clients.remember(client, sequence, revision, reply.clone());
         }
         (reply, effects.changes)
     }
 
-    /// Notes an entry that holds no command: a leader's blank one, or a change of membership.
+    /// Advances the revision for an entry without a command: a blank entry or a membership change.
     pub fn advance(&mut self, revision: Revision) {
         self.applied = self.applied.max(revision);
     }
 
-    /// Carries out a command. Whatever refuses does so before it changes anything.
+    /// Executes a command. Every handler refuses before it changes anything.
     pub(super) fn run(
         &mut self,
         command: &Command,
@@ -91,7 +91,7 @@ impl State {
             Command::PutGroup(group) => self.put_group(group, effects)?,
             Command::RemoveGroup(id) => self.remove_group(*id, effects)?,
             Command::PutPool(pool) => self.put_pool(pool, effects)?,
-            Command::EditPool { pool, gone } => self.edit_pool(pool, gone, effects)?,
+            Command::EditPool { pool, removed } => self.edit_pool(pool, removed, effects)?,
             Command::RemovePool(name) => self.remove_pool(name, effects)?,
             Command::PutSubscriber(subscriber) => self.put_subscriber(subscriber, effects)?,
             Command::PutSubscribers(all) => self.put_subscribers(all, effects)?,

@@ -1,36 +1,36 @@
-//! The replies that repetitions of a command get.
+//! Reply cache that deduplicates retried commands.
 
 use crate::command::Reply;
 use imbl::{OrdMap, OrdSet};
 use model::Revision;
 use std::sync::Arc;
 
-/// Replies remembered for one client. A client keeps fewer proposals than this in flight.
+/// Replies cached per client. A client must keep fewer proposals than this in flight.
 pub(super) const REPLIES_MAX: usize = 32;
-/// Clients remembered; the one that was silent longest is forgotten first.
+/// Maximum cached clients. The least recently active one is evicted first.
 pub(super) const CLIENTS_MAX: usize = 4096;
 
-/// What is known of a command's client and sequence.
-pub(super) enum Known {
-    /// Never seen: apply it.
+/// The result of looking up a request in the cache.
+pub(super) enum Lookup {
+    /// Not seen before; apply it.
     New,
-    /// Applied before, with this reply.
+    /// Already applied, with this reply.
     Reply(Arc<Reply>),
-    /// So old that its reply, if there was one, is forgotten.
+    /// Older than the cached window, so its outcome is unknown.
     TooOld,
 }
 
-/// The newest replies of one client.
+/// The most recent replies of one client.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Window {
-    /// Revision of the newest command.
+    /// Revision of the client's latest command.
     pub(super) used: Revision,
-    /// Highest sequence that was forgotten.
+    /// Highest sequence number evicted.
     pub(super) forgotten: Option<u64>,
     pub(super) replies: OrdMap<u64, Arc<Reply>>,
 }
 
-/// The clients of the log, bounded in number and in replies for each.
+/// The reply cache, bounded in clients and in replies per client.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Clients {
     windows: OrdMap<u64, Window>,
@@ -38,18 +38,18 @@ pub(super) struct Clients {
 }
 
 impl Clients {
-    pub(super) fn look_up(&self, client: u64, sequence: u64) -> Known {
-        let Some(window) = self.windows.get(&client) else { return Known::New };
+    pub(super) fn look_up(&self, client: u64, sequence: u64) -> Lookup {
+        let Some(window) = self.windows.get(&client) else { return Lookup::New };
         if let Some(reply) = window.replies.get(&sequence) {
-            return Known::Reply(Arc::clone(reply));
+            return Lookup::Reply(Arc::clone(reply));
         }
         if window.forgotten.is_some_and(|forgotten| sequence <= forgotten) {
-            return Known::TooOld;
+            return Lookup::TooOld;
         }
-        Known::New
+        Lookup::New
     }
 
-    /// Remembers a reply and forgets what passes the bounds.
+    /// Caches a reply and evicts whatever exceeds the limits.
     pub(super) fn remember(&mut self, client: u64, sequence: u64, at: Revision, reply: Reply) {
         let window = self.windows.entry(client).or_default();
         self.by_age.remove(&(window.used, client));
@@ -62,12 +62,12 @@ impl Clients {
         }
         self.by_age.insert((at, client));
         while self.by_age.len() > CLIENTS_MAX {
-            let Some((_, silent)) = self.by_age.remove_min() else { break };
-            self.windows.remove(&silent);
+            let Some((_, idle)) = self.by_age.remove_min() else { break };
+            self.windows.remove(&idle);
         }
     }
 
-    /// Puts a window back that a snapshot kept; false when the client is there already.
+    /// Restores a window from a snapshot. Returns false if the client already has one.
     pub(super) fn restore(&mut self, client: u64, window: Window) -> bool {
         self.by_age.insert((window.used, client));
         self.windows.insert(client, window).is_none()
@@ -82,16 +82,16 @@ impl Clients {
 mod tests {
     use super::*;
 
-    fn outcome(known: &Known) -> &'static str {
-        match known {
-            Known::New => "new",
-            Known::Reply(_) => "reply",
-            Known::TooOld => "too old",
+    fn outcome(lookup: &Lookup) -> &'static str {
+        match lookup {
+            Lookup::New => "new",
+            Lookup::Reply(_) => "reply",
+            Lookup::TooOld => "too old",
         }
     }
 
     #[test]
-    fn a_window_slides_and_does_not_apply_what_it_forgot() {
+    fn evicted_sequence_numbers_are_reported_as_too_old() {
         let mut clients = Clients::default();
         let last = REPLIES_MAX as u64 + 5;
         for sequence in (0..=last).filter(|s| *s != 4 && *s != 9) {
@@ -100,7 +100,7 @@ mod tests {
         for (sequence, want) in [
             (0, "too old"),
             (3, "too old"),
-            (4, "new"), // overtaken by others, but none so late was forgotten
+            (4, "new"), // skipped, but still above the evicted range
             (5, "reply"),
             (9, "new"),
             (last, "reply"),
@@ -112,7 +112,7 @@ mod tests {
     }
 
     #[test]
-    fn the_client_that_was_silent_longest_is_forgotten() {
+    fn the_least_recently_active_client_is_evicted() {
         let mut clients = Clients::default();
         let max = CLIENTS_MAX as u64;
         for client in 0..max {

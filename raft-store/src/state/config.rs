@@ -1,4 +1,4 @@
-//! Groups, pools and local users.
+//! Validates and applies changes to groups, pools and local subscribers.
 
 use super::apply::Effects;
 use super::nat::{NatSpace, blocks_per_address};
@@ -16,20 +16,20 @@ use std::sync::Arc;
 
 const POOLS_MAX: usize = 4096;
 const SUBSCRIBERS_MAX: usize = 1 << 20;
-/// Longest name, in octets. A PPP user name fits (RFC 1334 §2.2.1 allows 255).
+/// Maximum length of a name in bytes. It fits a PPP user name (RFC 1334 §2.2.1 allows 255).
 const NAME_MAX: usize = 255;
-/// Longest plan or note of a user, in octets.
-const WORDS_MAX: usize = 1024;
-/// Most entries of a list in a group or pool.
+/// Maximum length of a subscriber's plan or note in bytes.
+const TEXT_MAX: usize = 1024;
+/// Maximum length of a list in a group or pool.
 const LIST_MAX: usize = 64;
-/// Most public addresses of one NAT pool.
+/// Maximum public addresses per CGNAT pool.
 const NAT_PUBLIC_MAX: u64 = 65_536;
 
 pub(super) fn invalid<T>(why: impl Into<String>) -> Result<T, Refusal> {
     Err(Refusal::Invalid(why.into()))
 }
 
-/// Accepts a name that can be printed and is not too long.
+/// Checks that a name is non-empty, printable and not too long.
 pub(super) fn check_name(name: &str, what: &str) -> Result<(), Refusal> {
     if name.is_empty() || name.len() > NAME_MAX || name.chars().any(char::is_control) {
         return invalid(format!("{what} has 1 to {NAME_MAX} octets and no control characters"));
@@ -37,14 +37,14 @@ pub(super) fn check_name(name: &str, what: &str) -> Result<(), Refusal> {
     Ok(())
 }
 
-/// Accepts words that may be missing.
+/// Like [`check_name`], but allows an empty string.
 pub(super) fn check_text(text: &str, what: &str) -> Result<(), Refusal> {
     if text.is_empty() { Ok(()) } else { check_name(text, what) }
 }
 
-/// Refuses one more object when there are `max`.
-pub(super) fn limit(have: usize, known: bool, max: usize, what: &str) -> Result<(), Refusal> {
-    if !known && have >= max {
+/// Refuses a new object if `max` objects already exist.
+pub(super) fn limit(count: usize, known: bool, max: usize, what: &str) -> Result<(), Refusal> {
+    if !known && count >= max {
         return invalid(format!("there are at most {max} {what}"));
     }
     Ok(())
@@ -54,7 +54,7 @@ fn overlap(a: Ipv4Range, b: Ipv4Range) -> bool {
     a.first <= b.last && b.first <= a.last
 }
 
-/// Accepts a range that hosts can have.
+/// Checks that a range contains only unicast addresses.
 fn check_unicast(range: Ipv4Range, what: &str) -> Result<(), Refusal> {
     let unicast = Ipv4Addr::new(1, 0, 0, 0)..Ipv4Addr::new(224, 0, 0, 0);
     if range.first > range.last || !unicast.contains(&range.first) || !unicast.contains(&range.last)
@@ -75,8 +75,8 @@ fn check_nat(nat: &NatPool) -> Result<(), Refusal> {
     Ok(())
 }
 
-/// What can be said of a pool without looking at anything else.
-fn check_pool_alone(pool: &Pool) -> Result<(), Refusal> {
+/// Validates a pool's own settings, without reference to the state.
+fn validate_pool(pool: &Pool) -> Result<(), Refusal> {
     check_name(&pool.name, "the pool's name")?;
     check_unicast(pool.range, "the range")?;
     if !(1..=32).contains(&pool.prefix_len) || pool.dns.len() > LIST_MAX {
@@ -100,7 +100,7 @@ fn check_pool_alone(pool: &Pool) -> Result<(), Refusal> {
     pool.nat.as_ref().map_or(Ok(()), check_nat)
 }
 
-/// What can be said of the routers in front of a pool's network.
+/// Validates a pool's DHCP relay agents.
 fn check_relays(pool: &Pool) -> Result<(), Refusal> {
     if pool.is_routed() && (pool.service != GroupService::Dhcp || pool.ipv6.is_some()) {
         return invalid("only a DHCP pool without IPv6 can lie behind routers");
@@ -114,8 +114,8 @@ fn check_relays(pool: &Pool) -> Result<(), Refusal> {
     })
 }
 
-/// Whether two pools may exist side by side.
-fn check_pools_together(pool: &Pool, other: &Pool) -> Result<(), Refusal> {
+/// Checks that two pools do not conflict.
+fn check_no_conflict(pool: &Pool, other: &Pool) -> Result<(), Refusal> {
     let clash = |what: &str| invalid(format!("{what} of pool {:?}", other.name));
     if overlap(pool.range, other.range) {
         return clash("the range overlaps that");
@@ -139,8 +139,8 @@ fn check_pools_together(pool: &Pool, other: &Pool) -> Result<(), Refusal> {
     {
         return clash("public addresses overlap the range");
     }
-    // Equal NAT pools share their blocks, but only inside a group: a public address is routed to
-    // one owner.
+    // Identical CGNAT pools share their port blocks, but only within a group, because a public address is routed to one
+    // owner.
     if let (Some(a), Some(b)) = (&pool.nat, &other.nat)
         && overlap(a.public, b.public)
         && (a != b || pool.group != other.group)
@@ -175,7 +175,7 @@ impl State {
                 return invalid(format!("group {} has the same name or VRID", other.id));
             }
         }
-        if let Some(pool) = self.pool_around(group.core_address) {
+        if let Some(pool) = self.pool_containing(group.core_address) {
             return invalid(format!("the core address lies in pool {:?}", pool.pool.name));
         }
         // VRIDs are distinct, so there are at most 255 groups.
@@ -183,8 +183,8 @@ impl State {
         let owner = old.and_then(|old| old.owner);
         let arrival = old.map(|old| old.placement.arrival).unwrap_or_default();
         let placement = Placement { arrival, ..group.placement.clone() };
-        let former = || self.removed_groups.get(&group.id).copied().unwrap_or_default();
-        let epoch = old.map_or_else(former, |old| old.epoch);
+        let removed_epoch = || self.removed_groups.get(&group.id).copied().unwrap_or_default();
+        let epoch = old.map_or_else(removed_epoch, |old| old.epoch);
         if old.is_none() {
             self.removed_groups.remove(&group.id);
             self.free_sids.insert(group.id, RangeSet::span(1, SID_MAX.into()));
@@ -204,7 +204,7 @@ impl State {
         if let Some(pool) = self.pools().find(|pool| pool.group == id) {
             return Err(Refusal::InUse(format!("pool {:?} belongs to it", pool.name)));
         }
-        // Should the id come back, the voters of the quorum lease still remember the epoch.
+        // Keep the epoch: if the id is reused, the quorum lease voters still remember it.
         self.removed_groups.insert(id, group.epoch);
         self.groups.remove(&id);
         self.free_sids.remove(&id);
@@ -213,20 +213,20 @@ impl State {
     }
 
     pub(super) fn put_pool(&mut self, pool: &Pool, effects: &mut Effects) -> Result<(), Refusal> {
-        check_pool_alone(pool)?;
+        validate_pool(pool)?;
         if !self.groups.contains_key(&pool.group) {
             return Err(Refusal::UnknownGroup);
         }
         limit(self.pools.len(), self.pools.contains_key(&pool.name), POOLS_MAX, "pools")?;
         for other in self.pools().filter(|other| other.name != pool.name) {
-            check_pools_together(pool, other)?;
+            check_no_conflict(pool, other)?;
         }
         if let Some(group) = self.groups().find(|group| pool.range.contains(group.core_address)) {
             return invalid(format!("the range holds the core address of group {:?}", group.name));
         }
         let mut trial = self.clone();
-        let old = trial.take_pool_out(&pool.name);
-        trial.put_pool_in(pool, old.as_ref())?;
+        let old = trial.detach_pool(&pool.name);
+        trial.attach_pool(pool, old.as_ref())?;
         *self = trial;
         if let Some(old) = old {
             effects.touch(old.pool.group);
@@ -248,19 +248,19 @@ impl State {
             return Err(Refusal::InUse(format!("subscriber {:?} names it", user.username)));
         }
         effects.touch(pool.pool.group);
-        self.take_pool_out(name);
+        self.detach_pool(name);
         effects.push(Change::PoolChanged(name.to_owned()));
         Ok(())
     }
 
-    /// Removes a pool with what depends on it, but for its sessions.
-    fn take_pool_out(&mut self, name: &str) -> Option<PoolState> {
+    /// Removes a pool and its index entries, but not its sessions.
+    fn detach_pool(&mut self, name: &str) -> Option<PoolState> {
         let state = self.pools.remove(name)?;
         let pool = &state.pool;
         self.pools_by_use.remove(&(pool.group, pool.service, pool.name.clone()));
         self.pools_by_first.remove(&pool.range.first);
         for address in pool.reservations.keys() {
-            self.set_aside.remove(address);
+            self.reservations_by_address.remove(address);
         }
         self.remove_ipv6_spaces(pool);
         if let Some(count) = self.gateways.get_mut(&pool.gateway) {
@@ -281,26 +281,26 @@ impl State {
         Some(state)
     }
 
-    /// Enters a pool and counts in the sessions that have drawn from it. May leave a half-changed
-    /// state when it refuses.
-    pub(super) fn put_pool_in(
+    /// Inserts a pool and re-attaches the sessions of its `old` version. A refusal may leave the state half changed.
+    pub(super) fn attach_pool(
         &mut self,
         pool: &Pool,
         old: Option<&PoolState>,
     ) -> Result<(), Refusal> {
-        if self.by_address.contains_key(&pool.gateway) || self.set_aside.contains_key(&pool.gateway)
+        if self.by_address.contains_key(&pool.gateway)
+            || self.reservations_by_address.contains_key(&pool.gateway)
         {
             let gateway = pool.gateway;
             return Err(Refusal::InUse(format!("a session holds or has reserved {gateway}")));
         }
         *self.gateways.entry(pool.gateway).or_insert(0) += 1;
-        let mut blocks_known = true;
+        let mut space_existed = true;
         if let Some(nat) = &pool.nat {
-            blocks_known = self.nat.contains_key(&nat.public.first);
+            space_existed = self.nat.contains_key(&nat.public.first);
             let new = || NatSpace::new(nat.clone());
             self.nat.entry(nat.public.first).or_insert_with(new).pools += 1;
         }
-        self.keep_aside(pool)?;
+        self.index_reservations(pool)?;
         self.put_ipv6_spaces(pool, old.map(|old| &*old.pool))?;
         let mut state = PoolState::new(Arc::new(pool.clone()));
         for address in self.unavailable_in(pool.range) {
@@ -330,20 +330,20 @@ impl State {
         self.pools_by_use.insert((pool.group, pool.service, pool.name.clone()));
         self.pools_by_first.insert(pool.range.first, pool.name.clone());
         self.refresh_address(pool.gateway);
-        self.keep_blocks(pool, &sessions, blocks_known)
+        self.retain_nat_blocks(pool, &sessions, space_existed)
     }
 
-    /// Makes sure that the sessions of a pool have their port blocks in the space the pool has now.
-    fn keep_blocks(
+    /// Checks or re-reserves the sessions' port blocks in the pool's current allocator.
+    fn retain_nat_blocks(
         &mut self,
         pool: &Pool,
         sessions: &[Arc<Session>],
-        blocks_known: bool,
+        space_existed: bool,
     ) -> Result<(), Refusal> {
         let Some(space) = self.nat_space_mut(&pool.name) else { return Ok(()) };
         for session in sessions {
             let Some(block) = session.nat else { continue };
-            let kept = if blocks_known { space.has_taken(block) } else { space.take(block) };
+            let kept = if space_existed { space.is_allocated(block) } else { space.take(block) };
             if !kept {
                 return Err(Refusal::InUse(format!("session {} would lose its ports", session.id)));
             }
@@ -351,15 +351,16 @@ impl State {
         Ok(())
     }
 
-    /// The addresses of a range that cannot be handed out to anybody.
+    /// Returns the addresses in `range` that cannot be allocated dynamically.
     fn unavailable_in(&self, range: Ipv4Range) -> Vec<Ipv4Addr> {
         let all = range.first..=range.last;
         let held = self.by_address.range(all.clone()).map(|(address, _)| *address);
-        let reserved = self.reserved.range(all.clone()).map(|(address, _)| *address);
-        let set_aside = self.set_aside.range(all.clone()).map(|(address, _)| *address);
+        let fixed = self.fixed_addresses.range(all.clone()).map(|(address, _)| *address);
+        let reservations_by_address =
+            self.reservations_by_address.range(all.clone()).map(|(address, _)| *address);
         let declined = self.declined.range(all.clone()).map(|(address, _)| *address);
         let gateways = self.gateways.range(all).map(|(address, _)| *address);
-        held.chain(reserved).chain(set_aside).chain(declined).chain(gateways).collect()
+        held.chain(fixed).chain(reservations_by_address).chain(declined).chain(gateways).collect()
     }
 
     pub(super) fn put_subscriber(
@@ -369,9 +370,9 @@ impl State {
     ) -> Result<(), Refusal> {
         let username = &subscriber.username;
         check_name(username, "the user name")?;
-        for (words, what) in [(&subscriber.plan, "a plan"), (&subscriber.note, "a note")] {
-            if words.len() > WORDS_MAX {
-                return invalid(format!("{what} has at most {WORDS_MAX} octets"));
+        for (text, what) in [(&subscriber.plan, "a plan"), (&subscriber.note, "a note")] {
+            if text.len() > TEXT_MAX {
+                return invalid(format!("{what} has at most {TEXT_MAX} octets"));
             }
         }
         let old = self.subscribers.get(username).and_then(|old| old.address);
@@ -383,8 +384,8 @@ impl State {
             return Err(Refusal::UnknownPool);
         }
         if let Some(address) = subscriber.address
-            && (self.reserved.get(&address).is_some_and(|holder| holder != username)
-                || self.set_aside.contains_key(&address))
+            && (self.fixed_addresses.get(&address).is_some_and(|holder| holder != username)
+                || self.reservations_by_address.contains_key(&address))
         {
             return Err(Refusal::AddressTaken);
         }
@@ -401,14 +402,14 @@ impl State {
         Ok(())
     }
 
-    /// Adds or changes many users, all or none.
+    /// Adds or changes several subscribers atomically.
     pub(super) fn put_subscribers(
         &mut self,
         all: &[Subscriber],
         effects: &mut Effects,
     ) -> Result<(), Refusal> {
         let (mut trial, mut done) = (self.clone(), Effects::new(effects.revision));
-        // An address may go from one of them to another.
+        // Release their fixed addresses first, so that addresses can move between them.
         for user in all {
             let old = trial.subscribers.get(&user.username).filter(|old| old.address.is_some());
             if let Some(old) = old.map(|old| Subscriber::clone(old)) {
@@ -438,17 +439,17 @@ impl State {
         Ok(())
     }
 
-    /// Moves a user's fixed address.
+    /// Changes a subscriber's fixed address.
     fn reserve(&mut self, username: &str, old: Option<Ipv4Addr>, new: Option<Ipv4Addr>) {
         if old == new {
             return;
         }
         if let Some(address) = old {
-            self.reserved.remove(&address);
+            self.fixed_addresses.remove(&address);
             self.refresh_address(address);
         }
         if let Some(address) = new {
-            self.reserved.insert(address, username.to_owned());
+            self.fixed_addresses.insert(address, username.to_owned());
             self.refresh_address(address);
         }
     }

@@ -1,4 +1,4 @@
-//! Documents: kept, counted and dropped by age, never understood.
+//! Document store: opaque values in size-limited collections, with conditional writes and eviction by age.
 
 use super::State;
 use super::apply::Effects;
@@ -13,24 +13,24 @@ use model::{Collection, Revision, UnixMs, WhenFull};
 use std::ops::Bound;
 use std::sync::Arc;
 
-/// One document.
+/// A stored document.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Document {
-    /// What the proposer wrote.
+    /// The opaque value.
     pub value: Arc<[u8]>,
-    /// Revision of the entry that added it.
+    /// Revision at which it was created.
     pub created: Revision,
-    /// Revision of the entry that wrote it last.
+    /// Revision at which it was last written.
     pub modified: Revision,
-    /// The cluster's time at that entry.
+    /// Cluster time of the last write.
     pub at: UnixMs,
 }
 
 impl std::fmt::Debug for Document {
-    /// Leaves the value out: some are secret.
+    /// Omits the value, which may be secret.
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("Document")
-            .field("octets", &self.value.len())
+            .field("bytes", &self.value.len())
             .field("created", &self.created)
             .field("modified", &self.modified)
             .field("at", &self.at)
@@ -38,23 +38,23 @@ impl std::fmt::Debug for Document {
     }
 }
 
-/// One collection.
+/// The documents of one collection.
 #[derive(Clone, Debug, Default)]
-struct Shelf {
+struct Table {
     documents: OrdMap<Arc<str>, Document>,
-    /// By the last write; only where the oldest give way.
+    /// Keys by last write. Only maintained for collections that evict their oldest documents.
     by_age: OrdSet<(Revision, Arc<str>)>,
-    /// Of all values.
-    octets: u64,
+    /// Total size of the values.
+    size: u64,
 }
 
-fn octets(document: &Document) -> u64 {
+fn value_size(document: &Document) -> u64 {
     u64::try_from(document.value.len()).unwrap_or(u64::MAX)
 }
 
-/// Where an operation puts a document.
-struct Place<'a> {
-    /// Of the operation in its batch.
+/// The target of a write operation.
+struct Target<'a> {
+    /// Index of the operation in its batch.
     number: usize,
     collection: Collection,
     key: &'a DocKey,
@@ -62,10 +62,10 @@ struct Place<'a> {
     at: UnixMs,
 }
 
-impl Place<'_> {
-    fn check_length(&self, octets: usize) -> Result<(), Refusal> {
+impl Target<'_> {
+    fn check_length(&self, size: usize) -> Result<(), Refusal> {
         let (collection, max) = (self.collection, self.collection.limits().value_octets_max);
-        if octets > max {
+        if size > max {
             let why = format!("a document of {collection} has at most {max} octets");
             return Err(Refusal::Invalid(why));
         }
@@ -76,39 +76,39 @@ impl Place<'_> {
 /// All collections. A clone is cheap and independent.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Documents {
-    shelves: OrdMap<Collection, Shelf>,
+    tables: OrdMap<Collection, Table>,
 }
 
 impl Documents {
     fn get(&self, collection: Collection, key: &str) -> Option<&Document> {
-        self.shelves.get(&collection)?.documents.get(key)
+        self.tables.get(&collection)?.documents.get(key)
     }
 
     pub(super) fn iter(&self) -> impl Iterator<Item = (Collection, &str, &Document)> + '_ {
-        self.shelves.iter().flat_map(|(collection, shelf)| {
-            shelf.documents.iter().map(|(key, document)| (*collection, &**key, document))
+        self.tables.iter().flat_map(|(collection, table)| {
+            table.documents.iter().map(|(key, document)| (*collection, &**key, document))
         })
     }
 
     fn insert(&mut self, collection: Collection, key: Arc<str>, document: Document) {
         self.remove(collection, &key);
-        let shelf = self.shelves.entry(collection).or_default();
-        shelf.octets += octets(&document);
+        let table = self.tables.entry(collection).or_default();
+        table.size += value_size(&document);
         if collection.limits().when_full == WhenFull::DropOldest {
-            shelf.by_age.insert((document.modified, Arc::clone(&key)));
+            table.by_age.insert((document.modified, Arc::clone(&key)));
         }
-        shelf.documents.insert(key, document);
+        table.documents.insert(key, document);
     }
 
     fn remove(&mut self, collection: Collection, key: &str) -> Option<Arc<str>> {
-        let shelf = self.shelves.get_mut(&collection)?;
-        let (key, document) = shelf.documents.remove_with_key(key)?;
-        shelf.octets -= octets(&document);
-        shelf.by_age.remove(&(document.modified, Arc::clone(&key)));
+        let table = self.tables.get_mut(&collection)?;
+        let (key, document) = table.documents.remove_with_key(key)?;
+        table.size -= value_size(&document);
+        table.by_age.remove(&(document.modified, Arc::clone(&key)));
         Some(key)
     }
 
-    /// Puts back what a snapshot kept; false when it is there already.
+    /// Restores a document from a snapshot. Returns false if it already exists.
     pub(super) fn restore(
         &mut self,
         collection: Collection,
@@ -120,23 +120,23 @@ impl Documents {
         new
     }
 
-    fn is_over(&self, collection: Collection) -> bool {
+    fn exceeds_limits(&self, collection: Collection) -> bool {
         let limits = collection.limits();
-        self.shelves.get(&collection).is_some_and(|shelf| {
-            shelf.documents.len() > limits.documents_max || shelf.octets > limits.total_octets_max
+        self.tables.get(&collection).is_some_and(|table| {
+            table.documents.len() > limits.documents_max || table.size > limits.total_octets_max
         })
     }
 
-    /// Brings a collection back within its bounds after a write of the entry at `revision`, none of
-    /// whose documents goes; returns the keys that went.
-    fn make_room(
+    /// Evicts the oldest documents until the collection is within its limits, and returns their keys. Documents written
+    /// at `revision` are never evicted.
+    fn evict(
         &mut self,
         collection: Collection,
         revision: Revision,
     ) -> Result<Vec<Arc<str>>, Refusal> {
         let mut dropped = Vec::new();
-        while self.is_over(collection) {
-            let oldest = self.shelves.get(&collection).and_then(|shelf| shelf.by_age.get_min());
+        while self.exceeds_limits(collection) {
+            let oldest = self.tables.get(&collection).and_then(|table| table.by_age.get_min());
             let Some((_, key)) = oldest.filter(|(modified, _)| *modified < revision).cloned()
             else {
                 return Err(Refusal::CollectionFull { collection });
@@ -164,8 +164,8 @@ impl Documents {
         Err(Refusal::DocumentConflict { collection, key: key.to_owned(), revision })
     }
 
-    /// Whether an operation of the entry at `revision` will surely be done: a new record where the oldest gives way.
-    fn admits(&self, op: &DocumentOp, revision: Revision) -> bool {
+    /// Returns whether `op` is certain to succeed: it appends a new record to a collection that evicts.
+    fn cannot_fail(&self, op: &DocumentOp, revision: Revision) -> bool {
         let DocumentOp::Put { collection, key: DocKey::FromRevision, value, expect: Expect::Any } =
             op
         else {
@@ -177,49 +177,49 @@ impl Documents {
             && self.get(*collection, &DocKey::at(revision, 0)).is_none()
     }
 
-    /// A document made of another, which must not have changed since the proposer read it.
+    /// Applies a patch to its base, which must be unchanged since the proposer read it.
     fn assemble(&self, base: &DocumentBase, parts: &[Part]) -> Result<Vec<u8>, Refusal> {
         let DocumentBase { collection, key, revision } = base;
         self.check(*collection, key, Expect::Revision(*revision))?;
         let value = self.get(*collection, key).map(|document| &*document.value);
-        let made = Part::assemble(parts, value.unwrap_or_default());
-        made.ok_or_else(|| Refusal::Invalid(format!("a part lies outside {collection} {key:?}")))
+        let patched = Part::assemble(parts, value.unwrap_or_default());
+        patched.ok_or_else(|| Refusal::Invalid(format!("a part lies outside {collection} {key:?}")))
     }
 
-    /// Puts a document and returns its key.
+    /// Writes a document and returns its key.
     fn write(
         &mut self,
-        place: &Place<'_>,
+        target: &Target<'_>,
         value: &[u8],
         effects: &mut Effects,
     ) -> Result<String, Refusal> {
-        let (collection, revision) = (place.collection, effects.revision);
-        let key = match place.key {
+        let (collection, revision) = (target.collection, effects.revision);
+        let key = match target.key {
             DocKey::Named(name) => name.clone(),
             DocKey::FromRevision => {
-                let key = DocKey::at(revision, place.number);
-                // Somebody may have given that name before.
+                let key = DocKey::at(revision, target.number);
+                // The generated key may already exist as a named key.
                 self.check(collection, &key, Expect::Absent)?;
                 key
             }
         };
         check_name(&key, "a document's key")?;
-        self.check(collection, &key, place.expect)?;
-        place.check_length(value.len())?;
+        self.check(collection, &key, target.expect)?;
+        target.check_length(value.len())?;
         let old = self.get(collection, &key);
         let created = old.map_or(revision, |old| old.created);
         let shared: Arc<str> = Arc::from(key.as_str());
         let document =
-            Document { value: Arc::from(value), created, modified: revision, at: place.at };
+            Document { value: Arc::from(value), created, modified: revision, at: target.at };
         self.insert(collection, Arc::clone(&shared), document);
         effects.push(Change::DocumentPut { collection, key: shared });
-        for key in self.make_room(collection, revision)? {
+        for key in self.evict(collection, revision)? {
             effects.push(Change::DocumentDeleted { collection, key });
         }
         Ok(key)
     }
 
-    /// Does one operation and returns its key.
+    /// Applies one operation and returns its key.
     fn run(
         &mut self,
         number: usize,
@@ -229,14 +229,14 @@ impl Documents {
     ) -> Result<String, Refusal> {
         match op {
             DocumentOp::Put { collection, key, value, expect } => {
-                let place = Place { number, collection: *collection, key, expect: *expect, at };
-                self.write(&place, value, effects)
+                let target = Target { number, collection: *collection, key, expect: *expect, at };
+                self.write(&target, value, effects)
             }
             DocumentOp::Patch { collection, key, base, parts, expect } => {
-                let place = Place { number, collection: *collection, key, expect: *expect, at };
-                place.check_length(Part::sum(parts))?;
+                let target = Target { number, collection: *collection, key, expect: *expect, at };
+                target.check_length(Part::sum(parts))?;
                 let value = self.assemble(base, parts)?;
-                self.write(&place, &value, effects)
+                self.write(&target, &value, effects)
             }
             DocumentOp::Delete { collection, key, expect } => {
                 self.check(*collection, key, *expect)?;
@@ -253,7 +253,7 @@ impl Documents {
     }
 }
 
-/// What can be said of a batch without looking at anything else.
+/// Validates the size and composition of a batch.
 fn check_batch(batch: &DocumentBatch) -> Result<(), Refusal> {
     if batch.ops.len() > DocumentBatch::OPS_MAX {
         let why = format!("a batch has at most {} operations", DocumentBatch::OPS_MAX);
@@ -263,30 +263,29 @@ fn check_batch(batch: &DocumentBatch) -> Result<(), Refusal> {
         let why = format!("a batch has at most {} commands", DocumentBatch::ALSO_MAX);
         return Err(Refusal::Invalid(why));
     }
-    // The id of a new session is made of the revision.
+    // Session ids are derived from the revision, so two would collide.
     if batch.also.iter().filter(|also| matches!(also, Command::PutStatic(_))).count() > 1 {
         return Err(Refusal::Invalid("a batch has at most one new static subscriber".to_owned()));
     }
-    let octets: usize = batch
+    let size: usize = batch
         .ops
         .iter()
         .map(|op| match op {
             DocumentOp::Put { value, .. } => value.len(),
-            // Short parts can make long documents.
+            // Count the patched size, since a short delta can produce a large document.
             DocumentOp::Patch { parts, .. } => Part::sum(parts),
             DocumentOp::Delete { .. } | DocumentOp::Check { .. } => 0,
         })
         .fold(0, usize::saturating_add);
-    if octets > DocumentBatch::OCTETS_MAX {
-        let why =
-            format!("the values of a batch have at most {} octets", DocumentBatch::OCTETS_MAX);
+    if size > DocumentBatch::BYTES_MAX {
+        let why = format!("the values of a batch have at most {} octets", DocumentBatch::BYTES_MAX);
         return Err(Refusal::Invalid(why));
     }
     Ok(())
 }
 
 impl State {
-    /// Changes documents, and carries out the commands that go with them, all or nothing.
+    /// Applies a batch's commands and document operations atomically.
     pub(super) fn document_batch(
         &mut self,
         batch: &DocumentBatch,
@@ -294,11 +293,11 @@ impl State {
     ) -> Result<Reply, Refusal> {
         check_batch(batch)?;
         let mut done = Effects::new(effects.revision);
-        let keys = if self.is_plain(batch, effects.revision) {
-            self.carry_out(batch, &mut done)?
+        let keys = if self.needs_no_trial(batch, effects.revision) {
+            self.run_batch(batch, &mut done)?
         } else {
             let mut trial = self.clone();
-            let keys = trial.carry_out(batch, &mut done)?;
+            let keys = trial.run_batch(batch, &mut done)?;
             *self = trial;
             keys
         };
@@ -306,28 +305,28 @@ impl State {
         Ok(Reply::Documents { keys })
     }
 
-    /// Whether nothing of a batch can be refused once something is changed: a command with the record of it,
-    /// as most writes are. A trial costs a copy of each node of the trees on the way to a change.
-    fn is_plain(&self, batch: &DocumentBatch, revision: Revision) -> bool {
+    /// Returns whether the batch cannot be refused after it has changed something. That holds for the common case of
+    /// one command plus its audit record, and saves a trial run, which copies every tree node on the modified paths.
+    fn needs_no_trial(&self, batch: &DocumentBatch, revision: Revision) -> bool {
         let [op] = &*batch.ops else { return false };
-        let alone = matches!(
+        let is_simple = matches!(
             &*batch.also,
             [] | [Command::SetRate { .. } | Command::Disconnect { .. } | Command::PutStatic(_)]
         );
-        alone && self.documents.admits(op, revision)
+        is_simple && self.documents.cannot_fail(op, revision)
     }
 
-    /// Does what a batch says, in its order, up to the first refusal.
-    fn carry_out(
+    /// Applies a batch in order, stopping at the first refusal.
+    fn run_batch(
         &mut self,
         batch: &DocumentBatch,
         done: &mut Effects,
     ) -> Result<Vec<String>, Refusal> {
         for also in &batch.also {
-            // Any other reply would be lost, but these can be read from the state. A batch
-            // in a batch is one of those that cannot go, which also bounds the depth.
+            // Only commands that reply `Done` are allowed, because other replies would be lost. That also rules out
+            // nested batches. These exceptions have results that can be read from the state.
             let readable = matches!(also, Command::PutStatic(_) | Command::EditStatic { .. })
-                // The new id is the revision.
+                // The new node id is the revision.
                 || (matches!(also, Command::UseJoinToken { .. }) && self.level >= LEVEL_OPERATIONS);
             if self.run(also, done)? != Reply::Done && !readable {
                 let why = format!("{} cannot go with documents", also.label());
@@ -339,22 +338,22 @@ impl State {
         ops.map(|(number, op)| self.documents.run(number, op, at, done)).collect()
     }
 
-    /// A document.
+    /// Returns a document.
     #[must_use]
     pub fn document(&self, collection: Collection, key: &str) -> Option<&Document> {
         self.documents.get(collection, key)
     }
 
-    /// The documents of a collection, by key.
+    /// Returns the documents of a collection in key order.
     pub fn documents(
         &self,
         collection: Collection,
     ) -> impl DoubleEndedIterator<Item = (&str, &Document)> + '_ {
-        let shelf = self.documents.shelves.get(&collection);
-        shelf.into_iter().flat_map(|s| s.documents.iter().map(|(key, doc)| (&**key, doc)))
+        let table = self.documents.tables.get(&collection);
+        table.into_iter().flat_map(|s| s.documents.iter().map(|(key, doc)| (&**key, doc)))
     }
 
-    /// At most `limit` documents whose keys come after `after`, by key: one page.
+    /// Returns a page of at most `limit` documents with keys after `after`, in key order.
     pub fn documents_from<'a>(
         &'a self,
         collection: Collection,
@@ -365,8 +364,8 @@ impl State {
         self.page(collection, (from, Bound::Unbounded)).take(limit)
     }
 
-    /// At most `limit` documents whose keys come before `before`, from the last key backwards:
-    /// one page. Of documents with [`DocKey::FromRevision`] these are the newest first.
+    /// Returns a page of at most `limit` documents with keys before `before`, in reverse key order. For
+    /// [`DocKey::FromRevision`] keys this is newest first.
     pub fn documents_rev<'a>(
         &'a self,
         collection: Collection,
@@ -382,23 +381,23 @@ impl State {
         collection: Collection,
         range: (Bound<&str>, Bound<&str>),
     ) -> impl DoubleEndedIterator<Item = (&'a str, &'a Document)> + use<'a> {
-        let shelf = self.documents.shelves.get(&collection);
-        shelf
-            .map(|shelf| shelf.documents.range::<_, str>(range))
+        let table = self.documents.tables.get(&collection);
+        table
+            .map(|table| table.documents.range::<_, str>(range))
             .into_iter()
             .flatten()
             .map(|(key, document)| (&**key, document))
     }
 
-    /// How many documents a collection has.
+    /// Returns the number of documents in a collection.
     #[must_use]
     pub fn document_count(&self, collection: Collection) -> usize {
-        self.documents.shelves.get(&collection).map_or(0, |shelf| shelf.documents.len())
+        self.documents.tables.get(&collection).map_or(0, |table| table.documents.len())
     }
 
-    /// How many octets the values of a collection have together.
+    /// Returns the total size of a collection's values.
     #[must_use]
-    pub fn document_octets(&self, collection: Collection) -> u64 {
-        self.documents.shelves.get(&collection).map_or(0, |shelf| shelf.octets)
+    pub fn document_bytes(&self, collection: Collection) -> u64 {
+        self.documents.tables.get(&collection).map_or(0, |table| table.size)
     }
 }

@@ -1,19 +1,18 @@
-//! IPv6 of sessions: which prefixes of the pools are whose.
+//! IPv6 allocation: link prefixes, addresses and delegated prefixes of sessions.
 //!
-//! The link of a session has its prefix from the beginning. The address and the delegated prefix come when a
-//! DHCPv6 client asks: the owner's server looks for free ones, from a place on that follows from the client's
-//! identifier, and here they are checked. Each way leads a subscriber who comes back to the prefix that it
-//! had, unless it was given away since.
+//! A session gets its link prefix when it starts. Its address and delegated prefix are assigned on a DHCPv6 request:
+//! the owner's server picks free ones, starting at an offset derived from the client's identifier, and this module
+//! checks them. Either way, a returning subscriber gets the same prefix unless it has been reassigned.
 //!
-//! What a session has stays its own until it ends: a client that gives its lease back, or lets it run out, finds
-//! the same prefix when it asks again. So nothing here has an end of its own.
+//! A session keeps its prefixes until it ends, so a client that releases its lease or lets it expire gets the same
+//! prefix again. Prefixes therefore have no expiry of their own.
 
 use super::State;
 use super::accounting::check_authorisation;
 use super::apply::Effects;
 use super::config::invalid;
 use super::ranges::RangeSet;
-use super::session::{Draft, OPTION_MAX};
+use super::session::{NewSession, OPTION_MAX};
 use crate::command::{HostUp, LeaseIpv6, OpReply, Refusal};
 use model::{
     DhcpClient, DhcpSession, GroupId, Ipv6Lease, Ipv6Net, Ipv6Parts, Ipv6Use, Ipv6Wish, Pool,
@@ -22,27 +21,27 @@ use model::{
 use std::net::Ipv6Addr;
 use std::sync::Arc;
 
-/// How full a pool is of one kind of prefix.
+/// Utilisation of one kind of prefix in a pool.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Ipv6Usage {
-    /// What the prefixes are for.
+    /// The kind of prefix.
     pub purpose: Ipv6Use,
-    /// How many there are for sessions.
+    /// Number of prefixes available to sessions.
     pub total: u64,
-    /// How many are nobody's.
+    /// Number of unassigned prefixes.
     pub free: u64,
 }
 
-/// The prefixes of one kind of a pool.
+/// Allocator for one kind of prefix in a pool.
 #[derive(Clone, Debug)]
 pub(super) struct Ipv6Space {
     parts: Ipv6Parts,
-    /// Places of those that are nobody's.
+    /// Indexes of the unassigned prefixes.
     free: RangeSet,
 }
 
-/// How many of the first prefixes are for the routers: their address, and the anycast address before it
-/// (RFC 4291 §2.6.1).
+/// Returns how many leading prefixes are reserved for the router's address and the Subnet-Router anycast address (RFC
+/// 4291 §2.6.1).
 fn reserved(parts: Ipv6Parts) -> u64 {
     if parts.len == 128 { 2 } else { 1 }
 }
@@ -57,21 +56,21 @@ impl Ipv6Space {
     }
 }
 
-/// The prefixes of a pool, by what they are for.
+/// Returns a pool's prefix ranges by kind.
 fn parts_of(pool: &Pool) -> impl Iterator<Item = (Ipv6Use, Ipv6Parts)> + '_ {
     let parts = move |purpose| Some((purpose, pool.ipv6.as_ref()?.parts(purpose)?));
     Ipv6Use::ALL.into_iter().filter_map(parts)
 }
 
-/// A number that follows from a name, on every node and in every build. FNV-1a, 64 bits.
-fn place_of(name: &str) -> u64 {
-    name.bytes().fold(0xcbf2_9ce4_8422_2325, |hash, octet| {
-        (hash ^ u64::from(octet)).wrapping_mul(0x0000_0100_0000_01b3)
+/// Hashes a name with 64-bit FNV-1a, which is the same on every node and in every build.
+fn hash_name(name: &str) -> u64 {
+    name.bytes().fold(0xcbf2_9ce4_8422_2325, |hash, byte| {
+        (hash ^ u64::from(byte)).wrapping_mul(0x0000_0100_0000_01b3)
     })
 }
 
 impl State {
-    /// The session that an IPv6 address belongs to: by its link, its own address or its delegated prefix.
+    /// Returns the session whose link prefix, address or delegated prefix contains `address`.
     #[must_use]
     pub fn session_by_ipv6(&self, address: Ipv6Addr) -> Option<&Arc<Session>> {
         let (_, id) = self.by_ipv6.get_prev(&address)?;
@@ -82,8 +81,8 @@ impl State {
         self.session(*id).filter(has)
     }
 
-    /// A prefix of a pool that is nobody's: `wanted` if it is free, else the next free one behind it, and from
-    /// the first on again. Nothing is promised: until it is in the log, another may get it.
+    /// Returns `wanted` if it is free, or else the pool's next free prefix, wrapping around. The prefix is not reserved
+    /// until an entry assigns it.
     #[must_use]
     pub fn free_ipv6(&self, pool: &str, purpose: Ipv6Use, wanted: Ipv6Net) -> Option<Ipv6Net> {
         let parts = self.pool(pool)?.ipv6.as_ref()?.parts(purpose)?;
@@ -91,7 +90,7 @@ impl State {
         free.at_or_above(parts.position(wanted)).or_else(|| free.first()).map(|n| parts.nth(n))
     }
 
-    /// How full a pool's IPv6 networks are.
+    /// Returns the utilisation of a pool's IPv6 networks.
     #[must_use]
     pub fn ipv6_usage(&self, pool: &str) -> Vec<Ipv6Usage> {
         let usage = |(purpose, parts): (Ipv6Use, Ipv6Parts)| {
@@ -101,13 +100,15 @@ impl State {
         self.pool(pool).into_iter().flat_map(parts_of).filter_map(usage).collect()
     }
 
-    /// Whether nobody has any of this.
+    /// Returns whether all the prefixes in `ipv6` are unassigned.
     pub(super) fn is_free_ipv6(&self, ipv6: &SessionIpv6) -> bool {
-        let is_free = |net: Ipv6Net| {
-            let around = self.ipv6_spaces.get_prev(&net.address());
-            around.is_some_and(|(_, space)| space.is_free(net))
-        };
-        ipv6.held().all(is_free)
+        ipv6.held().all(|net| self.is_free_prefix(net))
+    }
+
+    /// Returns whether `net` belongs to a pool and is unassigned.
+    pub(super) fn is_free_prefix(&self, net: Ipv6Net) -> bool {
+        let candidate = self.ipv6_spaces.get_prev(&net.address());
+        candidate.is_some_and(|(_, space)| space.is_free(net))
     }
 
     fn set_free(&mut self, net: Ipv6Net, is_free: bool) {
@@ -123,7 +124,7 @@ impl State {
         }
     }
 
-    /// Enters what a session has.
+    /// Marks a session's prefixes as assigned.
     pub(super) fn hold_ipv6(&mut self, session: &Session) {
         for net in session.ipv6.iter().flat_map(|ipv6| ipv6.held()) {
             self.by_ipv6.insert(net.address(), session.id);
@@ -131,22 +132,22 @@ impl State {
         }
     }
 
-    /// Frees what a session had.
-    pub(super) fn let_go_ipv6(&mut self, session: &Session) {
+    /// Frees a session's prefixes.
+    pub(super) fn release_ipv6(&mut self, session: &Session) {
         for net in session.ipv6.iter().flat_map(|ipv6| ipv6.held()) {
             self.by_ipv6.remove(&net.address());
             self.set_free(net, true);
         }
     }
 
-    /// What sessions have of these prefixes, with whose it is.
+    /// Returns the assigned prefixes in `parts` with their sessions.
     fn held_in(&self, parts: Ipv6Parts) -> impl Iterator<Item = (Ipv6Net, SessionId)> + '_ {
         let net = move |address| Ipv6Net::around(address, parts.len).unwrap_or(parts.net);
         let all = parts.net.address()..=parts.net.last();
         self.by_ipv6.range(all).map(move |(address, id)| (net(*address), *id))
     }
 
-    /// Whether a session has any of a pool's prefixes.
+    /// Returns whether any session holds one of the pool's prefixes.
     pub(super) fn has_ipv6_sessions(&self, pool: &Pool) -> bool {
         parts_of(pool).any(|(_, parts)| self.held_in(parts).next().is_some())
     }
@@ -157,8 +158,8 @@ impl State {
         }
     }
 
-    /// Enters the prefixes of a pool, without those that sessions have of the pool as it was. May leave a
-    /// half-changed state when it refuses.
+    /// Creates a pool's allocators and carries over the assignments of its `old` version. A refusal may leave the state
+    /// half changed.
     pub(super) fn put_ipv6_spaces(
         &mut self,
         pool: &Pool,
@@ -167,11 +168,11 @@ impl State {
         for (_, parts) in parts_of(pool) {
             self.ipv6_spaces.insert(parts.net.address(), Ipv6Space::new(parts));
         }
-        for (purpose, former) in old.into_iter().flat_map(parts_of) {
+        for (purpose, previous) in old.into_iter().flat_map(parts_of) {
             let now = pool.ipv6.as_ref().and_then(|ipv6| ipv6.parts(purpose));
-            let held: Vec<_> = self.held_in(former).collect();
+            let held: Vec<_> = self.held_in(previous).collect();
             for (net, id) in held {
-                // The routers' own prefix is nobody's.
+                // The prefixes reserved for the router cannot be assigned.
                 let fits = |p: Ipv6Parts| p.contains(net) && p.position(net) >= reserved(p);
                 if !now.is_some_and(fits) {
                     return Err(Refusal::InUse(format!("session {id} has {net} of it")));
@@ -182,82 +183,81 @@ impl State {
         Ok(())
     }
 
-    /// Refuses a prefix that the pool does not have, or that another has. What `giving_way` has counts as free.
+    /// Checks that a prefix belongs to the pool and is free. Prefixes of the `replaced` sessions count as free.
     fn check_ipv6(
         &self,
         pool: &Pool,
         purpose: Ipv6Use,
         net: Ipv6Net,
-        giving_way: &[Arc<Session>],
+        replaced: &[Arc<Session>],
     ) -> Result<(), Refusal> {
         let parts = pool.ipv6.as_ref().and_then(|ipv6| ipv6.parts(purpose));
         let parts = parts.filter(|p| p.contains(net)).ok_or(Refusal::AddressOutsidePool)?;
         let space = self.ipv6_spaces.get(&parts.net.address());
         let holder = self.by_ipv6.get(&net.address());
-        let returns = |id: &SessionId| giving_way.iter().any(|session| session.id == *id);
-        if space.is_some_and(|space| space.is_free(net)) || holder.is_some_and(returns) {
+        let is_replaced = |id: &SessionId| replaced.iter().any(|session| session.id == *id);
+        if space.is_some_and(|space| space.is_free(net)) || holder.is_some_and(is_replaced) {
             Ok(())
         } else {
             Err(Refusal::AddressTaken)
         }
     }
 
-    /// What a new session shall have of IPv6 and nothing else yet; `None` where its pool has none. What does not fit is left out: IPv4 and the
-    /// rest of IPv6 go on without it.
-    pub(super) fn wished_ipv6(
+    /// Returns the IPv6 state of a new session with only its requested prefixes, or `None` if the pool has no IPv6. An
+    /// unavailable prefix is skipped and the session starts without it.
+    pub(super) fn requested_ipv6(
         &self,
         pool: &Pool,
         wish: Option<&Ipv6Wish>,
-        giving_way: &[Arc<Session>],
+        replaced: &[Arc<Session>],
     ) -> Result<Option<Box<SessionIpv6>>, Refusal> {
-        // Earlier levels refuse the session.
-        let may_lack = self.tells_hosts_and_lines();
+        // Lower levels refuse the session instead.
+        let skip_unavailable = self.matches_by_attachment();
         let pool = match wish.and_then(|wish| wish.pool.as_deref()) {
             Some(name) => {
                 let named = self.pool(name).filter(|named| named.group == pool.group);
-                named.or(may_lack.then_some(pool)).ok_or(Refusal::UnknownPool)?
+                named.or(skip_unavailable.then_some(pool)).ok_or(Refusal::UnknownPool)?
             }
             None => pool,
         };
         let mut new = SessionIpv6::new(&*pool.name);
         for purpose in Ipv6Use::ALL {
             let Some(net) = wish.and_then(|wish| wish.get(purpose)) else { continue };
-            match self.check_ipv6(pool, purpose, net, giving_way) {
+            match self.check_ipv6(pool, purpose, net, replaced) {
                 Ok(()) => new.set(purpose, net),
-                Err(_) if may_lack => {}
+                Err(_) if skip_unavailable => {}
                 Err(refusal) => return Err(refusal),
             }
         }
         Ok(pool.ipv6.is_some().then(|| Box::new(new)))
     }
 
-    /// Adds what a predecessor has left, and a prefix for the link. A pool without a free one makes a session
-    /// without it: IPv4 goes on.
+    /// Adds the predecessor's prefixes and a link prefix. If none is free, the session starts without one.
     pub(super) fn complete_ipv6(
         &self,
         mut new: Box<SessionIpv6>,
         username: &str,
-        heir_of: Option<&Session>,
+        predecessor: Option<&Session>,
     ) -> Box<SessionIpv6> {
         let Some(pool) = self.pool(&new.pool) else { return new };
-        let former = heir_of.and_then(|old| old.ipv6.as_deref());
+        let previous = predecessor.and_then(|old| old.ipv6.as_deref());
         for purpose in Ipv6Use::ALL {
             if new.get(purpose).is_none()
-                && let Some(net) = former.and_then(|former| former.get(purpose))
+                && let Some(net) = previous.and_then(|previous| previous.get(purpose))
                 && self.check_ipv6(pool, purpose, net, &[]).is_ok()
             {
                 new.set(purpose, net);
             }
         }
         if let (None, Some(ipv6)) = (new.link, &pool.ipv6) {
-            let first = ipv6.parts(Ipv6Use::Link).map(|parts| parts.nth(place_of(username)));
+            let first = ipv6.parts(Ipv6Use::Link).map(|parts| parts.nth(hash_name(username)));
             new.link = first.and_then(|net| self.free_ipv6(&pool.name, Ipv6Use::Link, net));
         }
         new
     }
 
-    /// IPv6 for a session that is older than that of its pool.
-    pub(super) fn late_ipv6(&self, session: &Session) -> Option<Box<SessionIpv6>> {
+    /// Returns the IPv6 state for a session that started before its pool had IPv6.
+    pub(super) fn ipv6_for_existing(&self, session: &Session) -> Option<Box<SessionIpv6>> {
         let pool = self.pool(&session.pool).filter(|pool| pool.ipv6.is_some())?;
         let new = Box::new(SessionIpv6::new(&*pool.name));
         Some(self.complete_ipv6(new, &session.username, None))
@@ -284,7 +284,7 @@ impl State {
             disallowed: false,
         });
         let client = DhcpClient { attachment: *attachment, client_id: &[], relay_info: &[] };
-        let draft = Draft {
+        let draft = NewSession {
             group,
             attachment,
             kind,
@@ -294,8 +294,8 @@ impl State {
             pool,
             authorisation: host.authorisation.as_deref(),
             ipv6: host.ipv6.as_deref(),
-            giving_way: &[],
-            heir_of: None,
+            replaced: &[],
+            predecessor: None,
             interface_id: Some(host.interface_id),
         };
         self.bring_up(id, draft, effects)
@@ -308,9 +308,9 @@ impl State {
         interface_id: Option<u64>,
         effects: &mut Effects,
     ) -> Result<OpReply, Refusal> {
-        let session = Arc::clone(self.own(group, id)?);
+        let session = Arc::clone(self.group_session(group, id)?);
         if matches!(session.kind, SessionKind::Dhcp(_)) && !session.waits_for_dhcp() {
-            // Its client has heard of its lease meanwhile.
+            // The host has obtained a DHCPv4 lease in the meantime.
             return Ok(OpReply::Session(session));
         }
         let mut new = session.ipv6.clone().ok_or(Refusal::UnknownPool)?;
@@ -328,7 +328,7 @@ impl State {
             return invalid(format!("a DUID has 1 to {OPTION_MAX} octets"));
         }
         let expires_at = self.lease_end(lease.lease_s)?;
-        let session = Arc::clone(self.own(group, lease.session)?);
+        let session = Arc::clone(self.group_session(group, lease.session)?);
         let mut new = session.ipv6.clone().ok_or(Refusal::UnknownPool)?;
         let pool = self.pool(&new.pool).ok_or(Refusal::UnknownPool)?;
         let wanted = [(Ipv6Use::Address, lease.address), (Ipv6Use::Delegated, lease.prefix)];
@@ -344,7 +344,7 @@ impl State {
         new.lease = is_bound.then_some(Ipv6Lease { duid, address_iaid, prefix_iaid, expires_at });
         Ok(self.change(&session, effects, |session| {
             session.ipv6 = Some(new);
-            // An IPoE session lasts as long as the longest of its leases.
+            // An IPoE session lasts as long as its longest lease.
             if let SessionKind::Dhcp(dhcp) = &mut session.kind
                 && is_bound
             {
@@ -359,7 +359,7 @@ impl State {
         id: SessionId,
         effects: &mut Effects,
     ) -> Result<OpReply, Refusal> {
-        let session = Arc::clone(self.own(group, id)?);
+        let session = Arc::clone(self.group_session(group, id)?);
         let mut new = session.ipv6.clone().ok_or(Refusal::UnknownPool)?;
         new.declined = Some(new.address.take().ok_or(Refusal::AddressOutsidePool)?);
         new.lease = new.lease.take().map(|lease| Ipv6Lease { address_iaid: None, ..lease });

@@ -1,8 +1,8 @@
-//! What operators say of DHCP subscribers, beyond one lease.
+//! Operator policies for DHCP subscribers (blocking and rate limits) that outlive a lease.
 //!
-//! An operator names an address. A reserved one stands for a subscriber: what is said of it holds for whoever gets it. Any other
-//! goes from client to client, so there the client is meant that has it. It is known by its hardware address from then on,
-//! and stays out on whichever address it gets next, while who gets this one later is not concerned.
+//! An operator selects the subscriber by address. For a reserved address, the policy applies to any client that gets
+//! it. A dynamic address moves between clients, so the policy is attached to the MAC address of its current holder.
+//! That client stays blocked on any later address, and later holders of the address are not affected.
 
 use super::State;
 use super::apply::Effects;
@@ -13,42 +13,42 @@ use model::{DhcpClient, MacAddr, Rate, Session, SessionId, SessionKind};
 use std::net::Ipv4Addr;
 use std::sync::Arc;
 
-/// Most subscribers of whom something is said.
+/// Maximum number of policies.
 const POLICIES_MAX: usize = 1 << 17;
 
-/// Who is meant by an address.
+/// The subject of a policy.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum LeaseHolder {
-    /// Whoever gets this reserved address.
+    /// Any client that gets this reserved address.
     Reserved(Ipv4Addr),
-    /// The client with this hardware address, whichever address it gets.
+    /// The client with this MAC address, on any address.
     Client(MacAddr),
 }
 
-/// What is said of a DHCP subscriber.
+/// The policy of a DHCP subscriber.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct LeasePolicy {
-    /// Of whom.
+    /// Its subject.
     pub holder: LeaseHolder,
-    /// The address by which it was named.
+    /// The address by which the operator selected it.
     pub address: Ipv4Addr,
-    /// Its packets are dropped both ways.
+    /// Whether its traffic is dropped in both directions.
     pub disallowed: bool,
-    /// Instead of the pool's; only of a reserved address.
+    /// Overrides the pool's rate. Only set for a reserved address.
     pub rate: Option<Rate>,
 }
 
-/// All that is said.
+/// All policies and their indexes.
 #[derive(Clone, Debug, Default)]
 pub(super) struct LeasePolicies {
     all: OrdMap<LeaseHolder, LeasePolicy>,
     by_address: OrdSet<(Ipv4Addr, LeaseHolder)>,
-    /// Sessions whose packets do not pass.
-    shut_out: OrdSet<(MacAddr, SessionId)>,
+    /// Blocked sessions by MAC address.
+    blocked_sessions: OrdSet<(MacAddr, SessionId)>,
 }
 
 impl LeasePolicies {
-    /// Replaces what was said of a subscriber; returns whether something was.
+    /// Sets a policy and returns whether it replaced one. A policy without effect is removed.
     pub(super) fn put(&mut self, policy: LeasePolicy) -> bool {
         let old = self.all.remove(&policy.holder);
         if let Some(old) = &old {
@@ -61,47 +61,47 @@ impl LeasePolicies {
         old.is_some()
     }
 
-    /// The clients that were named by an address.
-    fn named(&self, address: Ipv4Addr) -> impl Iterator<Item = LeaseHolder> + '_ {
+    /// Returns the subjects of the policies that were set by `address`.
+    fn holders_by_address(&self, address: Ipv4Addr) -> impl Iterator<Item = LeaseHolder> + '_ {
         let from = (address, LeaseHolder::Reserved(Ipv4Addr::UNSPECIFIED));
         self.by_address.range(from..).take_while(move |(a, _)| *a == address).map(|(_, h)| *h)
     }
 
-    /// Notes a session that has come up or changed.
-    pub(super) fn note(&mut self, session: &Session) {
+    /// Indexes a new or changed session.
+    pub(super) fn index_session(&mut self, session: &Session) {
         let SessionKind::Dhcp(lease) = &session.kind else { return };
         let key = (session.attachment.mac, session.id);
         if lease.disallowed {
-            self.shut_out.insert(key);
+            self.blocked_sessions.insert(key);
         } else {
-            self.shut_out.remove(&key);
+            self.blocked_sessions.remove(&key);
         }
     }
 
-    /// Notes a session that has ended.
-    pub(super) fn forget(&mut self, session: &Session) {
-        self.shut_out.remove(&(session.attachment.mac, session.id));
+    /// Removes an ended session from the index.
+    pub(super) fn unindex_session(&mut self, session: &Session) {
+        self.blocked_sessions.remove(&(session.attachment.mac, session.id));
     }
 }
 
 impl State {
-    /// What operators say of DHCP subscribers.
+    /// Returns all DHCP subscriber policies.
     pub fn lease_policies(&self) -> impl Iterator<Item = &LeasePolicy> + '_ {
         self.lease_policies.all.values()
     }
 
-    /// What is said of the DHCP subscriber that was named by an address.
+    /// Returns the policy that was set by `address`.
     #[must_use]
     pub fn lease_policy(&self, address: Ipv4Addr) -> Option<&LeasePolicy> {
-        self.said_of(self.lease_policies.named(address).next()?)
+        self.policy_of(self.lease_policies.holders_by_address(address).next()?)
     }
 
-    /// Whether an address is a DHCP client's: leased, reserved, or the name of one of whom something is said.
+    /// Returns whether an address refers to a DHCP subscriber: it is leased, is reserved, or has a policy.
     #[must_use]
     pub fn is_leased(&self, address: Ipv4Addr) -> bool {
         self.lease_on(address).is_some()
-            || self.set_aside.contains_key(&address)
-            || self.lease_policies.named(address).next().is_some()
+            || self.reservations_by_address.contains_key(&address)
+            || self.lease_policies.holders_by_address(address).next().is_some()
     }
 
     fn lease_on(&self, address: Ipv4Addr) -> Option<&Arc<Session>> {
@@ -109,58 +109,62 @@ impl State {
         holder.filter(|session| matches!(session.kind, SessionKind::Dhcp(_)))
     }
 
-    fn said_of(&self, holder: LeaseHolder) -> Option<&LeasePolicy> {
+    fn policy_of(&self, holder: LeaseHolder) -> Option<&LeasePolicy> {
         self.lease_policies.all.get(&holder)
     }
 
-    fn said_of_reserved(&self, address: Ipv4Addr) -> Option<&LeasePolicy> {
-        let is_reserved = self.set_aside.contains_key(&address);
-        is_reserved.then(|| self.said_of(LeaseHolder::Reserved(address))).flatten()
+    fn reservation_policy(&self, address: Ipv4Addr) -> Option<&LeasePolicy> {
+        let is_reserved = self.reservations_by_address.contains_key(&address);
+        is_reserved.then(|| self.policy_of(LeaseHolder::Reserved(address))).flatten()
     }
 
-    /// Whether the packets of a client are dropped while it has an address.
-    pub(super) fn stays_out(&self, address: Ipv4Addr, client: MacAddr) -> bool {
-        let of_client = self.said_of(LeaseHolder::Client(client));
-        self.is_shut(address) || of_client.is_some_and(|policy| policy.disallowed)
+    /// Returns whether `client` is blocked when it holds `address`.
+    pub(super) fn is_blocked(&self, address: Ipv4Addr, client: MacAddr) -> bool {
+        let of_client = self.policy_of(LeaseHolder::Client(client));
+        self.is_reservation_blocked(address) || of_client.is_some_and(|policy| policy.disallowed)
     }
 
-    /// Whether whoever gets a reserved address stays out.
-    pub(super) fn is_shut(&self, address: Ipv4Addr) -> bool {
-        self.said_of_reserved(address).is_some_and(|policy| policy.disallowed)
+    /// Returns whether `address` is a blocked reservation.
+    pub(super) fn is_reservation_blocked(&self, address: Ipv4Addr) -> bool {
+        self.reservation_policy(address).is_some_and(|policy| policy.disallowed)
     }
 
-    /// The rate of whoever gets a reserved address, if one is set.
+    /// Returns the rate set for a reserved address, if any.
     pub(super) fn reserved_rate(&self, address: Ipv4Addr) -> Option<Rate> {
-        self.said_of_reserved(address)?.rate
+        self.reservation_policy(address)?.rate
     }
 
-    /// Who is meant by an address.
-    fn meant(
+    /// Returns the subjects that an edit of `address` applies to.
+    fn edit_subjects(
         &self,
         address: Ipv4Addr,
         lease: Option<&Session>,
         edit: LeaseEdit,
     ) -> Vec<LeaseHolder> {
-        let is_reserved = self.set_aside.contains_key(&address);
+        let is_reserved = self.reservations_by_address.contains_key(&address);
         let reserved = is_reserved.then_some(LeaseHolder::Reserved(address));
         let client = lease.map(|lease| LeaseHolder::Client(lease.attachment.mac));
-        let mut named = self.lease_policies.named(address);
+        let mut holders_by_address = self.lease_policies.holders_by_address(address);
         match edit {
-            // Whatever keeps the subscriber out, also when somebody else has the address by now.
-            LeaseEdit::Allow(true) => reserved.into_iter().chain(client).chain(named).collect(),
+            // Lift every block set by this address, even if another client holds it now.
+            LeaseEdit::Allow(true) => {
+                reserved.into_iter().chain(client).chain(holders_by_address).collect()
+            }
             LeaseEdit::Allow(false) => {
-                // A reservation may know its client by its line; by its hardware address it stays out without a lease, too.
-                let of = lease.and_then(DhcpClient::of);
-                let own = client
-                    .filter(|_| !self.is_for_another(address, of.as_ref()) || reserved.is_none());
+                // A reservation may match by circuit ID. Block the MAC address too, so that the client stays blocked
+                // without a lease.
+                let dhcp_client = lease.and_then(DhcpClient::of);
+                let own = client.filter(|_| {
+                    !self.is_reserved_for_other(address, dhcp_client.as_ref()) || reserved.is_none()
+                });
                 let all: Vec<_> = reserved.into_iter().chain(own).collect();
-                if all.is_empty() { Vec::from_iter(named.next()) } else { all }
+                if all.is_empty() { Vec::from_iter(holders_by_address.next()) } else { all }
             }
             LeaseEdit::Rate(_) => Vec::from_iter(reserved.or(client)),
         }
     }
 
-    /// Changes what is said of a DHCP subscriber, and the lease that it has.
+    /// Changes a DHCP subscriber's policy and applies it to its current lease.
     pub(super) fn edit_lease(
         &mut self,
         address: Ipv4Addr,
@@ -168,21 +172,21 @@ impl State {
         effects: &mut Effects,
     ) -> Result<(), Refusal> {
         let lease = self.lease_on(address).map(Arc::clone);
-        let meant = self.meant(address, lease.as_deref(), edit);
-        if meant.is_empty() {
+        let edit_subjects = self.edit_subjects(address, lease.as_deref(), edit);
+        if edit_subjects.is_empty() {
             return Err(Refusal::UnknownSession);
         }
-        let adds = edit != LeaseEdit::Allow(true) && self.said_of(meant[0]).is_none();
+        let adds = edit != LeaseEdit::Allow(true) && self.policy_of(edit_subjects[0]).is_none();
         limit(
             self.lease_policies.all.len(),
             !adds,
             POLICIES_MAX,
             "DHCP subscribers with a policy",
         )?;
-        let mut concerned: Vec<SessionId> = lease.iter().map(|lease| lease.id).collect();
-        for holder in meant {
+        let mut affected: Vec<SessionId> = lease.iter().map(|lease| lease.id).collect();
+        for holder in edit_subjects {
             let new = LeasePolicy { holder, address, disallowed: false, rate: None };
-            let mut policy = self.said_of(holder).copied().unwrap_or(new);
+            let mut policy = self.policy_of(holder).copied().unwrap_or(new);
             match (edit, holder) {
                 (LeaseEdit::Allow(allowed), _) => policy.disallowed = !allowed,
                 (LeaseEdit::Rate(rate), LeaseHolder::Reserved(_)) => policy.rate = Some(rate),
@@ -190,11 +194,11 @@ impl State {
             }
             self.lease_policies.put(policy);
             if let LeaseHolder::Client(client) = holder {
-                concerned.extend(self.shut_out(client));
+                affected.extend(self.blocked_sessions(client));
             }
         }
-        for id in concerned {
-            self.review(id, effects);
+        for id in affected {
+            self.enforce_policy(id, effects);
         }
         if let (LeaseEdit::Rate(rate), Some(lease)) = (edit, lease) {
             self.set_rate(lease.id, rate, effects)?;
@@ -202,17 +206,17 @@ impl State {
         Ok(())
     }
 
-    /// The sessions of a client whose packets do not pass.
-    pub(super) fn shut_out(&self, client: MacAddr) -> Vec<SessionId> {
+    /// Returns the blocked sessions of a client.
+    pub(super) fn blocked_sessions(&self, client: MacAddr) -> Vec<SessionId> {
         let all = (client, SessionId(0))..=(client, SessionId(u64::MAX));
-        self.lease_policies.shut_out.range(all).map(|(_, id)| *id).collect()
+        self.lease_policies.blocked_sessions.range(all).map(|(_, id)| *id).collect()
     }
 
-    /// Brings a lease in line with what is said; one that is so already changes nothing, so a repetition costs the standby
-    /// nothing.
-    fn review(&mut self, id: SessionId, effects: &mut Effects) {
+    /// Applies the policies to a lease. An unchanged lease produces no change, so a retry causes no work on the
+    /// standby.
+    fn enforce_policy(&mut self, id: SessionId, effects: &mut Effects) {
         let Some(session) = self.session(id).map(Arc::clone) else { return };
-        let disallowed = self.stays_out(session.address, session.attachment.mac);
+        let disallowed = self.is_blocked(session.address, session.attachment.mac);
         if session.kind.is_allowed() == disallowed {
             self.change(&session, effects, |new| {
                 if let SessionKind::Dhcp(lease) = &mut new.kind {

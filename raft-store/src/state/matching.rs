@@ -1,16 +1,16 @@
-//! Who is the same subscriber: what a new session takes over, and from whom.
+//! Subscriber matching: the rules that decide whether a new session continues or replaces an existing one.
 //!
-//! | who comes | who is there | what becomes of it |
+//! | New client | Existing session | Result |
 //! |---|---|---|
-//! | a DHCP client | the same hardware address on the same port and VLANs | goes on with its lease, whatever it calls itself |
-//! | a DHCP client | another hardware address with the same client identifier | stays: cloned machines have the same one |
-//! | a DHCP client on a line for which an address is reserved | another device of that line with this address | gives way |
-//! | a PPPoE host | the same hardware address, port and VLANs | gives way, beyond the limit of the host |
-//! | a PPPoE host on a line that the access network names | the same hardware address on a line with another name | stays: an access node may dial for its lines |
-//! | a PPPoE user with an address of its own | the same user with this address, on whichever host | gives way |
+//! | DHCP | same MAC address, port and VLANs | the lease continues, whatever the client identifier |
+//! | DHCP | other MAC address, same client identifier | kept, because cloned machines share identifiers |
+//! | DHCP, with a reservation by circuit ID | other device on that line, holding the address | replaced |
+//! | PPPoE | same MAC address, port and VLANs | replaced once the per-host limit is reached |
+//! | PPPoE, with a circuit ID | same MAC address, other circuit ID | kept: an access node may use one MAC for all lines |
+//! | PPPoE user with a fixed address | same user holding that address, on any host | replaced |
 //!
-//! Users are the same when they are called the same in accounting: a server may not mind how a name is written. All of it holds
-//! from [`LEVEL_HOSTS_AND_LINES`] on; before, identifiers tell DHCP clients apart, and names of lines nobody.
+//! Users are compared by accounting user name, because a RADIUS server may accept several spellings. These rules apply
+//! from [`LEVEL_HOSTS_AND_LINES`]. Below it, DHCP clients are matched by client identifier and circuit IDs are ignored.
 
 use super::State;
 use crate::command::LEVEL_HOSTS_AND_LINES;
@@ -25,15 +25,15 @@ fn nas_port_of(session: &Session) -> Option<u32> {
     session.authorisation.as_ref()?.nas_port
 }
 
-/// The twelve digits of a hardware address, in lower case, whatever stands between them. All nodes must read names alike, so this does not follow
-/// what [`model::MacAddr`] learns to read.
-fn hardware_address(name: &str) -> Option<String> {
+/// Normalises a MAC address to twelve lower-case hex digits. This does not use the parser of [`model::MacAddr`],
+/// because the result must be the same in every build.
+fn normalise_mac(name: &str) -> Option<String> {
     let digits: String = name.chars().filter(|c| !matches!(c, ':' | '-' | '.')).collect();
-    let is_one = digits.len() == 12 && digits.bytes().all(|octet| octet.is_ascii_hexdigit());
-    is_one.then(|| digits.to_ascii_lowercase())
+    let is_mac = digits.len() == 12 && digits.bytes().all(|octet| octet.is_ascii_hexdigit());
+    is_mac.then(|| digits.to_ascii_lowercase())
 }
 
-/// A number that follows from where a host is. FNV-1a, 32 bits.
+/// Derives a NAS-Port from a host's attachment and circuit ID, using 32-bit FNV-1a.
 fn first_nas_port(group: GroupId, host: &Attachment, agent: &AgentIds) -> u32 {
     let numbers = [host.port.0, host.vlans.outer, host.vlans.inner].map(u16::to_be_bytes);
     let (group, numbers) = (group.0.to_be_bytes(), numbers.concat());
@@ -45,66 +45,68 @@ fn first_nas_port(group: GroupId, host: &Attachment, agent: &AgentIds) -> u32 {
 }
 
 impl State {
-    /// Whether the rules of this module hold.
-    pub(super) fn tells_hosts_and_lines(&self) -> bool {
+    /// Returns whether the cluster level enables this module's rules.
+    pub(super) fn matches_by_attachment(&self) -> bool {
         self.level >= LEVEL_HOSTS_AND_LINES
     }
 
-    /// Whether a PPPoE session may be one of the host that dials now, from the same port, VLANs and hardware address.
+    /// Returns whether `session`, which has the same attachment, may belong to the host that is connecting with
+    /// `agent`.
     pub(super) fn may_be_same_host(&self, session: &Session, agent: &AgentIds) -> bool {
         match &session.kind {
             SessionKind::Pppoe(PppoeSession { agent: known, .. }) => {
-                !self.tells_hosts_and_lines() || !known.is_other_line(agent)
+                !self.matches_by_attachment() || !known.is_other_line(agent)
             }
             SessionKind::Dhcp(_) | SessionKind::Static(_) => true,
         }
     }
 
-    /// The same as [`State::sessions_of_user`], by what accounting calls the user.
-    pub fn sessions_called(&self, name: &str) -> impl Iterator<Item = &Arc<Session>> + '_ {
+    /// Like [`State::sessions_of_user`], by accounting user name.
+    pub fn sessions_by_account(&self, name: &str) -> impl Iterator<Item = &Arc<Session>> + '_ {
         let at = |id| (name.to_owned(), SessionId(id));
-        self.by_name.range(at(0)..=at(u64::MAX)).filter_map(|(_, id)| self.sessions.get(id))
+        self.by_account.range(at(0)..=at(u64::MAX)).filter_map(|(_, id)| self.sessions.get(id))
     }
 
-    /// The session of a PPPoE user that has the address which is the user's own: its former router may have gone without a word.
-    pub(super) fn former_of_user(
+    /// Returns the same user's PPPoE session that still holds the user's fixed address. The old router may have
+    /// disappeared without disconnecting.
+    pub(super) fn stale_session_of_user(
         &self,
         username: &str,
-        given: Option<&Authorisation>,
+        auth: Option<&Authorisation>,
         address: Option<Ipv4Addr>,
     ) -> Option<&Arc<Session>> {
-        let address = address.or_else(|| self.user_called(username)?.address)?;
+        let address = address.or_else(|| self.subscriber_by_login(username)?.address)?;
         let holder = self.session_by_address(address)?;
-        let is_former = self.tells_hosts_and_lines()
+        let is_stale = self.matches_by_attachment()
             && matches!(holder.kind, SessionKind::Pppoe(_))
-            && holder.account() == Authorisation::account(given, username);
-        is_former.then_some(holder)
+            && holder.account() == Authorisation::account(auth, username);
+        is_stale.then_some(holder)
     }
 
-    /// The lease of another device on the address that is reserved for the line of a client.
-    pub(super) fn former_of_line(
+    /// Returns the lease of another device that holds the address reserved for the client's circuit ID.
+    pub(super) fn stale_lease_on_line(
         &self,
         address: Ipv4Addr,
         client: &DhcpClient<'_>,
     ) -> Option<&Arc<Session>> {
-        let pool = &self.pools.get(self.set_aside.get(&address)?)?.pool;
+        let pool = &self.pools.get(self.reservations_by_address.get(&address)?)?.pool;
         let ClientMark::CircuitId(line) = &pool.reservations.get(&address)?.client else {
             return None;
         };
         let holder = self.session_by_address(address)?;
         let is_on_line = |client: &DhcpClient<'_>| client.circuit_id() == Some(line);
-        let is_former = self.tells_hosts_and_lines()
+        let is_stale = self.matches_by_attachment()
             && holder.group == pool.group
             && is_on_line(client)
             && DhcpClient::of(holder).as_ref().is_some_and(is_on_line);
-        is_former.then_some(holder)
+        is_stale.then_some(holder)
     }
 
-    /// The leases that end when a client gets a new one: its own first.
+    /// Returns the leases that a client's new lease replaces, its own first.
     ///
-    /// One host has one lease: the data plane knows it by its MAC, or its router does. So a network boot's lease, whose client
-    /// identifier differs from the system's, gives way.
-    pub(super) fn former_leases(
+    /// A host has only one lease, because the data plane or its router identifies it by MAC address. A network boot
+    /// lease is therefore replaced, although its client identifier differs from that of the operating system.
+    pub(super) fn leases_to_replace(
         &self,
         group: GroupId,
         address: Option<Ipv4Addr>,
@@ -113,7 +115,7 @@ impl State {
         let own = self.lease_by_client(group, client.client_id, &client.attachment);
         let here = self.sessions_by_attachment(group, &client.attachment);
         let here = here.filter(|session| matches!(session.kind, SessionKind::Dhcp(_)));
-        let of_line = address.and_then(|address| self.former_of_line(address, client));
+        let of_line = address.and_then(|address| self.stale_lease_on_line(address, client));
         let mut all: Vec<Arc<Session>> = Vec::new();
         for session in own.into_iter().chain(here).chain(of_line) {
             if all.iter().all(|other| other.id != session.id) {
@@ -123,11 +125,11 @@ impl State {
         all
     }
 
-    /// The user that a login names. IPoE hosts have hardware addresses for names, which people write in many ways.
+    /// Returns the local subscriber for a login name. IPoE logins are MAC addresses, so common spellings are tried too.
     #[must_use]
-    pub fn user_called(&self, name: &str) -> Option<&Subscriber> {
+    pub fn subscriber_by_login(&self, name: &str) -> Option<&Subscriber> {
         self.subscriber(name).or_else(|| {
-            let digits = hardware_address(name).filter(|_| self.tells_hosts_and_lines())?;
+            let digits = normalise_mac(name).filter(|_| self.matches_by_attachment())?;
             let octets: Vec<&str> =
                 (0..6).filter_map(|octet| digits.get(octet * 2..octet * 2 + 2)).collect();
             let spellings = [octets.join(":"), digits.to_uppercase(), digits];
@@ -135,20 +137,20 @@ impl State {
         })
     }
 
-    /// A NAS-Port for a session that begins: the same for a host as long as no other session has it. A session of the host that
-    /// gives way may have it.
+    /// Returns a unique NAS-Port for a new session. A host always gets the same value unless another session holds it.
+    /// With `replaces`, the host's own session does not count as a holder.
     #[must_use]
     pub fn free_nas_port(
         &self,
         group: GroupId,
         host: &Attachment,
         agent: &AgentIds,
-        gives_way: bool,
+        replaces: bool,
     ) -> u32 {
         let is_own = |id: &SessionId| {
             self.session(*id).is_some_and(|session| {
                 let is_host = session.group == group && session.attachment == *host;
-                gives_way && is_host && !session.agent_ids().is_other_line(agent)
+                replaces && is_host && !session.agent_ids().is_other_line(agent)
             })
         };
         let mut port = first_nas_port(group, host, agent);
@@ -158,15 +160,15 @@ impl State {
         port
     }
 
-    /// Enters a session under its NAS-Port.
-    pub(super) fn note_nas_port(&mut self, session: &Session) {
+    /// Indexes a session by NAS-Port.
+    pub(super) fn index_nas_port(&mut self, session: &Session) {
         if let Some(port) = nas_port_of(session) {
             self.by_nas_port.insert(port, session.id);
         }
     }
 
-    /// Takes it out again, unless another has taken it over.
-    pub(super) fn forget_nas_port(&mut self, session: &Session) {
+    /// Removes a session from the NAS-Port index, unless another session has taken over its value.
+    pub(super) fn unindex_nas_port(&mut self, session: &Session) {
         if let Some(port) = nas_port_of(session)
             && self.by_nas_port.get(&port) == Some(&session.id)
         {
@@ -174,13 +176,13 @@ impl State {
         }
     }
 
-    /// Enters a PPPoE session under what accounting calls its user.
-    pub(super) fn note_name(&mut self, session: &Session) {
-        self.by_name.insert((session.account().to_owned(), session.id));
+    /// Indexes a PPPoE session by accounting user name.
+    pub(super) fn index_account(&mut self, session: &Session) {
+        self.by_account.insert((session.account().to_owned(), session.id));
     }
 
-    /// Takes it out again.
-    pub(super) fn forget_name(&mut self, session: &Session) {
-        self.by_name.remove(&(session.account().to_owned(), session.id));
+    /// Removes a PPPoE session from the accounting user name index.
+    pub(super) fn unindex_account(&mut self, session: &Session) {
+        self.by_account.remove(&(session.account().to_owned(), session.id));
     }
 }

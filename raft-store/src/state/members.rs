@@ -1,4 +1,4 @@
-//! The cluster itself: bootstrap, members, ownership, API users.
+//! Applies cluster-level commands: bootstrap, members, join tokens, group ownership and API users.
 
 use super::apply::Effects;
 use super::config::{check_name, limit};
@@ -12,20 +12,20 @@ use model::{ApiUser, Arrival, Epoch, Group, GroupId, MoveReason, Node, NodeId, N
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// Most members, witnesses and learners included.
+/// Maximum members, including witnesses and learners.
 const NODES_MAX: usize = 64;
 const API_USERS_MAX: usize = 1024;
-/// Octets of a user's hashes and keys.
-const API_USER_OCTETS_MAX: usize = 4096;
-/// Recovery codes of a user.
+/// Maximum total size of an API user's hashes and secrets.
+const API_USER_BYTES_MAX: usize = 4096;
+/// Maximum 2FA recovery codes per user.
 const RECOVERY_CODES_MAX: usize = 32;
-/// Most join tokens that can be used at one time.
+/// Maximum unexpired join tokens.
 const JOIN_TOKENS_MAX: usize = 64;
-/// Longest digest of a join token, in octets.
+/// Maximum length of a join token digest in bytes.
 const TOKEN_HASH_MAX: usize = 64;
 
 impl State {
-    /// Makes the cluster, whole or not at all.
+    /// Initialises the cluster atomically.
     pub(super) fn bootstrap(
         &mut self,
         bootstrap: &Bootstrap,
@@ -72,7 +72,7 @@ impl State {
         limit(self.nodes.len(), known, NODES_MAX, "nodes")?;
         self.check_not_banned(node)?;
         if node.role == NodeRole::Witness {
-            self.owns_nothing(node.id)?;
+            self.check_owns_no_group(node.id)?;
         }
         self.nodes.insert(node.id, Arc::new(node.clone()));
         effects.push(Change::NodeChanged(node.id));
@@ -80,7 +80,7 @@ impl State {
         Ok(())
     }
 
-    /// Groups that wait for a node of this name prefer it from now on.
+    /// Updates the preferred nodes of the groups that were waiting for a node with this name.
     fn prefer_awaited(&mut self, name: &str, effects: &mut Effects) {
         let by_name: BTreeMap<&str, NodeId> =
             self.nodes.values().map(|node| (node.name.as_str(), node.id)).collect();
@@ -103,13 +103,13 @@ impl State {
             return Err(Refusal::UnknownNode);
         }
         if self.level < LEVEL_LOST_OWNERS {
-            self.owns_nothing(id)?;
+            self.check_owns_no_group(id)?;
         }
         let owned = |group: &&Group| group.owner == Some(id);
         let lost: Vec<GroupId> = self.groups.values().filter(owned).map(|group| group.id).collect();
         for id in lost {
             if let Some(group) = self.groups.get_mut(&id) {
-                // The epoch stays: whoever comes next is above it.
+                // Keep the epoch; the next owner must exceed it.
                 group.owner = None;
                 group.revision = effects.revision;
                 effects.push(Change::GroupChanged(id));
@@ -142,9 +142,9 @@ impl State {
         Ok(())
     }
 
-    /// Refuses when the node owns a group: its session changes would still be taken, or nobody
-    /// would serve the group.
-    fn owns_nothing(&self, id: NodeId) -> Result<(), Refusal> {
+    /// Refuses if the node owns a group. Otherwise its session changes would still be accepted, or the group would go
+    /// unserved.
+    fn check_owns_no_group(&self, id: NodeId) -> Result<(), Refusal> {
         match self.groups.values().find(|group| group.owner == Some(id)) {
             None => Ok(()),
             Some(group) => Err(Refusal::InUse(format!("node {id} owns group {:?}", group.name))),
@@ -159,7 +159,7 @@ impl State {
         reason: Option<MoveReason>,
         effects: &mut Effects,
     ) -> Result<Reply, Refusal> {
-        let knows_first = self.level >= LEVEL_PREFERRED;
+        let tracks_first_owner = self.level >= LEVEL_PREFERRED;
         let group = self.groups.get_mut(&id).ok_or(Refusal::UnknownGroup)?;
         let node = self.nodes.get(&owner).ok_or(Refusal::UnknownNode)?;
         if node.role != NodeRole::Data {
@@ -172,7 +172,7 @@ impl State {
         group.epoch = epoch;
         group.placement.arrival = if reason == Some(MoveReason::Operator) {
             Arrival::ByHand
-        } else if previous.is_none() && knows_first {
+        } else if previous.is_none() && tracks_first_owner {
             Arrival::First
         } else {
             Arrival::Moved
@@ -204,22 +204,22 @@ impl State {
         }
         let live = self.join_tokens.values().filter(|token| token.expires_at > self.time).count();
         limit(live, self.join_tokens.contains_key(hash), JOIN_TOKENS_MAX, "join tokens")?;
-        self.forget_dead_tokens();
+        self.remove_expired_tokens();
         self.join_tokens.insert(hash.to_vec(), JoinToken { role, expires_at });
         effects.push(Change::ClusterChanged);
         Ok(())
     }
 
-    /// Drops tokens whose time has passed; says whether there were any.
-    pub(super) fn forget_dead_tokens(&mut self) -> bool {
+    /// Removes expired tokens and returns whether there were any.
+    pub(super) fn remove_expired_tokens(&mut self) -> bool {
         let now = self.time;
-        let dead =
+        let expired =
             |(hash, token): (&Vec<u8>, &JoinToken)| (token.expires_at <= now).then(|| hash.clone());
-        let dead: Vec<_> = self.join_tokens.iter().filter_map(dead).collect();
-        for hash in &dead {
+        let expired: Vec<_> = self.join_tokens.iter().filter_map(expired).collect();
+        for hash in &expired {
             self.join_tokens.remove(hash);
         }
-        !dead.is_empty()
+        !expired.is_empty()
     }
 
     pub(super) fn use_join_token(
@@ -232,8 +232,7 @@ impl State {
         if token.expires_at <= self.time || token.role != node.role {
             return Err(Refusal::InvalidToken);
         }
-        // The index of a committed entry is given once for ever. Ids that operators chose may stand
-        // in its way.
+        // The index of a committed entry is unique, but it can collide with an id that an operator chose.
         let id = NodeId(effects.revision.0);
         if self.nodes.contains_key(&id) {
             return Err(Refusal::Invalid(format!("node id {id} is taken, try again")));
@@ -252,8 +251,8 @@ impl State {
         Ok(Reply::NodeId(id))
     }
 
-    /// Never lowers the level. A level above [`crate::LEVEL_SUPPORTED`] is taken like any other, since
-    /// builds that know it do so too; this build's node then stops.
+    /// Raises the level; never lowers it. A level above [`crate::LEVEL_SUPPORTED`] is applied as newer builds would
+    /// apply it, and the node then stops.
     pub(super) fn raise_level(&mut self, level: u32, effects: &mut Effects) {
         if level > self.level {
             self.level = level;
@@ -269,15 +268,15 @@ impl State {
         check_name(&user.username, "the user name")?;
         let known = self.api_users.contains_key(&user.username);
         limit(self.api_users.len(), known, API_USERS_MAX, "API users")?;
-        if !administers(user) {
-            self.keep_an_admin(&user.username)?;
+        if !is_enabled_admin(user) {
+            self.check_not_last_admin(&user.username)?;
         }
         self.api_users.insert(user.username.clone(), Arc::new(user.clone()));
         effects.push(Change::ApiUserChanged(user.username.clone()));
         Ok(())
     }
 
-    /// Adds, changes or removes a user, when it is as the proposer believes.
+    /// Adds, changes or removes a user if the precondition holds.
     pub(super) fn change_api_user(
         &mut self,
         username: &str,
@@ -315,16 +314,17 @@ impl State {
         if !self.api_users.contains_key(username) {
             return Err(Refusal::UnknownApiUser);
         }
-        self.keep_an_admin(username)?;
+        self.check_not_last_admin(username)?;
         self.api_users.remove(username);
         effects.push(Change::ApiUserChanged(username.to_owned()));
         Ok(())
     }
 
-    /// Refuses when nobody could administer the cluster without this user.
-    fn keep_an_admin(&self, username: &str) -> Result<(), Refusal> {
-        let was_admin = self.api_user(username).is_some_and(administers);
-        let others = self.api_users().any(|user| user.username != username && administers(user));
+    /// Refuses if this user is the last enabled administrator.
+    fn check_not_last_admin(&self, username: &str) -> Result<(), Refusal> {
+        let was_admin = self.api_user(username).is_some_and(is_enabled_admin);
+        let others =
+            self.api_users().any(|user| user.username != username && is_enabled_admin(user));
         if was_admin && !others {
             return Err(Refusal::Invalid("the last administrator stays".to_owned()));
         }
@@ -332,19 +332,19 @@ impl State {
     }
 }
 
-fn administers(user: &ApiUser) -> bool {
+fn is_enabled_admin(user: &ApiUser) -> bool {
     user.role.is_admin() && user.enabled
 }
 
-/// Bounds what a user may hold.
+/// Checks the size limits of an API user.
 fn check_api_user(user: &ApiUser) -> Result<(), Refusal> {
     check_name(user.role.as_str(), "the role")?;
     let totp = user.totp.iter();
-    let octets = totp.clone().map(|totp| totp.secret.expose().len()).sum::<usize>()
+    let size = totp.clone().map(|totp| totp.secret.expose().len()).sum::<usize>()
         + totp.clone().flat_map(|t| &t.recovery).map(|code| code.expose().len()).sum::<usize>()
         + user.password_hash.expose().len();
     let codes = totp.map(|totp| totp.recovery.len()).sum::<usize>();
-    if octets > API_USER_OCTETS_MAX || codes > RECOVERY_CODES_MAX {
+    if size > API_USER_BYTES_MAX || codes > RECOVERY_CODES_MAX {
         return Err(Refusal::Invalid("the API user is too large".to_owned()));
     }
     Ok(())

@@ -1,41 +1,40 @@
-//! Port blocks of public addresses.
+//! CGNAT port block allocator.
 
 use super::ranges::RangeSet;
 use model::{NatBlock, NatPool};
 use std::net::Ipv4Addr;
 
-/// The first port that a block may hold: those below are for well-known services.
+/// The lowest port in any block. Lower ports are the well-known ports.
 const FIRST_PORT: u32 = 1024;
 const PORTS: u32 = 65_536;
 
-/// How full the public addresses of a pool are.
+/// Utilisation of a pool's CGNAT port blocks.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct NatUsage {
-    /// Port blocks that the public addresses hold.
+    /// Total port blocks of the public addresses.
     pub blocks: u64,
-    /// Blocks in use, by all pools that share these public addresses.
+    /// Blocks in use by all the pools that share these public addresses.
     pub used: u64,
 }
 
-/// The port blocks of a range of public addresses, shared by the pools that name the same range and
-/// block size.
+/// Allocator for the port blocks of a public address range. Pools with the same range and block size share it.
 ///
-/// Block `n` is the `n % per_address`-th of address `n / per_address`.
+/// Block `n` is block `n % per_address` of address `n / per_address`.
 #[derive(Clone, Debug)]
 pub(super) struct NatSpace {
     pub(super) nat: NatPool,
-    /// Pools that use it.
+    /// Number of pools that use it.
     pub(super) pools: u64,
     free: RangeSet,
 }
 
-/// The port where the first block of an address starts: a multiple of the block size.
+/// Returns the first port of an address's first block, which is a multiple of the block size.
 fn first_port(ports_per_block: u16) -> u32 {
     let size = u32::from(ports_per_block).max(1);
     FIRST_PORT.div_ceil(size) * size
 }
 
-/// How many blocks one public address has; 0 when the block size leaves no room.
+/// Returns the number of blocks per public address; 0 if no block fits.
 pub(super) fn blocks_per_address(ports_per_block: u16) -> u64 {
     if ports_per_block == 0 {
         return 0;
@@ -63,9 +62,9 @@ impl NatSpace {
     fn block(&self, n: u64) -> Option<NatBlock> {
         let per_address = blocks_per_address(self.nat.ports_per_block);
         let public = self.nat.public.nth(n.checked_div(per_address)?)?;
-        let place = u32::try_from(n % per_address).ok()?;
+        let slot = u32::try_from(n % per_address).ok()?;
         let size = u32::from(self.nat.ports_per_block);
-        let first = first_port(self.nat.ports_per_block) + place * size;
+        let first = first_port(self.nat.ports_per_block) + slot * size;
         Some(NatBlock {
             public,
             first_port: u16::try_from(first).ok()?,
@@ -78,27 +77,27 @@ impl NatSpace {
         let per_address = blocks_per_address(self.nat.ports_per_block);
         let offset = u64::from(u32::from(public)).checked_sub(number(self.nat.public.first))?;
         let above = u32::from(first).checked_sub(first_port(self.nat.ports_per_block))?;
-        let place = u64::from(above.checked_div(self.nat.ports_per_block.into())?);
-        let n = offset.checked_mul(per_address)?.checked_add(place)?;
-        // A block of another size or alignment has no number here.
-        (place < per_address && self.block(n) == Some(block)).then_some(n)
+        let slot = u64::from(above.checked_div(self.nat.ports_per_block.into())?);
+        let n = offset.checked_mul(per_address)?.checked_add(slot)?;
+        // Reject a block with a different size or alignment.
+        (slot < per_address && self.block(n) == Some(block)).then_some(n)
     }
 
-    /// Whether this is a block of this space, and in use.
-    pub(super) fn has_taken(&self, block: NatBlock) -> bool {
+    /// Returns whether `block` belongs to this allocator and is in use.
+    pub(super) fn is_allocated(&self, block: NatBlock) -> bool {
         self.number(block).is_some_and(|n| !self.free.contains(n))
     }
 
-    /// Allocates the first free block from a place in this space on.
-    pub(super) fn allocate(&mut self, place: u64) -> Option<NatBlock> {
+    /// Allocates the first free block at or after `start`, wrapping around.
+    pub(super) fn allocate(&mut self, start: u64) -> Option<NatBlock> {
         let blocks = self.nat.public.count() * blocks_per_address(self.nat.ports_per_block);
-        let n = self.free.at_or_above(place % blocks.max(1)).or_else(|| self.free.first())?;
+        let n = self.free.at_or_above(start % blocks.max(1)).or_else(|| self.free.first())?;
         let block = self.block(n)?;
         self.free.remove(n);
         Some(block)
     }
 
-    /// Takes this block; false when it is in use or none of this space.
+    /// Allocates a specific block. Returns false if it is in use or does not belong to this allocator.
     pub(super) fn take(&mut self, block: NatBlock) -> bool {
         self.number(block).is_some_and(|n| self.free.remove(n))
     }
@@ -151,7 +150,7 @@ mod tests {
     }
 
     #[test]
-    fn every_block_of_every_address_is_given_once() {
+    fn every_block_is_allocated_exactly_once() {
         let mut space = space("198.51.100.1-198.51.100.3", 20_000);
         let mut seen = Vec::new();
         while let Some(block) = space.allocate(6 + 4) {
@@ -164,7 +163,7 @@ mod tests {
     }
 
     #[test]
-    fn a_block_of_another_shape_is_not_taken() {
+    fn a_foreign_or_misaligned_block_is_rejected() {
         let mut space = space("198.51.100.1-198.51.100.1", 1000);
         for (public, first_port, last_port) in [
             ([198, 51, 100, 2], 2000, 2999),

@@ -1,33 +1,33 @@
-//! Who had which port block: for questions that come after the session has ended.
+//! CGNAT log: the port blocks of ended sessions, for tracing a public address and port back to a subscriber.
 
-use super::forget_oldest;
+use super::evict_oldest;
 use imbl::OrdMap;
 use model::{MacAddr, NatBlock, Session, SessionId, UnixMs};
 use std::net::Ipv4Addr;
 use std::sync::Arc;
 
-/// An ended session that was behind NAT.
+/// The CGNAT record of an ended session.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct NatRecord {
     /// The session.
     pub session: SessionId,
-    /// What it was seen with.
+    /// Its public address and port range.
     pub block: NatBlock,
-    /// The address that it had.
+    /// Its private address.
     pub address: Ipv4Addr,
     /// The subscriber's MAC address.
     pub mac: MacAddr,
-    /// PPP user, or what else names the subscriber.
+    /// The PPP user name, or the name that identifies an IPoE subscriber.
     pub username: String,
-    /// When it began.
+    /// When it started.
     pub from: UnixMs,
     /// When it ended.
     pub until: UnixMs,
 }
 
 impl NatRecord {
-    /// Records that are kept; the oldest give way. In the log's order on every node, so changing it takes a new
-    /// replicated level.
+    /// Number of records kept; the oldest are evicted. Every node must evict the same records, so changing this needs a
+    /// new cluster level.
     pub const KEPT: usize = 65_536;
 
     pub(super) fn of(session: &Session, block: NatBlock, until: UnixMs) -> Self {
@@ -43,7 +43,7 @@ impl NatRecord {
     }
 }
 
-/// The records, by the end of their sessions. A clone is cheap.
+/// The records, ordered by end time. Cloning is cheap.
 #[derive(Clone, Debug, Default)]
 pub(super) struct NatLog {
     records: OrdMap<(UnixMs, SessionId), Arc<NatRecord>>,
@@ -52,14 +52,14 @@ pub(super) struct NatLog {
 impl NatLog {
     pub(super) fn add(&mut self, record: NatRecord) {
         self.records.insert((record.until, record.session), Arc::new(record));
-        forget_oldest(&mut self.records, NatRecord::KEPT);
+        evict_oldest(&mut self.records, NatRecord::KEPT);
     }
 
     pub(super) fn iter(&self) -> impl Iterator<Item = &NatRecord> + '_ {
         self.records.values().map(|record| &**record)
     }
 
-    /// The newest first; an end belongs to whoever comes after.
+    /// Returns the matching records, newest first. A record's end time is exclusive.
     pub(super) fn find(
         &self,
         public: Ipv4Addr,

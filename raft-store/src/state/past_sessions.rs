@@ -1,7 +1,7 @@
-//! Sessions that have ended, by customer: for whoever asks later what happened.
+//! Session history: the most recent ended sessions of each customer.
 //!
-//! They are made of the entries that end sessions, so that every node has them, whoever forwarded. What a session had carried comes
-//! a moment later, when accounting counts it.
+//! A record is created by the entry that ends the session, so every node has it. Its counters are filled in shortly
+//! afterwards, when accounting reports them.
 
 use super::State;
 use super::snapshot::SnapshotError;
@@ -13,39 +13,39 @@ use std::net::Ipv4Addr;
 use std::ops::Bound;
 use std::sync::Arc;
 
-/// A session that has ended.
+/// An ended session.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PastSession {
     /// Its id.
     pub id: SessionId,
-    /// When it came up.
+    /// When it started.
     pub began_at: UnixMs,
     /// When it ended.
     pub ended_at: UnixMs,
-    /// Why.
+    /// The termination cause.
     pub reason: DownReason,
-    /// Octets from the subscriber.
+    /// Bytes uploaded.
     pub octets_up: u64,
-    /// Octets to the subscriber.
+    /// Bytes downloaded.
     pub octets_down: u64,
-    /// Whether somebody has told what it had carried; until then both are 0.
+    /// Whether the final counters have been reported. Until then both are 0.
     pub is_counted: bool,
-    /// The address that it had.
+    /// Its IPv4 address.
     pub address: Ipv4Addr,
-    /// Where it was attached last.
+    /// Its last attachment.
     pub attachment: Attachment,
-    /// The line, as the access network names it; empty where it does not.
+    /// Circuit ID of the access line; empty if unknown.
     pub circuit_id: Arc<str>,
 }
 
-/// The place of a session in the order of their ends.
+/// Sort key that orders sessions by end time.
 type End = (UnixMs, SessionId);
 
 impl PastSession {
-    /// Sessions that are kept of each customer; the oldest give way.
+    /// Sessions kept per customer; the oldest are evicted.
     pub const KEPT_EACH: usize = 20;
-    /// Sessions that are kept of all customers together. In the log's order on every node, so changing either takes a new
-    /// replicated level.
+    /// Sessions kept in total. Every node must evict the same records, so changing either limit needs a new cluster
+    /// level.
     pub const KEPT: usize = 524_288;
 
     pub(super) fn new(session: &Session, reason: DownReason, ended_at: UnixMs) -> Self {
@@ -63,15 +63,15 @@ impl PastSession {
         }
     }
 
-    /// Its place in the order of all ends.
+    /// Returns the key that orders sessions by end time.
     #[must_use]
     pub fn end(&self) -> (UnixMs, SessionId) {
         (self.ended_at, self.id)
     }
 }
 
-/// Lets neighbours on the same line have its name together: few customers move.
-fn share_names(sessions: &mut [PastSession]) {
+/// Shares one allocation between equal consecutive circuit IDs, since customers rarely change lines.
+fn share_circuit_ids(sessions: &mut [PastSession]) {
     for at in 1..sessions.len() {
         if sessions[at].circuit_id == sessions[at - 1].circuit_id {
             sessions[at].circuit_id = Arc::clone(&sessions[at - 1].circuit_id);
@@ -79,11 +79,11 @@ fn share_names(sessions: &mut [PastSession]) {
     }
 }
 
-/// The ended sessions of each customer, in the order of their ends. A clone is cheap.
+/// The ended sessions of each customer, ordered by end time. Cloning is cheap.
 #[derive(Clone, Debug, Default)]
 pub(super) struct PastSessions {
     customers: OrdMap<Arc<str>, Arc<[PastSession]>>,
-    /// Whose they are.
+    /// The customer of each session, ordered by end time.
     pub(super) by_end: OrdMap<End, Arc<str>>,
 }
 
@@ -96,18 +96,18 @@ impl PastSessions {
         if sessions.len() > PastSession::KEPT_EACH {
             self.by_end.remove(&sessions.remove(0).end());
         }
-        share_names(&mut sessions);
+        share_circuit_ids(&mut sessions);
         self.customers.insert(name, sessions.into());
-        self.make_room(PastSession::KEPT);
+        self.evict(PastSession::KEPT);
     }
 
-    /// Forgets the oldest ones beyond `kept`.
-    pub(super) fn make_room(&mut self, kept: usize) {
+    /// Evicts the oldest sessions until at most `kept` remain.
+    pub(super) fn evict(&mut self, kept: usize) {
         while self.by_end.len() > kept
             && let Some((end, name)) = self.by_end.get_min().cloned()
         {
             self.by_end.remove(&end);
-            // The oldest of all is the first one of its customer.
+            // The oldest session overall is also its customer's first.
             let sessions = self.customers.get(&name);
             let left = sessions.and_then(|all| all.get(1..)).unwrap_or_default();
             if left.is_empty() {
@@ -119,7 +119,7 @@ impl PastSessions {
         }
     }
 
-    /// Enters what a session had carried.
+    /// Stores a session's final counters.
     pub(super) fn count(&mut self, username: &str, end: End, usage: Usage) {
         let Some(sessions) = self.customers.get_mut(username) else { return };
         if let Ok(at) = sessions.binary_search_by_key(&end, PastSession::end) {
@@ -133,7 +133,7 @@ impl PastSessions {
         self.customers.iter()
     }
 
-    /// Puts back what a snapshot kept of a customer. `kind` is the section.
+    /// Restores a customer's sessions from a snapshot. `kind` is the section kind, for errors.
     pub(super) fn load(
         &mut self,
         kind: u32,
@@ -142,15 +142,15 @@ impl PastSessions {
         let sessions = message.sessions.into_iter().map(PastSession::try_from);
         let sessions: Result<Vec<_>, CommandError> = sessions.collect();
         let mut sessions = sessions.map_err(|source| SnapshotError::Record { kind, source })?;
-        share_names(&mut sessions);
+        share_circuit_ids(&mut sessions);
         let name: Arc<str> = message.username.into();
         let is_new =
             |past: &PastSession| self.by_end.insert(past.end(), Arc::clone(&name)).is_none();
-        let are_sound = !sessions.is_empty()
+        let are_valid = !sessions.is_empty()
             && sessions.is_sorted_by(|a, b| a.end() < b.end())
             && sessions.iter().all(is_new);
-        if !are_sound || self.customers.insert(Arc::clone(&name), sessions.into()).is_some() {
-            let what = format!("the ended sessions of {name:?} contradict each other");
+        if !are_valid || self.customers.insert(Arc::clone(&name), sessions.into()).is_some() {
+            let what = format!("the ended sessions of {name:?} are inconsistent");
             return Err(SnapshotError::Contradiction(what));
         }
         Ok(())
@@ -158,7 +158,7 @@ impl PastSessions {
 }
 
 impl State {
-    /// The ended sessions of a customer, by what accounting calls it, the newest first.
+    /// Returns the ended sessions for an accounting user name, newest first.
     pub fn past_sessions_of<'a>(
         &'a self,
         username: &str,
@@ -167,8 +167,7 @@ impl State {
         sessions.unwrap_or_default().iter().rev()
     }
 
-    /// The ended sessions of all customers, with their names, the newest first. With `before`, only those that ended before that one: from one
-    /// page of a list to the next.
+    /// Returns the ended sessions of all customers with their names, newest first. `before` is the pagination cursor.
     pub fn past_sessions(
         &self,
         before: Option<(UnixMs, SessionId)>,

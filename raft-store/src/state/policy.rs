@@ -1,13 +1,13 @@
 //! Static subscribers and bans.
 //!
-//! A static subscriber is a session that an operator made instead of a protocol. It lives in a network of
-//! the group's IPoE pools, inside the range (then nobody gets the address by lease) or outside. Where it is
-//! attached, the owner learns from its frames.
+//! A static subscriber is a session created by an operator instead of a protocol. Its address is in the subnet of one
+//! of the group's IPoE pools, either outside the range or inside it and withheld from DHCP. The owner learns its
+//! attachment from its frames.
 
 use super::State;
 use super::apply::Effects;
 use super::config::{invalid, limit};
-use super::session::{Draft, first_id};
+use super::session::{NewSession, first_id};
 use crate::change::Change;
 use crate::command::{OpReply, PutStatic, Refusal, Reply, StaticEdit};
 use model::{
@@ -17,7 +17,7 @@ use model::{
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 
-/// Most bans; the size of the kernel's table.
+/// Maximum bans, the capacity of the kernel map.
 const BANS_MAX: usize = 16_384;
 /// Highest VLAN identifier; 4095 is reserved. IEEE 802.1Q §9.6.
 const VID_MAX: u16 = 4094;
@@ -41,14 +41,18 @@ fn check_fixed(fixed: &StaticSession) -> Result<(), Refusal> {
     fixed.line.map_or(Ok(()), |line| check_vlans(line.vlans))
 }
 
-/// Where a subscriber is from now on: where it was just heard, else where it was, else where it must be.
-fn place(fixed: &StaticSession, seen: Option<Attachment>, was: Attachment) -> Attachment {
-    let fits = |place: &Attachment| place.is_known() && fixed.admits(place);
-    seen.filter(fits).or(Some(was).filter(fits)).unwrap_or_else(|| fixed.home())
+/// Returns a subscriber's attachment: `seen` if its bindings allow it, or else `previous`, or else the bound one.
+fn resolve_attachment(
+    fixed: &StaticSession,
+    seen: Option<Attachment>,
+    previous: Attachment,
+) -> Attachment {
+    let fits = |attachment: &Attachment| attachment.is_known() && fixed.admits(attachment);
+    seen.filter(fits).or(Some(previous).filter(fits)).unwrap_or_else(|| fixed.home())
 }
 
 impl State {
-    fn known_static(&self, address: Ipv4Addr) -> Result<(Arc<Session>, StaticSession), Refusal> {
+    fn find_static(&self, address: Ipv4Addr) -> Result<(Arc<Session>, StaticSession), Refusal> {
         let session = self.static_by_address(address).ok_or(Refusal::UnknownStatic)?;
         match session.kind {
             SessionKind::Static(fixed) => Ok((Arc::clone(session), fixed)),
@@ -69,19 +73,19 @@ impl State {
         if !self.groups.contains_key(&put.group) {
             return Err(Refusal::UnknownGroup);
         }
-        if let Ok((old, _)) = self.known_static(put.address) {
+        if let Ok((old, _)) = self.find_static(put.address) {
             if old.group != put.group {
                 return invalid(format!("{} belongs to group {}", put.address, old.group));
             }
             let mut new = Session::clone(&old);
             new.kind = SessionKind::Static(put.fixed);
             new.rate = put.rate.unwrap_or(old.rate);
-            new.attachment = place(&put.fixed, put.seen, old.attachment);
+            new.attachment = resolve_attachment(&put.fixed, put.seen, old.attachment);
             return Ok(Reply::Sessions(vec![self.change_static(&old, new, effects)]));
         }
-        let draft = Draft {
+        let draft = NewSession {
             group: put.group,
-            attachment: &place(&put.fixed, put.seen, Attachment::UNKNOWN),
+            attachment: &resolve_attachment(&put.fixed, put.seen, Attachment::UNKNOWN),
             kind: SessionKind::Static(put.fixed),
             username: &put.address.to_string(),
             rate: put.rate,
@@ -89,24 +93,29 @@ impl State {
             pool: None,
             authorisation: None,
             ipv6: None,
-            giving_way: &[],
-            heir_of: None,
+            replaced: &[],
+            predecessor: None,
             interface_id: None,
         };
-        let (group, place) = (put.group, *draft.attachment);
+        let (group, attachment) = (put.group, *draft.attachment);
         let reply = self.bring_up(first_id(effects.revision), draft, effects)?;
-        self.end_hosts_at(group, &place, effects);
+        self.end_ipv6_only_sessions(group, &attachment, effects);
         Ok(Reply::Sessions(vec![reply]))
     }
 
-    /// Ends the sessions that a host at this place has by IPv6 alone: a static subscriber has IPv4, and what is said of it
-    /// holds for all of its packets.
-    fn end_hosts_at(&mut self, group: GroupId, place: &Attachment, effects: &mut Effects) {
-        // Where all subscribers are that have not been seen yet, no host is: looking there would take longer with each.
-        if !place.is_known() {
+    /// Ends the IPv6-only sessions at an attachment, so that the static subscriber's policy covers all of the host's
+    /// traffic.
+    fn end_ipv6_only_sessions(
+        &mut self,
+        group: GroupId,
+        attachment: &Attachment,
+        effects: &mut Effects,
+    ) {
+        // All unseen static subscribers share the unknown attachment. No host is there, and scanning it would be slow.
+        if !attachment.is_known() {
             return;
         }
-        let here = self.sessions_by_attachment(group, place).filter(|s| s.waits_for_dhcp());
+        let here = self.sessions_by_attachment(group, attachment).filter(|s| s.waits_for_dhcp());
         for id in here.map(|session| session.id).collect::<Vec<_>>() {
             self.take_down(id, DownReason::Replaced, effects);
         }
@@ -118,7 +127,7 @@ impl State {
         edit: StaticEdit,
         effects: &mut Effects,
     ) -> Result<Reply, Refusal> {
-        let (old, mut fixed) = self.known_static(address)?;
+        let (old, mut fixed) = self.find_static(address)?;
         let mut new = Session::clone(&old);
         match edit {
             StaticEdit::Allow(allowed) => fixed.allowed = allowed,
@@ -134,12 +143,12 @@ impl State {
             }
         }
         new.kind = SessionKind::Static(fixed);
-        new.attachment = place(&fixed, None, old.attachment);
+        new.attachment = resolve_attachment(&fixed, None, old.attachment);
         Ok(Reply::Sessions(vec![self.change_static(&old, new, effects)]))
     }
 
-    /// Puts the new version in place; one that says the same changes nothing, so a repetition costs the
-    /// standby nothing.
+    /// Stores the new version of a static subscriber. An identical version produces no change, so a retry causes no
+    /// work on the standby.
     fn change_static(
         &mut self,
         old: &Arc<Session>,
@@ -149,7 +158,7 @@ impl State {
         if **old == new {
             return OpReply::Session(Arc::clone(old));
         }
-        self.end_hosts_at(new.group, &new.attachment, effects);
+        self.end_ipv6_only_sessions(new.group, &new.attachment, effects);
         self.change(old, effects, |session| *session = new)
     }
 
@@ -158,23 +167,23 @@ impl State {
         address: Ipv4Addr,
         effects: &mut Effects,
     ) -> Result<(), Refusal> {
-        let (session, _) = self.known_static(address)?;
+        let (session, _) = self.find_static(address)?;
         self.take_down(session.id, DownReason::AdminReset, effects);
         Ok(())
     }
 
-    /// Whether a subscriber behind a router may also be reached by the station at that place: another router of its
-    /// network, on the same line.
+    /// Returns whether a routed subscriber can be reached through `attachment`: another of its pool's routers on the
+    /// same line.
     #[must_use]
-    pub fn may_come_by(&self, session: &Session, place: &Attachment) -> bool {
+    pub fn is_reachable_via(&self, session: &Session, attachment: &Attachment) -> bool {
         let is_routed =
             matches!(session.kind, SessionKind::Dhcp(DhcpSession { router: Some(_), .. }));
         let pool = self.pool(&session.pool).filter(|_| is_routed);
-        session.attachment.line() == place.line()
-            && pool.is_some_and(|pool| pool.relays.values().any(|router| router.admits(place)))
+        session.attachment.line() == attachment.line()
+            && pool.is_some_and(|pool| pool.relays.values().any(|router| router.admits(attachment)))
     }
 
-    /// Notes where a static subscriber was heard, or by which router one behind routers.
+    /// Records where a static subscriber was seen, or the new router of a routed subscriber.
     pub(super) fn static_seen(
         &mut self,
         group: GroupId,
@@ -185,13 +194,13 @@ impl State {
         if let Some(session) = self.session_by_address(address).map(Arc::clone)
             && let SessionKind::Dhcp(lease @ DhcpSession { router: Some(_), .. }) = &session.kind
         {
-            if session.group != group || !self.may_come_by(&session, &attachment) {
+            if session.group != group || !self.is_reachable_via(&session, &attachment) {
                 return Err(Refusal::BoundElsewhere);
             }
             let lease = DhcpSession { router: Some(attachment.mac), ..lease.clone() };
             return Ok(self.change(&session, effects, |new| new.kind = SessionKind::Dhcp(lease)));
         }
-        let (old, fixed) = self.known_static(address)?;
+        let (old, fixed) = self.find_static(address)?;
         if old.group != group {
             return Err(Refusal::UnknownStatic);
         }
@@ -204,22 +213,22 @@ impl State {
         Ok(self.change_static(&old, new, effects))
     }
 
-    /// Forgets where a static subscriber was heard: what it is, only an operator ends.
-    pub(super) fn forget_place(&mut self, old: &Arc<Session>, effects: &mut Effects) {
+    /// Resets a static subscriber's learned attachment. Only an operator can remove the subscriber.
+    pub(super) fn reset_attachment(&mut self, old: &Arc<Session>, effects: &mut Effects) {
         if let SessionKind::Static(fixed) = old.kind {
             let new = Session { attachment: fixed.home(), ..Session::clone(old) };
             self.change_static(old, new, effects);
         }
     }
 
-    /// The IPoE pool in whose network an address is a subscriber's: the one that it would be static in.
+    /// Returns the IPoE pool that a static subscriber with this address would belong to.
     #[must_use]
     pub fn ipoe_pool_of(&self, address: Ipv4Addr) -> Option<&Pool> {
         if self.gateways.contains_key(&address) {
             return None;
         }
         let is_ipoe = |pool: &&super::PoolState| pool.pool.service == GroupService::Dhcp;
-        let found = match self.pool_around(address) {
+        let found = match self.pool_containing(address) {
             Some(pool) => Some(pool).filter(is_ipoe),
             None => self.pools.values().filter(is_ipoe).find(|pool| pool.admits(address)),
         };
@@ -238,7 +247,7 @@ impl State {
         }
         limit(self.bans.len(), false, BANS_MAX, "bans")?;
         for node in self.nodes.values() {
-            not_cut_off(node, network, scope)?;
+            check_not_cut_off(node, network, scope)?;
         }
         self.bans.insert(key, self.time);
         self.bans_changed(network, effects);
@@ -256,7 +265,7 @@ impl State {
         Ok(())
     }
 
-    /// Every group waits for it: no node takes one over before its kernel has the same bans.
+    /// Marks every group as changed, so that no node takes one over before its kernel has the same bans.
     fn bans_changed(&self, network: Ipv4Net, effects: &mut Effects) {
         for id in self.groups.keys() {
             effects.touch(*id);
@@ -264,15 +273,15 @@ impl State {
         effects.push(Change::BanChanged(network));
     }
 
-    /// Refuses a member that a ban would cut off.
+    /// Refuses a member whose address is banned.
     pub(super) fn check_not_banned(&self, node: &Node) -> Result<(), Refusal> {
-        self.bans.keys().try_for_each(|(network, scope)| not_cut_off(node, *network, *scope))
+        self.bans.keys().try_for_each(|(network, scope)| check_not_cut_off(node, *network, *scope))
     }
 }
 
-/// Refuses a ban of a member's own address. The cluster may talk over a core port, and a cluster that
-/// has lost its majority cannot lift the ban.
-fn not_cut_off(node: &Node, network: Ipv4Net, scope: BanScope) -> Result<(), Refusal> {
+/// Refuses a ban that covers a member's address. Cluster traffic may use a core port, and a cluster that has lost its
+/// quorum cannot lift the ban.
+fn check_not_cut_off(node: &Node, network: Ipv4Net, scope: BanScope) -> Result<(), Refusal> {
     let own = [node.raft_addr, node.lease_addr, node.api_addr].map(|addr: SocketAddr| addr.ip());
     let banned = own.into_iter().find(|ip| match ip {
         IpAddr::V4(ip) => network.contains(*ip),

@@ -1,19 +1,19 @@
-//! A persistent set of numbers, kept as the spans of neighbours in it.
+//! A persistent set of integers, stored as ranges.
 
 use imbl::OrdMap;
 
-/// A set of numbers whose cost grows with its gaps, not with its members.
+/// A set of integers whose size depends on the number of gaps, not the number of members.
 ///
-/// Spans are maximal: two of them never touch. Every operation is logarithmic in their number.
+/// Spans are maximal, so no two are adjacent. Every operation is logarithmic in the number of spans.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct RangeSet {
-    /// First member of a span to its last.
+    /// Maps the first member of each span to its last.
     spans: OrdMap<u64, u64>,
     count: u64,
 }
 
 impl RangeSet {
-    /// All numbers from `first` to `last`, both included; empty when `first` is above `last`.
+    /// Returns the set `first..=last`, which is empty if `first > last`.
     pub(super) fn span(first: u64, last: u64) -> Self {
         if first > last {
             return Self::default();
@@ -21,28 +21,28 @@ impl RangeSet {
         Self { spans: OrdMap::unit(first, last), count: last - first + 1 }
     }
 
-    /// How many members there are.
+    /// Returns the number of members.
     pub(super) fn count(&self) -> u64 {
         self.count
     }
 
-    /// The span that holds `n`.
-    fn around(&self, n: u64) -> Option<(u64, u64)> {
+    /// Returns the span that contains `n`.
+    fn span_containing(&self, n: u64) -> Option<(u64, u64)> {
         let (&first, &last) = self.spans.get_prev(&n)?;
         (n <= last).then_some((first, last))
     }
 
     pub(super) fn contains(&self, n: u64) -> bool {
-        self.around(n).is_some()
+        self.span_containing(n).is_some()
     }
 
-    /// Adds `n`; false when it was a member already.
+    /// Adds `n`. Returns false if it was already a member.
     pub(super) fn insert(&mut self, n: u64) -> bool {
         if self.contains(n) {
             return false;
         }
-        let below = n.checked_sub(1).and_then(|m| self.around(m));
-        let above = n.checked_add(1).and_then(|m| self.around(m));
+        let below = n.checked_sub(1).and_then(|m| self.span_containing(m));
+        let above = n.checked_add(1).and_then(|m| self.span_containing(m));
         let first = below.map_or(n, |(first, _)| first);
         let last = match above {
             None => n,
@@ -56,9 +56,9 @@ impl RangeSet {
         true
     }
 
-    /// Takes `n` out; false when it was no member.
+    /// Removes `n`. Returns false if it was not a member.
     pub(super) fn remove(&mut self, n: u64) -> bool {
-        let Some((first, last)) = self.around(n) else { return false };
+        let Some((first, last)) = self.span_containing(n) else { return false };
         if first == n {
             self.spans.remove(&first);
         } else {
@@ -71,12 +71,12 @@ impl RangeSet {
         true
     }
 
-    /// The lowest member.
+    /// Returns the lowest member.
     pub(super) fn first(&self) -> Option<u64> {
         self.spans.get_min().map(|&(first, _)| first)
     }
 
-    /// The lowest member that is not below `n`.
+    /// Returns the lowest member that is at least `n`.
     pub(super) fn at_or_above(&self, n: u64) -> Option<u64> {
         if self.contains(n) {
             return Some(n);
@@ -84,7 +84,7 @@ impl RangeSet {
         self.spans.get_next(&n).map(|(&first, _)| first)
     }
 
-    /// All members, ascending.
+    /// Returns the members in ascending order.
     pub(super) fn iter(&self) -> impl Iterator<Item = u64> + '_ {
         self.spans.iter().flat_map(|(&first, &last)| first..=last)
     }
@@ -97,7 +97,7 @@ mod tests {
     use std::collections::BTreeSet;
 
     #[test]
-    fn the_ends_of_the_number_line_are_ordinary_members() {
+    fn zero_and_the_maximum_are_ordinary_members() {
         let mut set = RangeSet::default();
         for n in [0, u64::MAX, 1, u64::MAX - 1] {
             assert!(set.insert(n), "{n}");

@@ -1,9 +1,9 @@
-//! What others may ask of the state.
+//! Read-only queries on the replicated state.
 
-use super::clients::Known;
+use super::clients::Lookup;
 use super::ranges::RangeSet;
 use super::{ClientKey, Cluster, JoinToken, NatRecord, NatUsage, PoolUsage, SID_MAX, State};
-use crate::command::Reply;
+use crate::command::{Reply, RequestId};
 use model::{
     ApiUser, Attachment, Ban, ClusterId, Group, GroupId, GroupService, Line, MacAddr, Node, NodeId,
     Pool, PortId, Revision, Secret, Session, SessionId, SessionKind, Subscriber, UnixMs, Vlans,
@@ -13,37 +13,37 @@ use std::ops::Bound;
 use std::sync::Arc;
 
 impl State {
-    /// Index of the last entry.
+    /// Returns the index of the last applied entry.
     #[must_use]
     pub fn applied(&self) -> Revision {
         self.applied
     }
 
-    /// The cluster's time, as of the last entry.
+    /// Returns the cluster time of the last applied entry.
     #[must_use]
     pub fn time(&self) -> UnixMs {
         self.time
     }
 
-    /// The cluster's name; `None` before bootstrap.
+    /// Returns the cluster id; `None` before bootstrap.
     #[must_use]
     pub fn cluster_id(&self) -> Option<&ClusterId> {
         self.cluster().map(|cluster| &cluster.id)
     }
 
-    /// The level of commands that every member can decode; 0 before bootstrap.
+    /// Returns the cluster level, which every member supports; 0 before bootstrap.
     #[must_use]
     pub fn level(&self) -> u32 {
         self.level
     }
 
-    /// What signs API tokens; `None` before bootstrap.
+    /// Returns the key that signs API tokens; `None` before bootstrap.
     #[must_use]
     pub fn jwt_secret(&self) -> Option<&Secret> {
         self.cluster().map(|cluster| &cluster.jwt_secret)
     }
 
-    /// What signs AC-Cookies; `None` before bootstrap.
+    /// Returns the key that signs AC-Cookies; `None` before bootstrap.
     #[must_use]
     pub fn cookie_key(&self) -> Option<&[u8; 32]> {
         self.cluster().map(|cluster| &cluster.cookie_key)
@@ -53,63 +53,63 @@ impl State {
         self.cluster.as_deref()
     }
 
-    /// The members, by id.
+    /// Returns the members, ordered by id.
     pub fn nodes(&self) -> impl Iterator<Item = &Node> + '_ {
         self.nodes.values().map(|node| &**node)
     }
 
-    /// A member.
+    /// Returns a member.
     #[must_use]
     pub fn node(&self, id: NodeId) -> Option<&Node> {
         self.nodes.get(&id).map(|node| &**node)
     }
 
-    /// Whether a member is in maintenance.
+    /// Returns whether a member is drained for maintenance.
     #[must_use]
     pub fn is_drained(&self, id: NodeId) -> bool {
         self.drained.contains(&id)
     }
 
-    /// Whether a node was a member and is none any more.
+    /// Returns whether a node has been removed from the cluster.
     #[must_use]
     pub fn is_retired(&self, id: NodeId) -> bool {
         self.retired.contains(&id)
     }
 
-    /// The groups, by id.
+    /// Returns the groups, ordered by id.
     pub fn groups(&self) -> impl Iterator<Item = &Group> + '_ {
         self.groups.values()
     }
 
-    /// A group.
+    /// Returns a group.
     #[must_use]
     pub fn group(&self, id: GroupId) -> Option<&Group> {
         self.groups.get(&id)
     }
 
-    /// The group of that name.
+    /// Returns the group with this name.
     #[must_use]
     pub fn group_by_name(&self, name: &str) -> Option<&Group> {
         self.groups.values().find(|group| group.name == name)
     }
 
-    /// The pools, by name.
+    /// Returns the pools, ordered by name.
     pub fn pools(&self) -> impl Iterator<Item = &Pool> + '_ {
         self.pools.values().map(|pool| &*pool.pool)
     }
 
-    /// The same, to be kept: a pool that did not change is the same one later.
+    /// Returns the pools as shared pointers. An unchanged pool keeps the same pointer.
     pub fn shared_pools(&self) -> impl Iterator<Item = &Arc<Pool>> + '_ {
         self.pools.values().map(|pool| &pool.pool)
     }
 
-    /// A pool.
+    /// Returns a pool.
     #[must_use]
     pub fn pool(&self, name: &str) -> Option<&Pool> {
         self.pools.get(name).map(|pool| &*pool.pool)
     }
 
-    /// The pools that a group uses for a service, by name: the order in which `apply` tries them.
+    /// Returns a group's pools for a service in name order, the order in which `apply` tries them.
     pub fn pools_of(
         &self,
         group: GroupId,
@@ -118,24 +118,24 @@ impl State {
         self.pool_states_of(group, service).map(|pool| &*pool.pool)
     }
 
-    /// How full a pool is.
+    /// Returns a pool's address utilisation.
     #[must_use]
     pub fn pool_usage(&self, name: &str) -> Option<PoolUsage> {
         self.pools.get(name).map(super::pool::PoolState::usage)
     }
 
-    /// How full the public addresses of a pool are; `None` for a pool without NAT.
+    /// Returns a pool's CGNAT port block utilisation; `None` for a pool without CGNAT.
     #[must_use]
     pub fn nat_usage(&self, pool: &str) -> Option<NatUsage> {
         self.nat_space(pool).map(super::nat::NatSpace::usage)
     }
 
-    /// All sessions, by id and so by age.
+    /// Returns all sessions in id order, which is oldest first.
     pub fn sessions(&self) -> impl ExactSizeIterator<Item = &Arc<Session>> + '_ {
         self.sessions.values()
     }
 
-    /// The sessions with larger ids than `after`, or all: from one page of a list to the next.
+    /// Returns the sessions with ids above the pagination cursor `after`.
     pub fn sessions_after(
         &self,
         after: Option<SessionId>,
@@ -144,40 +144,40 @@ impl State {
         self.sessions.range((from, Bound::Unbounded)).map(|(_, session)| session)
     }
 
-    /// A group's sessions, by age.
+    /// Returns a group's sessions, oldest first.
     pub fn sessions_of(&self, group: GroupId) -> impl Iterator<Item = &Arc<Session>> + '_ {
         let all = (group, SessionId(0))..=(group, SessionId(u64::MAX));
         self.by_group.range(all).filter_map(|(_, id)| self.sessions.get(id))
     }
 
-    /// What a repetition of this client's command would be answered.
+    /// Returns the cached reply that a retry of this request would get.
     #[must_use]
-    pub fn reply_to(&self, (client, sequence): (u64, u64)) -> Option<Arc<Reply>> {
-        match self.clients.look_up(client, sequence) {
-            Known::Reply(reply) => Some(reply),
-            Known::New | Known::TooOld => None,
+    pub fn reply_to(&self, request: RequestId) -> Option<Arc<Reply>> {
+        match self.clients.look_up(request.client, request.sequence) {
+            Lookup::Reply(reply) => Some(reply),
+            Lookup::New | Lookup::TooOld => None,
         }
     }
 
-    /// A session.
+    /// Returns a session.
     #[must_use]
     pub fn session(&self, id: SessionId) -> Option<&Arc<Session>> {
         self.sessions.get(&id)
     }
 
-    /// The holder of an address.
+    /// Returns the session that holds an address.
     #[must_use]
     pub fn session_by_address(&self, address: Ipv4Addr) -> Option<&Arc<Session>> {
         self.session(*self.by_address.get(&address)?)
     }
 
-    /// The holder of a PPPoE SESSION_ID.
+    /// Returns the session with a PPPoE SESSION_ID.
     #[must_use]
     pub fn session_by_pppoe(&self, group: GroupId, sid: u16) -> Option<&Arc<Session>> {
         self.session(*self.by_sid.get(&(group, sid))?)
     }
 
-    /// The PPPoE sessions of a group with larger SESSION_IDs than `after`.
+    /// Returns a group's PPPoE sessions with a SESSION_ID above `after`.
     pub fn pppoe_after(
         &self,
         group: GroupId,
@@ -187,20 +187,21 @@ impl State {
         self.by_sid.range(from).filter_map(|(_, id)| self.sessions.get(id))
     }
 
-    /// How many sessions a group has: of PPPoE, of DHCP, and static ones. It takes no time.
+    /// Returns a group's number of PPPoE, DHCP and static sessions, without scanning them.
     #[must_use]
-    pub fn census(&self, group: GroupId) -> [u64; 3] {
-        self.census.get(&group).copied().unwrap_or_default()
+    pub fn session_counts(&self, group: GroupId) -> [u64; 3] {
+        self.session_counts.get(&group).copied().unwrap_or_default()
     }
 
-    /// How many PPPoE sessions a group has.
+    /// Returns a group's number of PPPoE sessions.
     #[must_use]
     pub fn pppoe_count(&self, group: GroupId) -> usize {
         let free = self.free_sids.get(&group).map_or(SID_MAX.into(), RangeSet::count);
         usize::try_from(u64::from(SID_MAX).saturating_sub(free)).unwrap_or_default()
     }
 
-    /// The lines on which a group has sessions. Takes time that grows with their number, not with that of the sessions.
+    /// Returns the access lines on which a group has sessions. The cost depends on the number of lines, not of
+    /// sessions.
     pub fn lines_of(&self, group: GroupId) -> impl Iterator<Item = Line> + '_ {
         let next = move |after: Bound<(GroupId, Attachment, SessionId)>| {
             let (of, at, _) = self.by_attachment.range((after, Bound::Unbounded)).next()?;
@@ -214,7 +215,7 @@ impl State {
         })
     }
 
-    /// The sessions at one place of the access network, by age. At most one of them has a lease.
+    /// Returns the sessions at an attachment, oldest first. At most one of them has a DHCP lease.
     pub fn sessions_by_attachment(
         &self,
         group: GroupId,
@@ -224,8 +225,8 @@ impl State {
         self.by_attachment.range(all).filter_map(|(_, _, id)| self.sessions.get(id))
     }
 
-    /// The lease of a DHCP client, on its port and VLANs. Else the session that its host has by IPv6 alone, whose address waits
-    /// for it.
+    /// Returns the lease of a DHCP client on its port and VLANs, or else the host's IPv6-only session, which already
+    /// holds an IPv4 address for it.
     #[must_use]
     pub fn lease_by_client(
         &self,
@@ -234,26 +235,26 @@ impl State {
         attachment: &Attachment,
     ) -> Option<&Arc<Session>> {
         let here = || self.sessions_by_attachment(group, attachment);
-        let is_told = |session: &&Arc<Session>| {
+        let has_dhcp_lease = |session: &&Arc<Session>| {
             matches!(session.kind, SessionKind::Dhcp(_)) && !session.waits_for_dhcp()
         };
-        let known = if self.tells_hosts_and_lines() {
-            here().find(is_told)
+        let lease = if self.matches_by_attachment() {
+            here().find(has_dhcp_lease)
         } else {
             self.by_identifier(ClientKey::new(group, client_id, attachment))
         };
-        known.or_else(|| here().find(|session| session.waits_for_dhcp()))
+        lease.or_else(|| here().find(|session| session.waits_for_dhcp()))
     }
 
-    /// The lease of the client that calls itself so. Cloned machines have the same identifier, so only old logs tell hosts
-    /// apart by it.
+    /// Looks up a lease by client identifier. Only used at low cluster levels, because cloned machines share an
+    /// identifier.
     fn by_identifier(&self, key: ClientKey) -> Option<&Arc<Session>> {
         let all = (key.clone(), SessionId(0))..=(key, SessionId(u64::MAX));
         let (_, id) = self.by_client.range(all).next()?;
         self.session(*id)
     }
 
-    /// Who has this public address and port.
+    /// Returns the session that holds this public address and port.
     #[must_use]
     pub fn session_by_nat(&self, public: Ipv4Addr, port: u16) -> Option<&Arc<Session>> {
         let (_, id) = self.by_nat.get_prev(&(public, port))?;
@@ -262,9 +263,9 @@ impl State {
         })
     }
 
-    /// Who had this public address and port at that time, of the sessions that have ended since; the newest
-    /// first. Without a port, everybody behind the address. Covers the last [`NatRecord::KEPT`] sessions.
-    pub fn former_nat(
+    /// Returns the ended sessions that held this public address and port at time `at`, newest first. `None` matches any
+    /// port or time. Covers the last [`NatRecord::KEPT`] sessions.
+    pub fn nat_history(
         &self,
         public: Ipv4Addr,
         port: Option<u16>,
@@ -273,41 +274,41 @@ impl State {
         self.nat_log.find(public, port, at)
     }
 
-    /// When the oldest session ended that [`State::former_nat`] still knows.
+    /// Returns the end time of the oldest record available to [`State::nat_history`].
     #[must_use]
-    pub fn nat_known_since(&self) -> Option<UnixMs> {
+    pub fn nat_history_since(&self) -> Option<UnixMs> {
         self.nat_log.iter().next().map(|record| record.until)
     }
 
-    /// The static subscribers, by address.
+    /// Returns the static subscribers, ordered by address.
     #[cfg(test)]
     pub(super) fn statics(&self) -> impl Iterator<Item = &Arc<Session>> + '_ {
         self.statics.values().filter_map(|id| self.sessions.get(id))
     }
 
-    /// The static subscriber with that address.
+    /// Returns the static subscriber with this address.
     #[must_use]
     pub fn static_by_address(&self, address: Ipv4Addr) -> Option<&Arc<Session>> {
         self.session(*self.statics.get(&address)?)
     }
 
-    /// The bans, by network.
+    /// Returns the bans, ordered by network.
     pub fn bans(&self) -> impl ExactSizeIterator<Item = Ban> + '_ {
         self.bans.iter().map(|(&(network, scope), &since)| Ban { network, scope, since })
     }
 
-    /// A local user.
+    /// Returns a local subscriber.
     #[must_use]
     pub fn subscriber(&self, username: &str) -> Option<&Subscriber> {
         self.subscribers.get(username).map(|subscriber| &**subscriber)
     }
 
-    /// The local users, by name.
+    /// Returns the local subscribers, ordered by name.
     pub fn subscribers(&self) -> impl ExactSizeIterator<Item = &Subscriber> + '_ {
         self.subscribers.values().map(|subscriber| &**subscriber)
     }
 
-    /// The local users with names after `after`, or all: from one page of a list to the next.
+    /// Returns the local subscribers with names after the pagination cursor `after`.
     pub fn subscribers_after<'a>(
         &'a self,
         after: Option<&str>,
@@ -317,44 +318,42 @@ impl State {
         self.subscribers.range::<_, str>(names).map(|(_, subscriber)| &**subscriber)
     }
 
-    /// The subscriber whose fixed address this is.
+    /// Returns the name of the subscriber with this fixed address.
     #[must_use]
     pub fn reserved_for(&self, address: Ipv4Addr) -> Option<&str> {
-        self.reserved.get(&address).map(String::as_str)
+        self.fixed_addresses.get(&address).map(String::as_str)
     }
 
-    /// An API user.
+    /// Returns an API user.
     #[must_use]
     pub fn api_user(&self, username: &str) -> Option<&ApiUser> {
         self.api_users.get(username).map(|user| &**user)
     }
 
-    /// The API users, by name.
+    /// Returns the API users, ordered by name.
     pub fn api_users(&self) -> impl ExactSizeIterator<Item = &ApiUser> + '_ {
         self.api_users.values().map(|user| &**user)
     }
 
-    /// A join token by its digest, also when its time has passed.
+    /// Returns the join token with this digest, even if it has expired.
     #[must_use]
     pub fn join_token(&self, hash: &[u8]) -> Option<JoinToken> {
         self.join_tokens.get(hash).copied()
     }
 
-    /// When the next session, rest of an address or join token ends: an `Expire` before it does
-    /// nothing.
+    /// Returns when the next session, address quarantine or join token expires. An earlier `Expire` has no effect.
     #[must_use]
     pub fn next_expiry(&self) -> Option<UnixMs> {
         let session = self.by_end.get_min().map(|&(at, _)| at);
-        let rest = self.declined_by_end.get_min().map(|&(at, _)| at);
+        let quarantine = self.declined_by_end.get_min().map(|&(at, _)| at);
         let token = self.join_tokens.values().map(|token| token.expires_at).min();
-        session.into_iter().chain(rest).chain(token).min()
+        session.into_iter().chain(quarantine).chain(token).min()
     }
 
-    /// A free address of the pool, to be offered: `wanted` when it is free, else the one that
-    /// `apply` would choose.
+    /// Returns an address to offer: `wanted` if it is free, or else the one that `apply` would allocate.
     ///
-    /// `skip` rules out addresses that were offered already; there are few of them. Nothing is
-    /// promised: until the grant is applied, another may get the address.
+    /// `skip` excludes the few addresses that are already on offer. The address is not reserved until the grant is
+    /// applied.
     #[must_use]
     pub fn free_address(
         &self,
@@ -368,15 +367,15 @@ impl State {
             .or_else(|| pool.next_free(skip))
     }
 
-    /// Whether a PPPoE SESSION_ID may be given to a new session.
+    /// Returns whether a PPPoE SESSION_ID is free.
     #[must_use]
     pub fn sid_free(&self, group: GroupId, sid: u16) -> bool {
         self.free_sids.get(&group).is_some_and(|free| free.contains(sid.into()))
     }
 
-    /// The first free PPPoE SESSION_ID above `after`, starting again at 1 past the last.
+    /// Returns the first free PPPoE SESSION_ID above `after`, wrapping around to 1.
     ///
-    /// `skip` rules out those that were told to peers already; there are few of them.
+    /// `skip` excludes the few ids that have already been sent to peers.
     #[must_use]
     pub fn next_sid(&self, group: GroupId, after: u16, skip: &dyn Fn(u16) -> bool) -> Option<u16> {
         let free = self.free_sids.get(&group)?;

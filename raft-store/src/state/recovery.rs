@@ -1,41 +1,41 @@
-//! The state that a cluster goes on with when its former members are gone for ever.
+//! Derives the state of a recovered cluster whose other members are permanently lost.
 
 use super::{Cluster, State};
 use model::{ClusterId, Epoch, Node, NodeId, Revision};
 use std::sync::Arc;
 
 impl State {
-    /// Added to revisions and epochs when a cluster begins anew: whatever the former members did that this state does
-    /// not know of, numbers of entries, nodes, sessions and owners are not given a second time.
-    pub const STEP_ANEW: u64 = 1 << 20;
+    /// Offset added to revisions and epochs on recovery. The lost members may have advanced past this state, and their
+    /// revisions, node ids, session ids and epochs must not be reused.
+    pub const RECOVERY_OFFSET: u64 = 1 << 20;
 
-    /// This state as the beginning of a cluster with `node` as its only member. Sessions, users and settings stay;
-    /// groups have no owner, all other members are retired, join tokens are worth nothing.
+    /// Converts this state into the initial state of a cluster with `node` as its only member.
     ///
-    /// A group's preference for a node of the same name stays, that for others is dropped.
+    /// Sessions, users and settings are kept. Groups lose their owner, all other members are retired, and join tokens
+    /// are revoked. A group keeps a preference for a node with the same name; other preferences are dropped.
     #[must_use]
-    pub fn begin_anew(mut self, cluster: ClusterId, node: &Node) -> Self {
-        self.applied = Revision(self.applied.0 + Self::STEP_ANEW);
-        let later = |epoch: Epoch| Epoch(epoch.0 + Self::STEP_ANEW);
-        let same: Vec<NodeId> =
+    pub fn into_recovered(mut self, cluster: ClusterId, node: &Node) -> Self {
+        self.applied = Revision(self.applied.0 + Self::RECOVERY_OFFSET);
+        let bump = |epoch: Epoch| Epoch(epoch.0 + Self::RECOVERY_OFFSET);
+        let same_name: Vec<NodeId> =
             self.nodes.values().filter(|n| n.name == node.name).map(|n| n.id).collect();
         let ids: Vec<_> = self.groups.keys().copied().collect();
         for id in ids {
             if let Some(group) = self.groups.get_mut(&id) {
                 group.owner = None;
-                group.epoch = later(group.epoch);
-                let wanted = group.preferred.iter().any(|id| same.contains(id));
-                group.preferred = if wanted { vec![node.id] } else { vec![] };
+                group.epoch = bump(group.epoch);
+                let is_preferred = group.preferred.iter().any(|id| same_name.contains(id));
+                group.preferred = if is_preferred { vec![node.id] } else { vec![] };
             }
         }
         self.removed_groups =
-            self.removed_groups.iter().map(|(id, epoch)| (*id, later(*epoch))).collect();
+            self.removed_groups.iter().map(|(id, epoch)| (*id, bump(*epoch))).collect();
         self.retired.extend(self.nodes.keys().copied().filter(|id| *id != node.id));
         self.nodes = [(node.id, Arc::new(node.clone()))].into_iter().collect();
         self.drained.clear();
         self.join_tokens.clear();
-        if let Some(known) = self.cluster.take() {
-            self.cluster = Some(Arc::new(Cluster { id: cluster, ..Cluster::clone(&known) }));
+        if let Some(old) = self.cluster.take() {
+            self.cluster = Some(Arc::new(Cluster { id: cluster, ..Cluster::clone(&old) }));
         }
         self
     }

@@ -1,8 +1,8 @@
-//! Addresses that are set aside for one DHCP client each.
+//! DHCP reservations: addresses assigned to one specific client.
 //!
-//! A holder of the time before keeps such an address until it next asks for it: its renewal is refused, it
-//! asks anew and gets another one. Until then the client of the reservation has any free address, and
-//! is sent to its own in the same way.
+//! If another client holds the address when it is reserved, that client keeps it until its next renewal, which is
+//! refused so that it gets a new address. Meanwhile the reservation's client uses a dynamic address, and later moves to
+//! its own in the same way.
 
 use super::State;
 use super::apply::Effects;
@@ -18,10 +18,10 @@ use std::collections::BTreeSet;
 use std::net::Ipv4Addr;
 use std::sync::Arc;
 
-/// Most reservations of one pool.
+/// Maximum reservations per pool.
 const RESERVATIONS_MAX: usize = 4096;
 
-/// What can be said of a pool's reservations without looking at anything else.
+/// Validates a pool's reservations, without reference to the state.
 pub(super) fn check(pool: &Pool) -> Result<(), Refusal> {
     let all = &pool.reservations;
     check_count(pool, all.len())?;
@@ -29,7 +29,7 @@ pub(super) fn check(pool: &Pool) -> Result<(), Refusal> {
     for (address, reservation) in all {
         check_one(pool, *address, reservation)?;
         if !clients.insert(&reservation.client) {
-            return has_another(*address);
+            return duplicate_client(*address);
         }
     }
     Ok(())
@@ -59,58 +59,62 @@ fn check_one(pool: &Pool, address: Ipv4Addr, reservation: &Reservation) -> Resul
     check_text(description, "the description")
 }
 
-fn has_another<T>(address: Ipv4Addr) -> Result<T, Refusal> {
+fn duplicate_client<T>(address: Ipv4Addr) -> Result<T, Refusal> {
     invalid(format!("the client of {address} has another reservation, too"))
 }
 
 impl State {
-    /// Enters the reservations of a pool that is being put in.
-    pub(super) fn keep_aside(&mut self, pool: &Pool) -> Result<(), Refusal> {
-        pool.reservations.keys().try_for_each(|address| self.keep_one_aside(*address, &pool.name))
+    /// Indexes the reservations of a pool that is being inserted.
+    pub(super) fn index_reservations(&mut self, pool: &Pool) -> Result<(), Refusal> {
+        pool.reservations
+            .keys()
+            .try_for_each(|address| self.index_reservation(*address, &pool.name))
     }
 
-    fn keep_one_aside(&mut self, address: Ipv4Addr, pool: &str) -> Result<(), Refusal> {
+    fn index_reservation(&mut self, address: Ipv4Addr, pool: &str) -> Result<(), Refusal> {
         if self.gateways.contains_key(&address)
-            || self.reserved.contains_key(&address)
+            || self.fixed_addresses.contains_key(&address)
             || self.static_by_address(address).is_some()
-            || self.set_aside.insert(address, pool.to_owned()).is_some()
+            || self.reservations_by_address.insert(address, pool.to_owned()).is_some()
         {
             return Err(Refusal::InUse(format!("{address} is a gateway, or somebody's for good")));
         }
         Ok(())
     }
 
-    /// Changes a pool that is there; its reservations stay, but for those that `edit` has and those that go.
+    /// Updates an existing pool: adds or replaces the reservations in `edit`, deletes those in `removed`, and keeps the
+    /// rest.
     pub(super) fn edit_pool(
         &mut self,
         edit: &Pool,
-        gone: &[Ipv4Addr],
+        removed: &[Ipv4Addr],
         effects: &mut Effects,
     ) -> Result<(), Refusal> {
         let known = self.pools.get(&edit.name).ok_or(Refusal::UnknownPool)?;
         let mut old = Pool::clone(&known.pool);
         let mut reservations = std::mem::take(&mut old.reservations);
         let settings = Pool { reservations: OrdMap::new(), ..edit.clone() };
-        let has_other_settings = settings != old;
-        let changed: BTreeSet<_> = gone.iter().chain(edit.reservations.keys()).copied().collect();
+        let settings_changed = settings != old;
+        let changed: BTreeSet<_> =
+            removed.iter().chain(edit.reservations.keys()).copied().collect();
         let before: Vec<_> =
             changed.iter().filter_map(|address| reservations.remove_with_key(address)).collect();
         reservations.extend(edit.reservations.clone());
         let pool = Pool { reservations, ..settings };
-        if has_other_settings {
+        if settings_changed {
             return self.put_pool(&pool, effects);
         }
         let mut trial = self.clone();
-        trial.exchange(pool, &before, &edit.reservations)?;
+        trial.swap_reservations(pool, &before, &edit.reservations)?;
         *self = trial;
         effects.touch(edit.group);
         effects.push(Change::PoolChanged(edit.name.clone()));
         Ok(())
     }
 
-    /// Puts a pool in the place of itself, that differs in those reservations only. May leave a half-changed state when it
-    /// refuses.
-    fn exchange(
+    /// Replaces a pool with a version that differs only in the given reservations. A refusal may leave the state half
+    /// changed.
+    fn swap_reservations(
         &mut self,
         pool: Pool,
         before: &[(Ipv4Addr, Reservation)],
@@ -120,23 +124,24 @@ impl State {
         let name = pool.name.clone();
         let Some(state) = self.pools.get_mut(&name) else { return Err(Refusal::UnknownPool) };
         for (address, reservation) in before {
-            state.forget_client(&reservation.client);
-            self.set_aside.remove(address);
+            state.remove_reservation(&reservation.client);
+            self.reservations_by_address.remove(address);
         }
         for (address, reservation) in after {
             check_one(&pool, *address, reservation)?;
-            if !state.expect_client(&reservation.client, *address) {
-                return has_another(*address);
+            if !state.add_reservation(&reservation.client, *address) {
+                return duplicate_client(*address);
             }
         }
         state.pool = Arc::new(pool);
         for address in after.keys() {
-            if let Some(other) = self.pool_around(*address).filter(|other| other.pool.name != name)
+            if let Some(other) =
+                self.pool_containing(*address).filter(|other| other.pool.name != name)
             {
                 let other = &other.pool.name;
                 return invalid(format!("a reserved address lies in the range of pool {other:?}"));
             }
-            self.keep_one_aside(*address, &name)?;
+            self.index_reservation(*address, &name)?;
         }
         for address in before.iter().map(|(address, _)| address).chain(after.keys()) {
             self.refresh_address(*address);
@@ -144,19 +149,22 @@ impl State {
         Ok(())
     }
 
-    /// Whether an address is set aside for a DHCP client, and not for this one.
+    /// Returns whether `address` is reserved for a DHCP client other than `client`.
     #[must_use]
-    pub fn is_for_another(&self, address: Ipv4Addr, client: Option<&DhcpClient<'_>>) -> bool {
-        let pool = self.set_aside.get(&address).and_then(|name| self.pools.get(name));
+    pub fn is_reserved_for_other(
+        &self,
+        address: Ipv4Addr,
+        client: Option<&DhcpClient<'_>>,
+    ) -> bool {
+        let pool = self.reservations_by_address.get(&address).and_then(|name| self.pools.get(name));
         pool.is_some_and(|state| {
-            let known = client.map(|client| self.recognise(state.pool.group, client));
+            let known = client.map(|client| self.with_relay_info(state.pool.group, client));
             known.and_then(|client| state.reserved_for(&client)) != Some(address)
         })
     }
 
-    /// The client with what its lease tells of it: a renewal goes past the relay agent, which puts no option
-    /// 82 in.
-    fn recognise<'a>(&'a self, group: GroupId, client: &DhcpClient<'a>) -> DhcpClient<'a> {
+    /// Fills in the client's option 82 from its lease, because a unicast renewal bypasses the relay agent.
+    fn with_relay_info<'a>(&'a self, group: GroupId, client: &DhcpClient<'a>) -> DhcpClient<'a> {
         let lease = self.lease_by_client(group, client.client_id, &client.attachment);
         match lease.and_then(|session| DhcpClient::of(session)) {
             Some(known) if client.relay_info.is_empty() => {
@@ -166,8 +174,8 @@ impl State {
         }
     }
 
-    /// The address that a DHCP client has to get, from the named pool or any of the group's; `None`
-    /// without a reservation, and while another holds the address or it rests after a decline.
+    /// Returns the address reserved for a DHCP client in the named pool or in any of the group's pools. Returns `None`
+    /// if there is no reservation, or while the address is held by another client or quarantined.
     #[must_use]
     pub fn reserved_address(
         &self,
@@ -175,48 +183,48 @@ impl State {
         pool: Option<&str>,
         client: &DhcpClient<'_>,
     ) -> Option<Ipv4Addr> {
-        let client = &self.recognise(group, client);
+        let client = &self.with_relay_info(group, client);
         let address = self
             .pool_states_of(group, GroupService::Dhcp)
             .filter(|state| pool.is_none_or(|name| state.pool.name == name))
             .find_map(|state| state.reserved_for(client))?;
         let holder = self.session_by_address(address);
-        let can = holder.is_none_or(|holder| self.gives_way(holder, group, client))
+        let is_available = holder
+            .is_none_or(|holder| self.would_be_replaced(holder, group, client))
             && !self.declined.contains_key(&address);
-        can.then_some(address)
+        is_available.then_some(address)
     }
 
-    /// Whether a session goes down when this client gets a lease.
-    fn gives_way(&self, holder: &Session, group: GroupId, client: &DhcpClient<'_>) -> bool {
+    /// Returns whether granting `client` a lease would replace the session `holder`.
+    fn would_be_replaced(&self, holder: &Session, group: GroupId, client: &DhcpClient<'_>) -> bool {
         let known = self.lease_by_client(group, client.client_id, &client.attachment);
         known.is_some_and(|lease| lease.id == holder.id)
             || (DhcpClient::of(holder).is_some()
                 && (holder.group, holder.attachment) == (group, client.attachment))
-            || self.former_of_line(holder.address, client).is_some()
+            || self.stale_lease_on_line(holder.address, client).is_some()
     }
 
-    /// The address that a new lease must be on: the client's own, else what it asks for.
+    /// Returns the address that a new lease must use: the client's reservation, or else the requested address.
     pub(super) fn lease_address(
         &self,
         group: GroupId,
         pool: Option<&str>,
         client: &DhcpClient<'_>,
-        wish: Option<Ipv4Addr>,
+        requested: Option<Ipv4Addr>,
     ) -> Result<Option<Ipv4Addr>, Refusal> {
-        match (self.reserved_address(group, pool, client), wish) {
-            (Some(own), Some(wish)) if own != wish => Err(Refusal::AddressTaken),
-            (own, wish) => Ok(own.or(wish)),
+        match (self.reserved_address(group, pool, client), requested) {
+            (Some(own), Some(requested)) if own != requested => Err(Refusal::AddressTaken),
+            (own, requested) => Ok(own.or(requested)),
         }
     }
 
-    /// Refuses to go on with a lease when its address is set aside for another, or another one for its
-    /// client.
-    pub(super) fn check_goes_on(&self, session: &Session) -> Result<(), Refusal> {
+    /// Refuses a renewal if the address is reserved for another client, or the client has a different reservation.
+    pub(super) fn check_renewal(&self, session: &Session) -> Result<(), Refusal> {
         let Some(client) = DhcpClient::of(session) else { return Ok(()) };
-        if self.is_for_another(session.address, Some(&client)) {
+        if self.is_reserved_for_other(session.address, Some(&client)) {
             return Err(Refusal::AddressTaken);
         }
-        let wish = Some(session.address);
-        self.lease_address(session.group, Some(&session.pool), &client, wish).map(drop)
+        let requested = Some(session.address);
+        self.lease_address(session.group, Some(&session.pool), &client, requested).map(drop)
     }
 }

@@ -1,7 +1,7 @@
-//! Sessions: up, on, down.
+//! Session lifecycle: start, renewal, update and termination.
 
 use super::accounting::check_authorisation;
-use super::allocation::Wish;
+use super::allocation::AddressRequest;
 use super::apply::Effects;
 use super::config::check_name;
 use super::{SID_MAX, State};
@@ -16,31 +16,30 @@ use model::{
 use std::net::Ipv4Addr;
 use std::sync::Arc;
 
-/// A session's id is its entry's index times this, plus its place in the batch.
+/// A session id is its entry's index times this, plus its position in the batch.
 const IDS_PER_ENTRY: u64 = 4096;
 const _: () = assert!(SessionBatch::OPS_MAX < 4096);
-/// Longest DHCP option value, in octets. RFC 2132 §2.
+/// Maximum length of a DHCP option value, in octets (RFC 2132 §2).
 pub(super) const OPTION_MAX: usize = 255;
-/// Most sessions, and most rests of addresses, that one `Expire` ends.
+/// Maximum sessions, and maximum address quarantines, ended by one `Expire`.
 const EXPIRE_MAX: usize = 1024;
-/// How long a declined address rests, in seconds: the conflicting host may go away.
-const REST_S: u64 = 600;
-/// Most addresses of one pool that rest at one time.
-const RESTING_MAX: u64 = 1024;
-/// At most one address in so many of a pool rests: a client that declines everything must not empty
-/// it.
-const RESTING_SHARE: u64 = 4;
+/// Quarantine time of a declined address, in which the conflicting host may go away.
+const QUARANTINE_S: u64 = 600;
+/// Maximum quarantined addresses per pool.
+const QUARANTINED_MAX: u64 = 1024;
+/// At most one in this many addresses is quarantined, so that a client that declines everything cannot drain the pool.
+const QUARANTINED_SHARE: u64 = 4;
 
-/// RFC 2131 §3.3: a lease of all ones never ends.
-const LEASE_FOR_EVER: u32 = u32::MAX;
+/// The lease time that means infinity (RFC 2131 §3.3).
+const LEASE_INFINITE: u32 = u32::MAX;
 
-/// The id of the first session that an entry makes.
+/// Returns the id of the first session created by the entry at `revision`.
 pub(super) fn first_id(revision: Revision) -> SessionId {
     SessionId(revision.0.saturating_mul(IDS_PER_ENTRY))
 }
 
-/// A session that is to come up.
-pub(super) struct Draft<'a> {
+/// The parameters of a session that is about to start.
+pub(super) struct NewSession<'a> {
     pub(super) group: GroupId,
     pub(super) attachment: &'a Attachment,
     pub(super) kind: SessionKind,
@@ -50,15 +49,15 @@ pub(super) struct Draft<'a> {
     pub(super) pool: Option<&'a str>,
     pub(super) authorisation: Option<&'a Authorisation>,
     pub(super) ipv6: Option<&'a Ipv6Wish>,
-    /// Sessions of the same client, which go down in the same entry.
-    pub(super) giving_way: &'a [Arc<Session>],
-    pub(super) heir_of: Option<&'a Session>,
-    /// Of a host that has come by IPv6 alone.
+    /// Sessions that the new one replaces. They end in the same entry.
+    pub(super) replaced: &'a [Arc<Session>],
+    pub(super) predecessor: Option<&'a Session>,
+    /// The interface identifier of an IPv6-only host.
     pub(super) interface_id: Option<u64>,
 }
 
-/// Whether a host that came by IPv6 alone is let in on other terms now that it asks for a lease.
-fn is_let_in_anew(
+/// Returns whether an IPv6-only host's DHCPv4 request was authorised with different attributes or rate.
+fn authorisation_changed(
     session: &Session,
     authorisation: Option<&Authorisation>,
     rate: Option<Rate>,
@@ -83,8 +82,7 @@ impl State {
         }
         let mut replies = Vec::with_capacity(batch.ops.len());
         for (op, id) in batch.ops.iter().zip(first_id(effects.revision).0..) {
-            // No operation changes an owner; the check stands here so that each one has its own
-            // answer.
+            // No operation changes the owner. The check is repeated so that each operation gets its own reply.
             let reply = self
                 .check_owner(batch)
                 .and_then(|()| self.session_op(batch.group, SessionId(id), op, effects));
@@ -93,7 +91,7 @@ impl State {
         Ok(Reply::Sessions(replies))
     }
 
-    /// The fence of the log: changes of a former owner are refused, however late they arrive.
+    /// Fences the log: refuses changes from a previous owner, however late they arrive.
     fn check_owner(&self, batch: &SessionBatch) -> Result<(), Refusal> {
         let group = self.groups.get(&batch.group).ok_or(Refusal::UnknownGroup)?;
         if group.owner != Some(batch.node) || group.epoch != batch.epoch {
@@ -116,8 +114,8 @@ impl State {
                 self.lease_renew(group, *session, *lease_s, effects)
             }
             SessionOp::Down { session, reason } => {
-                // No frame ends what an operator made.
-                if let SessionKind::Static(_) = self.own(group, *session)?.kind {
+                // Only an operator can end a static subscriber.
+                if let SessionKind::Static(_) = self.group_session(group, *session)?.kind {
                     return Err(Refusal::UnknownSession);
                 }
                 self.take_down(*session, *reason, effects);
@@ -136,8 +134,12 @@ impl State {
         }
     }
 
-    /// A session of this group.
-    pub(super) fn own(&self, group: GroupId, id: SessionId) -> Result<&Arc<Session>, Refusal> {
+    /// Returns a session if it belongs to `group`.
+    pub(super) fn group_session(
+        &self,
+        group: GroupId,
+        id: SessionId,
+    ) -> Result<&Arc<Session>, Refusal> {
         self.session(id).filter(|session| session.group == group).ok_or(Refusal::UnknownSession)
     }
 
@@ -160,7 +162,7 @@ impl State {
             address,
             pool,
             agent,
-            limits,
+            limits: _,
             authorisation,
             ipv6,
         } = up;
@@ -172,20 +174,18 @@ impl State {
         if agent.circuit_id.len().max(agent.remote_id.len()) > OPTION_MAX {
             return Err(Refusal::Invalid(format!("a line's name has at most {OPTION_MAX} octets")));
         }
-        let name = Authorisation::account(authorisation.as_deref(), username);
-        let mut giving_way =
-            self.giving_way(group, (attachment, agent), (username, name), limits)?;
-        let former = self.former_of_user(username, authorisation.as_deref(), *address);
-        let is_new = |former: &&Arc<Session>| giving_way.iter().all(|other| other.id != former.id);
-        let former: Option<_> = former.filter(is_new).map(Arc::clone);
-        giving_way.extend(former);
+        let mut replaced = self.sessions_to_replace(group, up)?;
+        let stale = self.stale_session_of_user(username, authorisation.as_deref(), *address);
+        let is_new = |stale: &&Arc<Session>| replaced.iter().all(|other| other.id != stale.id);
+        let stale: Option<_> = stale.filter(is_new).map(Arc::clone);
+        replaced.extend(stale);
         if let Some(holder) = self.session_by_pppoe(group, *sid)
-            && !giving_way.iter().any(|session| session.id == holder.id)
+            && !replaced.iter().any(|session| session.id == holder.id)
         {
             return Err(Refusal::SessionIdTaken);
         }
-        let heir_of = giving_way.iter().find(|session| session.username == *username);
-        let draft = Draft {
+        let predecessor = replaced.iter().find(|session| session.username == *username);
+        let draft = NewSession {
             group,
             attachment,
             kind: SessionKind::Pppoe(PppoeSession {
@@ -202,8 +202,8 @@ impl State {
             pool: pool.as_deref(),
             authorisation: authorisation.as_deref(),
             ipv6: ipv6.as_deref(),
-            giving_way: &giving_way,
-            heir_of: heir_of.map(|session| &**session),
+            replaced: &replaced,
+            predecessor: predecessor.map(|session| &**session),
             interface_id: None,
         };
         self.bring_up(id, draft, effects)
@@ -239,29 +239,29 @@ impl State {
             relay_info: relay_info.clone(),
             expires_at: self.lease_end(*lease_s)?,
             router: *router,
-            disallowed: false, // until it is known on which address
+            disallowed: false, // set once the address is known
         };
         let client = DhcpClient { attachment: *attachment, client_id, relay_info };
         let address = self.lease_address(group, pool.as_deref(), &client, *address)?;
         let username = attachment.mac.to_string();
         let known = self.lease_by_client(group, client_id, attachment).map(Arc::clone);
         if let Some(session) = &known
-            && !is_let_in_anew(session, authorisation.as_deref(), *rate)
+            && !authorisation_changed(session, authorisation.as_deref(), *rate)
             && session.attachment == *attachment
-            && !self.is_for_another(session.address, Some(&client))
-            && self.wants_what_it_has(session, address, pool.as_deref())
+            && !self.is_reserved_for_other(session.address, Some(&client))
+            && self.keeps_its_address(session, address, pool.as_deref())
         {
             if router.is_some()
                 && lease.relay_info.is_empty()
-                && let SessionKind::Dhcp(was) = &session.kind
+                && let SessionKind::Dhcp(old_lease) = &session.kind
             {
-                // A renewal past the relay agent tells nothing of the line.
-                lease.relay_info.clone_from(&was.relay_info);
+                // A unicast renewal bypasses the relay agent and has no option 82.
+                lease.relay_info.clone_from(&old_lease.relay_info);
             }
-            return Ok(self.go_on(session, lease, None, effects));
+            return Ok(self.extend_lease(session, lease, None, effects));
         }
-        let giving_way = self.former_leases(group, address, &client);
-        let draft = Draft {
+        let replaced = self.leases_to_replace(group, address, &client);
+        let draft = NewSession {
             group,
             attachment,
             kind: SessionKind::Dhcp(lease),
@@ -271,21 +271,21 @@ impl State {
             pool: pool.as_deref(),
             authorisation: authorisation.as_deref(),
             ipv6: ipv6.as_deref(),
-            giving_way: &giving_way,
-            heir_of: giving_way.first().map(|session| &**session),
+            replaced: &replaced,
+            predecessor: replaced.first().map(|session| &**session),
             interface_id: None,
         };
         self.bring_up(id, draft, effects)
     }
 
-    /// Whether a client that asks again gets the same address from the same pool.
-    fn wants_what_it_has(
+    /// Returns whether a repeated request resolves to the session's current address and pool.
+    fn keeps_its_address(
         &self,
         session: &Session,
         address: Option<Ipv4Addr>,
         pool: Option<&str>,
     ) -> bool {
-        let user = self.user_called(&session.username);
+        let user = self.subscriber_by_login(&session.username);
         let address = address.or_else(|| user.and_then(|user| user.address));
         let pool = pool.or_else(|| user.and_then(|user| user.pool.as_deref()));
         address.is_none_or(|address| address == session.address)
@@ -295,38 +295,38 @@ impl State {
     pub(super) fn lease_end(&self, lease_s: u32) -> Result<UnixMs, Refusal> {
         match lease_s {
             0 => Err(Refusal::Invalid("a lease lasts at least a second".to_owned())),
-            LEASE_FOR_EVER => Ok(UnixMs(u64::MAX)),
+            LEASE_INFINITE => Ok(UnixMs(u64::MAX)),
             _ => Ok(self.time.plus_secs(lease_s.into())),
         }
     }
 
-    /// Makes a session, or refuses before anything is changed.
+    /// Starts a session, or refuses before anything is changed.
     pub(super) fn bring_up(
         &mut self,
         id: SessionId,
-        mut draft: Draft<'_>,
+        mut draft: NewSession<'_>,
         effects: &mut Effects,
     ) -> Result<OpReply, Refusal> {
-        let user: Option<&Subscriber> = self.user_called(draft.username);
-        let wish = Wish {
+        let user: Option<&Subscriber> = self.subscriber_by_login(draft.username);
+        let request = AddressRequest {
             group: draft.group,
             service: draft.kind.service(),
-            // What is set aside for a host may have its name in another spelling.
+            // Use the stored name: a MAC address may be spelled differently in the subscriber record.
             username: user.map_or(draft.username, |user| &user.username),
             client: DhcpClient::at(*draft.attachment, &draft.kind),
             address: draft.address.or_else(|| user.and_then(|user| user.address)),
             pool: draft.pool.or_else(|| user.and_then(|user| user.pool.as_deref())),
-            giving_way: draft.giving_way,
-            heir_of: draft.heir_of,
+            replaced: draft.replaced,
+            predecessor: draft.predecessor,
         };
-        let (pool, address) = self.place(&wish)?;
+        let (pool, address) = self.select_address(&request)?;
         if let SessionKind::Dhcp(lease) = &mut draft.kind {
-            lease.disallowed = self.stays_out(address, draft.attachment.mac);
+            lease.disallowed = self.is_blocked(address, draft.attachment.mac);
         }
-        self.check_blocks(&pool, draft.giving_way)?;
+        self.check_blocks(&pool, draft.replaced)?;
         let ipv6 = match draft.kind {
             SessionKind::Pppoe(_) | SessionKind::Dhcp(_) => {
-                self.wished_ipv6(&pool, draft.ipv6, draft.giving_way)?
+                self.requested_ipv6(&pool, draft.ipv6, draft.replaced)?
             }
             SessionKind::Static(_) => None,
         };
@@ -335,15 +335,15 @@ impl State {
         }
         let rate = draft.rate.or_else(|| self.reserved_rate(address));
         let rate = rate.or_else(|| user.and_then(|user| user.rate)).unwrap_or(pool.rate);
-        for old in draft.giving_way {
+        for old in draft.replaced {
             self.take_down(old.id, DownReason::Replaced, effects);
         }
-        // A block that was given back a moment ago has flows that must end first.
-        let place = if self.level >= LEVEL_SPREAD_BLOCKS { spread(id) } else { 0 };
-        let nat = self.nat_space_mut(&pool.name).and_then(|space| space.allocate(place));
+        // Avoid reusing a block that was just released, since it may still have flows.
+        let start = if self.level >= LEVEL_SPREAD_BLOCKS { spread(id) } else { 0 };
+        let nat = self.nat_space_mut(&pool.name).and_then(|space| space.allocate(start));
         let ipv6 = ipv6.map(|mut new| {
             new.interface_id = draft.interface_id;
-            self.complete_ipv6(new, draft.username, draft.heir_of)
+            self.complete_ipv6(new, draft.username, draft.predecessor)
         });
         let session = Arc::new(Session {
             id,
@@ -362,15 +362,15 @@ impl State {
             modified: effects.revision,
         });
         self.attach(Arc::clone(&session));
-        self.account_begin(&session);
+        self.queue_start(&session);
         effects.touch(session.group);
         effects.push(Change::SessionUp(Arc::clone(&session)));
         Ok(OpReply::Session(session))
     }
 
-    /// Lets a lease go on, with what its pool has of IPv6 by now. With an interface identifier, the client still knows
-    /// nothing of its IPv4 address.
-    fn go_on(
+    /// Extends a lease and adds any IPv6 that its pool has gained. `interface_id` is set while the host is still
+    /// IPv6-only.
+    fn extend_lease(
         &mut self,
         session: &Arc<Session>,
         lease: DhcpSession,
@@ -379,23 +379,23 @@ impl State {
     ) -> OpReply {
         let mut ipv6 = match session.ipv6.clone() {
             Some(ipv6) => Some(self.complete_ipv6(ipv6, &session.username, None)),
-            None => self.late_ipv6(session),
+            None => self.ipv6_for_existing(session),
         };
         if let Some(ipv6) = &mut ipv6 {
             ipv6.interface_id = interface_id;
         }
-        // A client may have its DHCPv6 lease for longer.
+        // The DHCPv6 lease may last longer.
         let ipv6_until = ipv6.iter().find_map(|ipv6| Some(ipv6.lease.as_ref()?.expires_at));
         let expires_at = lease.expires_at.max(ipv6_until.unwrap_or_default());
-        let disallowed = self.stays_out(session.address, session.attachment.mac);
+        let disallowed = self.is_blocked(session.address, session.attachment.mac);
         self.change(session, effects, |new| {
             new.kind = SessionKind::Dhcp(DhcpSession { expires_at, disallowed, ..lease });
             new.ipv6 = ipv6;
         })
     }
 
-    /// Makes the next version of a session. `edit` leaves alone what the indexes hold, but for its
-    /// end, IPv6, a DHCP client's identifier and a static subscriber's place.
+    /// Stores the next version of a session. Of the indexed fields, `edit` may change only the expiry time, the IPv6
+    /// state, the DHCP client identifier and a static subscriber's attachment.
     pub(super) fn change(
         &mut self,
         session: &Arc<Session>,
@@ -404,6 +404,7 @@ impl State {
     ) -> OpReply {
         let mut new = Session::clone(session);
         edit(&mut new);
+        debug_assert!(session.modified <= effects.revision, "a session's revision decreased");
         new.modified = effects.revision;
         let new = Arc::new(new);
         self.replace(&new);
@@ -414,7 +415,7 @@ impl State {
 
     pub(super) fn take_down(&mut self, id: SessionId, reason: DownReason, effects: &mut Effects) {
         if let Some(session) = self.detach(id) {
-            self.account_end(&session, reason);
+            self.queue_stop(&session, reason);
             effects.touch(session.group);
             effects.push(Change::SessionDown { session, reason });
         }
@@ -427,21 +428,20 @@ impl State {
         lease_s: u32,
         effects: &mut Effects,
     ) -> Result<OpReply, Refusal> {
-        let session = Arc::clone(self.own(group, id)?);
+        let session = Arc::clone(self.group_session(group, id)?);
         let expires_at = self.lease_end(lease_s)?;
         match &session.kind {
             SessionKind::Pppoe(_) | SessionKind::Static(_) => Err(Refusal::UnknownSession),
             SessionKind::Dhcp(lease) => {
-                self.check_goes_on(&session)?;
+                self.check_renewal(&session)?;
                 let lease = DhcpSession { expires_at, ..lease.clone() };
                 let interface_id = session.ipv6.as_ref().and_then(|ipv6| ipv6.interface_id);
-                Ok(self.go_on(&session, lease, interface_id, effects))
+                Ok(self.extend_lease(&session, lease, interface_id, effects))
             }
         }
     }
 
-    /// Ends the lease of an address that somebody else uses, and lets the address rest. RFC 2131
-    /// §4.3.3.
+    /// Handles a DHCPDECLINE: ends the lease and quarantines the address (RFC 2131 §4.3.3).
     fn decline(
         &mut self,
         group: GroupId,
@@ -463,20 +463,21 @@ impl State {
             None if range.contains(address) && !self.gateways.contains_key(&address) => {}
             None => return Err(Refusal::AddressOutsidePool),
         }
-        let resting = self.declined.range(range.first..=range.last).count();
-        let resting = u64::try_from(resting).unwrap_or(u64::MAX);
-        let room = resting < RESTING_MAX.min(range.count() / RESTING_SHARE);
-        let ours = range.contains(address) || self.set_aside.contains_key(&address);
-        // A subscriber that stays out on its address cannot get another by declining it.
-        let can_rest = room && ours && !self.is_shut(address);
-        if can_rest && !self.declined.contains_key(&address) {
-            self.rest_until(address, self.time.plus_secs(REST_S));
+        let quarantined = self.declined.range(range.first..=range.last).count();
+        let quarantined = u64::try_from(quarantined).unwrap_or(u64::MAX);
+        let has_capacity = quarantined < QUARANTINED_MAX.min(range.count() / QUARANTINED_SHARE);
+        let is_managed =
+            range.contains(address) || self.reservations_by_address.contains_key(&address);
+        // A blocked subscriber must not get another address by declining its own.
+        let can_quarantine = has_capacity && is_managed && !self.is_reservation_blocked(address);
+        if can_quarantine && !self.declined.contains_key(&address) {
+            self.quarantine_until(address, self.time.plus_secs(QUARANTINE_S));
         }
         Ok(OpReply::Done)
     }
 
-    /// Keeps an address from being handed out for a time.
-    pub(super) fn rest_until(&mut self, address: Ipv4Addr, until: UnixMs) {
+    /// Withholds an address from allocation until the given time.
+    pub(super) fn quarantine_until(&mut self, address: Ipv4Addr, until: UnixMs) {
         self.declined.insert(address, until);
         self.declined_by_end.insert((until, address));
         self.refresh_address(address);
@@ -507,12 +508,12 @@ impl State {
         let session = self.session(id).map(Arc::clone).ok_or(Refusal::UnknownSession)?;
         match session.kind {
             SessionKind::Pppoe(_) | SessionKind::Dhcp(_) => self.take_down(id, reason, effects),
-            SessionKind::Static(_) => self.forget_place(&session, effects),
+            SessionKind::Static(_) => self.reset_attachment(&session, effects),
         }
         Ok(())
     }
 
-    /// Ends what has an end that has passed. What goes over the bound waits for the next entry.
+    /// Ends expired sessions, quarantines and join tokens. Anything beyond [`EXPIRE_MAX`] waits for the next `Expire`.
     pub(super) fn expire(&mut self, effects: &mut Effects) {
         let now = self.time;
         for _ in 0..EXPIRE_MAX {
@@ -531,13 +532,13 @@ impl State {
             self.declined.remove(&address);
             self.refresh_address(address);
         }
-        if self.forget_dead_tokens() {
+        if self.remove_expired_tokens() {
             effects.push(Change::ClusterChanged);
         }
     }
 }
 
-/// A number that is another one for each session, near or far.
+/// Hashes a session id, so that consecutive ids give distant port blocks.
 fn spread(id: SessionId) -> u64 {
     // 2^64 divided by the golden ratio.
     id.0.wrapping_mul(0x9e37_79b9_7f4a_7c15) >> 16

@@ -1,7 +1,7 @@
-//! The state as records, and back.
+//! Serialises the state into snapshot sections and restores it.
 //!
-//! Only what cannot be derived is written. Indexes, free addresses, free session ids and free port
-//! blocks are built anew, and a record that contradicts another is found in doing so.
+//! Only primary data is written. Indexes and the free lists of addresses, session ids and port blocks are rebuilt on
+//! load, which also detects inconsistent records.
 
 use super::clients::Window;
 use super::{
@@ -19,7 +19,7 @@ use sha2::{Digest as _, Sha256};
 use std::net::Ipv4Addr;
 use std::sync::Arc;
 
-/// Records of one section, so that a section stays far below a mebibyte or two.
+/// Maximum records per section, which keeps a section well below 2 MiB.
 const RECORDS_PER_SECTION: usize = 1024;
 
 const META: u32 = 1;
@@ -45,30 +45,30 @@ const USAGE_MARKS: u32 = 151;
 const PAST_SESSIONS: u32 = 152;
 const TAKEOVERS: u32 = 153;
 
-/// A run of records of one kind. A kind may have several sections.
+/// A sequence of records of one kind. A kind may span several sections.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Section {
-    /// What the records are.
+    /// The record type.
     pub kind: u32,
     /// Protobuf messages.
     pub records: Vec<Vec<u8>>,
 }
 
-/// Why sections are not a state.
+/// Error restoring a state from sections.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum SnapshotError {
-    /// Written by a newer build, or damaged.
+    /// The section is corrupt or from a newer build.
     #[error("section kind {0} is unknown")]
     UnknownSection(u32),
-    /// A record is not what its section says.
+    /// A record cannot be decoded.
     #[error("a record of section kind {kind} cannot be read")]
     Record {
-        /// The section.
+        /// The section kind.
         kind: u32,
-        /// What is wrong with the record.
+        /// The decoding error.
         source: CommandError,
     },
-    /// There is no record of the state's own numbers, or there are two.
+    /// The snapshot does not have exactly one meta record.
     #[error("the snapshot has {0} meta records, not one")]
     Meta(usize),
     /// Records contradict each other.
@@ -77,7 +77,7 @@ pub enum SnapshotError {
 }
 
 impl SnapshotError {
-    /// The stable name, as in counters.
+    /// Returns the stable name used in metrics.
     #[must_use]
     pub fn label(&self) -> &'static str {
         match self {
@@ -89,7 +89,7 @@ impl SnapshotError {
     }
 }
 
-/// Reads one record of a section.
+/// Decodes one record of a section.
 fn read<M, T>(kind: u32, bytes: &[u8]) -> Result<T, SnapshotError>
 where
     M: Message + Default,
@@ -110,7 +110,7 @@ fn contradiction<T>(what: impl Into<String>) -> Result<T, SnapshotError> {
 
 type Records<'a> = Box<dyn Iterator<Item = Vec<u8>> + 'a>;
 
-/// The bytes of each item.
+/// Encodes each item as a record.
 fn records<'a, T: 'a, M: Message>(
     items: impl Iterator<Item = T> + 'a,
     message: impl Fn(T) -> M + 'a,
@@ -119,7 +119,7 @@ fn records<'a, T: 'a, M: Message>(
 }
 
 impl State {
-    /// The state as sections, one at a time and in a fixed order.
+    /// Serialises the state lazily, in a fixed order.
     pub fn sections(&self) -> impl Iterator<Item = Section> + '_ {
         let mut kinds = [
             (META, records(std::iter::once(self), State::meta_message)),
@@ -168,13 +168,13 @@ impl State {
         })
     }
 
-    /// All sections.
+    /// Serialises the whole state.
     #[must_use]
     pub fn write_sections(&self) -> Vec<Section> {
         self.sections().collect()
     }
 
-    /// A digest of everything replicated: equal states have equal digests, on every node.
+    /// Returns a digest of the replicated state. Equal states have equal digests on every node.
     #[must_use]
     pub fn digest(&self) -> [u8; 32] {
         let mut hash = Sha256::new();
@@ -188,12 +188,10 @@ impl State {
         hash.finalize().into()
     }
 
-    /// Builds the state that [`State::sections`] described. The order of the sections does not
-    /// matter.
+    /// Restores a state from the output of [`State::sections`], in any order.
     ///
     /// # Errors
-    /// [`SnapshotError`] when a section is unknown, a record damaged, or records contradict each
-    /// other.
+    /// [`SnapshotError`] if a section is unknown, a record is corrupt, or records contradict each other.
     pub fn from_sections(
         sections: impl IntoIterator<Item = Section>,
     ) -> Result<Self, SnapshotError> {
@@ -227,7 +225,7 @@ impl State {
         self.accounting.dropped = meta.accounting_dropped;
         if let Some(cluster) = meta.cluster {
             let cookie_key = cluster.cookie_key.as_slice().try_into().map_err(|_| {
-                SnapshotError::Contradiction("the cookie key does not have 32 octets".to_owned())
+                SnapshotError::Contradiction("the cookie key is not 32 bytes long".to_owned())
             })?;
             self.cluster = Some(Arc::new(Cluster {
                 id: ClusterId(cluster.id),
@@ -243,16 +241,16 @@ impl State {
         let sids = super::RangeSet::span(1, super::SID_MAX.into());
         self.free_sids.insert(id, sids);
         if self.groups.insert(id, group).is_some() {
-            return contradiction(format!("group {id} comes twice"));
+            return contradiction(format!("group {id} is duplicated"));
         }
         Ok(())
     }
 
     fn load_subscriber(&mut self, user: Subscriber) -> Result<(), SnapshotError> {
         if let Some(address) = user.address
-            && self.reserved.insert(address, user.username.clone()).is_some()
+            && self.fixed_addresses.insert(address, user.username.clone()).is_some()
         {
-            return contradiction(format!("{address} is set aside twice"));
+            return contradiction(format!("{address} is the fixed address of two subscribers"));
         }
         self.subscribers.insert(user.username.clone(), Arc::new(user));
         Ok(())
@@ -260,13 +258,13 @@ impl State {
 
     fn load_pool(&mut self, pool: &Pool) -> Result<(), SnapshotError> {
         if self.pools.contains_key(&pool.name) || !self.groups.contains_key(&pool.group) {
-            return contradiction(format!("pool {:?} comes twice or has no group", pool.name));
+            return contradiction(format!("pool {:?} is duplicated or has no group", pool.name));
         }
-        self.put_pool_in(pool, None)
+        self.attach_pool(pool, None)
             .map_err(|refusal| SnapshotError::Contradiction(refusal.to_string()))
     }
 
-    /// Enters a session, unless something that it holds is held by another.
+    /// Restores a session, unless another session holds one of its resources.
     fn load_session(&mut self, session: Session) -> Result<(), SnapshotError> {
         let id = session.id;
         let free = match &session.kind {
@@ -278,28 +276,30 @@ impl State {
             SessionKind::Static(_) => true, // its address is checked below
         };
         let pool = self.pools.get(&session.pool);
-        let known = pool.is_some_and(|state| {
+        let matches_pool = pool.is_some_and(|state| {
             state.pool.group == session.group && state.pool.nat.is_some() == session.nat.is_some()
         });
         let free = free && session.ipv6.iter().all(|ipv6| self.is_free_ipv6(ipv6));
         if !free
-            || !known
+            || !matches_pool
             || self.sessions.contains_key(&id)
             || self.by_address.contains_key(&session.address)
         {
-            return contradiction(format!("session {id} holds what another holds"));
+            return contradiction(format!(
+                "session {id} conflicts with another session or with its pool"
+            ));
         }
         if let Some(block) = session.nat {
             let space = self.nat_space_mut(&session.pool);
             if !space.is_some_and(|space| space.take(block)) {
-                return contradiction(format!("session {id} has another's ports"));
+                return contradiction(format!("session {id} has a port block that is not free"));
             }
         }
         self.attach(Arc::new(session));
         Ok(())
     }
 
-    /// Restores the queue of a pool's freed addresses; runs when everything else is in place.
+    /// Restores a pool's queue of released addresses. Must run after everything else is loaded.
     fn load_freed(&mut self, message: proto::SnapshotPool) -> Result<(), SnapshotError> {
         let name = message.pool.map(|pool| pool.name).unwrap_or_default();
         let Some(pool) = self.pools.get_mut(&name) else {
@@ -308,7 +308,7 @@ impl State {
         for freed in message.freed {
             let address = Ipv4Addr::from(freed.address);
             if !pool.is_free(address) {
-                return contradiction(format!("{address} is free and held"));
+                return contradiction(format!("{address} is both free and in use"));
             }
             pool.release(address, Revision(freed.revision));
         }
@@ -326,7 +326,7 @@ impl State {
         };
         let what = format!("document {:?} of {collection}", message.key);
         if !self.documents.restore(collection, message.key.into(), document) {
-            return contradiction(format!("{what} comes twice"));
+            return contradiction(format!("{what} is duplicated"));
         }
         Ok(())
     }
@@ -341,7 +341,7 @@ impl State {
         let days: Vec<DayUsage> = message.days.iter().map(day).collect();
         let are_in_order = days.is_sorted_by(|a, b| a.day < b.day);
         if !are_in_order || days.is_empty() || !self.usage_of(&message.username).is_empty() {
-            return contradiction(format!("the days of {:?} are no days", message.username));
+            return contradiction(format!("the daily usage of {:?} is invalid", message.username));
         }
         self.usage.put(message.username.into(), None, days.into());
         Ok(())
@@ -361,14 +361,14 @@ impl State {
             window.replies.insert(kept.sequence, Arc::new(reply));
         }
         if !self.clients.restore(message.id, window) {
-            return contradiction(format!("client {} comes twice", message.id));
+            return contradiction(format!("client {} is duplicated", message.id));
         }
         Ok(())
     }
 }
 
 fn token_message((hash, token): (&Vec<u8>, &JoinToken)) -> proto::JoinToken {
-    proto::JoinToken::from((hash.as_slice(), token.role, token.expires_at))
+    proto::JoinToken::new(hash, token)
 }
 
 fn declined_message((address, until): (&Ipv4Addr, &UnixMs)) -> proto::DeclinedAddress {
@@ -424,10 +424,10 @@ fn window_message((id, window): (u64, &Window)) -> proto::ClientWindow {
     }
 }
 
-/// Collects records until all are there: what they mean depends on each other.
+/// Collects the records that depend on others until all have been read.
 #[derive(Default)]
 struct Loader {
-    /// Filled with what stands for itself.
+    /// Receives the independent records directly.
     state: State,
     meta: Vec<SnapshotMeta>,
     pools: Vec<proto::SnapshotPool>,
@@ -470,14 +470,14 @@ impl Loader {
             BANS => {
                 let ban: Ban = read::<proto::SnapshotBan, _>(kind, bytes)?;
                 if state.bans.insert((ban.network, ban.scope), ban.since).is_some() {
-                    return contradiction(format!("the ban of {} comes twice", ban.network));
+                    return contradiction(format!("the ban of {} is duplicated", ban.network));
                 }
             }
             ACCOUNTING => {
                 let record: AccountingRecord = read::<proto::SnapshotAccounting, _>(kind, bytes)?;
                 let key = record.key();
                 if !state.accounting.add(record, state.level) {
-                    return contradiction(format!("the record {key:?} comes twice"));
+                    return contradiction(format!("the record {key:?} is duplicated"));
                 }
             }
             DRAINED_NODES => {
@@ -497,8 +497,8 @@ impl Loader {
             USAGE_MARKS => {
                 let mark: proto::SnapshotMark = read_message(kind, bytes)?;
                 let (octets_up, octets_down) = (mark.octets_up, mark.octets_down);
-                let known = UsageMark { octets_up, octets_down, at: UnixMs(mark.at_ms) };
-                state.usage.marks.insert(SessionId(mark.session), known);
+                let restored = UsageMark { octets_up, octets_down, at: UnixMs(mark.at_ms) };
+                state.usage.marks.insert(SessionId(mark.session), restored);
             }
             PAST_SESSIONS => state.past_sessions.load(kind, read_message(kind, bytes)?)?,
             TAKEOVERS => state.takeovers.load(read::<proto::SnapshotTakeover, _>(kind, bytes)?)?,
@@ -512,8 +512,8 @@ impl Loader {
         let [meta] =
             <[SnapshotMeta; 1]>::try_from(meta).map_err(|meta| SnapshotError::Meta(meta.len()))?;
         state.load_meta(meta)?;
-        for rest in declined {
-            state.rest_until(rest.address.into(), UnixMs(rest.until_ms));
+        for quarantine in declined {
+            state.quarantine_until(quarantine.address.into(), UnixMs(quarantine.until_ms));
         }
         for message in &pools {
             let pool = message.pool.clone().ok_or(CommandError::Missing("snapshot_pool.pool"));

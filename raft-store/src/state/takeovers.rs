@@ -1,19 +1,19 @@
-//! Which group went to which node, and why.
+//! Takeover history: each change of a group's owner, with its reason and outage.
 //!
-//! The entry that gives a group to a node makes the record, so that no node can die between the two. For how long nobody served the
-//! group, its new owner tells afterwards.
+//! The record is created by the entry that changes the owner, so a node failure cannot separate the two. The new owner
+//! reports the outage duration afterwards.
 
 use super::snapshot::SnapshotError;
-use super::{State, forget_oldest};
+use super::{State, evict_oldest};
 use crate::command::GapNote;
 use imbl::OrdMap;
 use model::{Epoch, FenceGap, GroupId, MoveReason, UnixMs};
 use std::sync::Arc;
 
-/// How a group got an owner. Names are those of that time: the nodes may be gone.
+/// A change of a group's owner. Names are stored as they were, since the nodes may have been removed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Takeover {
-    /// When the log decided it.
+    /// Cluster time of the entry.
     pub at: UnixMs,
     /// The group.
     pub group: GroupId,
@@ -21,35 +21,35 @@ pub struct Takeover {
     pub epoch: Epoch,
     /// The group's name.
     pub group_name: String,
-    /// The owner before; `None` when there was none.
+    /// The previous owner, if any.
     pub from: Option<String>,
-    /// The owner from then on.
+    /// The new owner.
     pub to: String,
-    /// Why; `None` when the log does not say.
+    /// The reason, if the entry has one.
     pub reason: Option<MoveReason>,
-    /// For how long nobody served the group; `None` until its new owner has told, and when that one cannot know.
+    /// The outage duration. `None` until the new owner reports it, or if it cannot be measured.
     pub gap: Option<FenceGap>,
 }
 
 impl Takeover {
-    /// Takeovers that are kept; the oldest give way. In the log's order on every node, so changing it takes a new
-    /// replicated level.
+    /// Number of takeovers kept; the oldest are evicted. Every node must evict the same records, so changing this needs
+    /// a new cluster level.
     pub const KEPT: usize = 1000;
 }
 
-/// The newest takeovers, in their order. A clone is cheap.
+/// The most recent takeovers, in order. Cloning is cheap.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Takeovers(OrdMap<(UnixMs, GroupId, Epoch), Arc<Takeover>>);
 
 impl Takeovers {
-    /// Adds one; false when it was there.
+    /// Adds a takeover and returns whether it is new.
     pub(super) fn add(&mut self, new: Takeover) -> bool {
         let is_new = self.0.insert((new.at, new.group, new.epoch), Arc::new(new)).is_none();
-        forget_oldest(&mut self.0, Takeover::KEPT);
+        evict_oldest(&mut self.0, Takeover::KEPT);
         is_new
     }
 
-    /// Puts back what a snapshot kept.
+    /// Restores a takeover from a snapshot.
     pub(super) fn load(&mut self, kept: Takeover) -> Result<(), SnapshotError> {
         let what = format!("group {} has two owners of epoch {}", kept.group, kept.epoch);
         if self.add(kept) { Ok(()) } else { Err(SnapshotError::Contradiction(what)) }
@@ -57,7 +57,7 @@ impl Takeovers {
 }
 
 impl State {
-    /// Enters for how long nobody served a group. A takeover that is forgotten is no error.
+    /// Stores the outage duration of a takeover. An evicted takeover is ignored.
     pub(super) fn note_gap(&mut self, note: &GapNote) {
         let GapNote { group, epoch, gap } = *note;
         let all = &mut self.takeovers.0;
@@ -67,7 +67,7 @@ impl State {
         }
     }
 
-    /// How groups got their owners, the oldest first.
+    /// Returns the takeovers, oldest first.
     pub fn takeovers(&self) -> impl DoubleEndedIterator<Item = &Takeover> + '_ {
         self.takeovers.0.values().map(|takeover| &**takeover)
     }

@@ -1,10 +1,11 @@
-//! The state machine as a whole, driven through its log.
+//! State machine tests, driven by log entries.
 
 mod accounting;
 mod addresses;
 mod config;
 mod documents;
 mod fixture;
+mod invariants;
 mod ipv6;
 mod lease_policy;
 mod limits;

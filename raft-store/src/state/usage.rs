@@ -1,7 +1,7 @@
-//! What users have carried, day by day.
+//! Daily usage per subscriber.
 //!
-//! A session is counted when somebody tells what it had carried: at its end, and at the end of each day while it goes on. What stands in the
-//! book of a session that goes on is its mark; the next word on it counts from there.
+//! A session's counters are reported when it ends, and at the end of each day while it runs. Each running session has a
+//! mark with the counters booked so far, and the next report adds the difference.
 
 use super::State;
 use super::accounting::AccountingRecord;
@@ -12,30 +12,30 @@ use model::{Session, SessionId, UnixMs, Usage};
 use std::ops::Bound;
 use std::sync::Arc;
 
-/// Seconds of a day.
+/// Seconds per day.
 const DAY_S: u64 = 86_400;
 
-/// What a user has carried on one day.
+/// A subscriber's usage on one day.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct DayUsage {
-    /// The day, in days since 1970 as the place has them.
+    /// The local day, in days since 1970.
     pub day: u32,
-    /// Octets from the subscriber.
+    /// Bytes uploaded.
     pub octets_up: u64,
-    /// Octets to the subscriber.
+    /// Bytes downloaded.
     pub octets_down: u64,
-    /// Seconds for which sessions were up; two at a time count twice.
+    /// Total session time. Concurrent sessions add up.
     pub seconds: u64,
 }
 
 impl DayUsage {
-    /// Days that are kept of each user: two months and the day before them.
+    /// Days kept per subscriber: two months plus one day.
     pub const KEPT: usize = 63;
-    /// Users that are kept; those who have carried nothing for longest give way. In the log's order on every node, so changing either takes a
-    /// new replicated level.
+    /// Subscribers kept; the longest inactive are evicted. Every node must evict the same records, so changing either
+    /// limit needs a new cluster level.
     const USERS_MAX: usize = 262_144;
 
-    /// Adds what was carried at another time of the same day.
+    /// Adds more usage from the same day.
     pub fn add(&mut self, other: &Self) {
         self.octets_up = self.octets_up.saturating_add(other.octets_up);
         self.octets_down = self.octets_down.saturating_add(other.octets_down);
@@ -43,19 +43,19 @@ impl DayUsage {
     }
 }
 
-/// What of a session stands in the book.
+/// The counters of a running session that have already been booked.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct UsageMark {
-    /// Octets from the subscriber.
+    /// Bytes uploaded.
     pub octets_up: u64,
-    /// Octets to the subscriber.
+    /// Bytes downloaded.
     pub octets_down: u64,
-    /// Up to when.
+    /// Time of the last report.
     pub at: UnixMs,
 }
 
 impl UsageMark {
-    /// What has come since, up to a time at which the session had carried `usage`.
+    /// Returns the usage between this mark and the counters `usage` at time `at`.
     #[must_use]
     pub fn since(&self, usage: Usage, at: UnixMs, day: u32) -> DayUsage {
         DayUsage {
@@ -67,15 +67,15 @@ impl UsageMark {
     }
 }
 
-/// The days of each user, in their order. A clone is cheap.
+/// The daily usage of each subscriber, in day order. Cloning is cheap.
 #[derive(Clone, Debug, Default)]
-pub(super) struct UsageBook {
+pub(super) struct UsageLedger {
     users: OrdMap<Arc<str>, Arc<[DayUsage]>>,
     by_last_day: OrdSet<(u32, Arc<str>)>,
     pub(super) marks: OrdMap<SessionId, UsageMark>,
 }
 
-/// What a map has of a user, to be changed: the name that the maps share, and a copy of the row.
+/// Returns the shared key and a mutable copy of a subscriber's row, which is empty for a new subscriber.
 pub(super) fn row_of<T: Clone>(
     users: &OrdMap<Arc<str>, Arc<[T]>>,
     username: &str,
@@ -86,7 +86,7 @@ pub(super) fn row_of<T: Clone>(
     }
 }
 
-impl UsageBook {
+impl UsageLedger {
     fn add(&mut self, username: &str, new: &DayUsage) {
         let (name, mut days) = row_of(&self.users, username);
         let last = days.last().map(|last| last.day);
@@ -98,7 +98,7 @@ impl UsageBook {
         self.put(name, last, days.into());
     }
 
-    /// Enters all days of a user, whose last one was `before`.
+    /// Stores all days of a subscriber. `before` is its previous last day.
     pub(super) fn put(&mut self, name: Arc<str>, before: Option<u32>, days: Arc<[DayUsage]>) {
         let Some(last) = days.last().map(|last| last.day) else { return };
         if before != Some(last) {
@@ -120,14 +120,14 @@ impl UsageBook {
 }
 
 impl State {
-    /// Up to where a session has been counted.
+    /// Returns the counters of a session that have already been booked.
     #[must_use]
     pub fn usage_mark(&self, session: &Session) -> UsageMark {
         let begin = UsageMark { at: session.started_at, ..UsageMark::default() };
         self.usage.marks.get(&session.id).copied().unwrap_or(begin)
     }
 
-    /// Enters what a session had carried at its end.
+    /// Books the final counters of a session.
     pub(super) fn count_ended(
         &mut self,
         record: &AccountingRecord,
@@ -140,7 +140,7 @@ impl State {
         self.usage.add(record.session.account(), &mark.since(usage, record.at, day.unwrap_or(utc)));
     }
 
-    /// Enters what sessions that go on have carried by the end of a day. One that is over is counted by its end.
+    /// Books the counters of running sessions at the end of a day. Ended sessions are booked by their Stop record.
     pub(super) fn note_day(&mut self, note: &DayNote) -> Result<(), Refusal> {
         if note.totals.len() > AccountingUpdate::KEYS_MAX {
             return invalid(format!("a note has at most {} sessions", AccountingUpdate::KEYS_MAX));
@@ -160,13 +160,13 @@ impl State {
         Ok(())
     }
 
-    /// The days of a user, the oldest first, without what its sessions have carried since they were counted last.
+    /// Returns a subscriber's daily usage, oldest first, excluding traffic since the last report.
     #[must_use]
     pub fn usage_of(&self, username: &str) -> &[DayUsage] {
         self.usage.users.get(username).map(|days| &**days).unwrap_or_default()
     }
 
-    /// Users with their days, by name, from behind one on.
+    /// Returns the daily usage of the subscribers after the pagination cursor `username`, in name order.
     pub fn usage_after<'a>(
         &'a self,
         username: Option<&str>,

@@ -1,60 +1,61 @@
-//! When a snapshot is written, and which part of the log may go.
+//! Log compaction: decides when to write a snapshot and how much of the log to purge.
 //!
-//! A restart reads the newest snapshot and applies the log after it, so the one should not cost more than the other. Of the log,
-//! everything after the older of the two snapshots stays: if the newest is damaged, the older one and the log have all that
-//! it held.
+//! A restart loads the newest snapshot and replays the log after it, so a snapshot is due when the replay would cost
+//! more than the load. The log after the older of the two snapshots is kept, so that it can replace a corrupt newest
+//! one.
 
 use super::Inner;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::{Instant, MissedTickBehavior};
 
-/// How often it is looked whether a snapshot is due.
-const LOOK: Duration = Duration::from_secs(1);
-/// Entries after the newest snapshot. Applying so many takes a tenth of a second, as reading a snapshot of 10,000 sessions does.
+/// Interval between checks for a due snapshot.
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
+/// Entries that trigger a snapshot. Replaying them takes about 100 ms, like loading a snapshot of 10,000 sessions.
 const ENTRIES_MAX: u64 = 10_000;
-/// After a large snapshot they may be more: one for so many octets of it.
-const OCTETS_PER_ENTRY: u64 = 1 << 10;
-/// Octets of the log after the newest snapshot: as many as it has itself, but within these bounds. The log on disk has at
-/// most twice as many, and what comes while a snapshot is written.
-const OCTETS_MIN: u64 = 16 << 20;
-const OCTETS_MAX: u64 = 256 << 20;
-/// After this time a part of these is enough.
-const QUIET: Duration = Duration::from_secs(10 * 60);
-const QUIET_PART: u64 = 16;
-/// How long the newest snapshot may be the only one that helps: after it came from another node.
-const ALONE_MAX: Duration = Duration::from_secs(60);
+/// A large snapshot raises that threshold to one entry per this many bytes of its size.
+const BYTES_PER_ENTRY: u64 = 1 << 10;
+/// Lower and upper bound of the log size that triggers a snapshot; between them it is the size of the last snapshot.
+/// The log on disk is at most twice that, plus what arrives while a snapshot is written.
+const BYTES_MIN: u64 = 16 << 20;
+const BYTES_MAX: u64 = 256 << 20;
+/// After this long without a snapshot, the thresholds are divided by [`AGED_DIVISOR`].
+const AGED_AFTER: Duration = Duration::from_secs(10 * 60);
+const AGED_DIVISOR: u64 = 16;
+/// Maximum time without a fallback snapshot, as is the case after installing one from a peer.
+const NO_FALLBACK_MAX: Duration = Duration::from_secs(60);
 
-/// What was applied since the newest snapshot.
+/// The work applied since the newest snapshot.
 #[derive(Clone, Copy, Debug)]
-struct Since {
+struct SinceSnapshot {
     entries: u64,
-    octets: u64,
+    bytes: u64,
     time: Duration,
     /// Size of that snapshot; 0 before the first.
-    snapshot_octets: u64,
-    /// Another snapshot could take its place.
-    has_pair: bool,
+    snapshot_bytes: u64,
+    /// Whether an older snapshot and the log could replace it.
+    has_fallback: bool,
 }
 
-impl Since {
+impl SinceSnapshot {
     fn is_due(&self) -> bool {
-        let entries_max = ENTRIES_MAX.max(self.snapshot_octets / OCTETS_PER_ENTRY);
-        let octets_max = self.snapshot_octets.clamp(OCTETS_MIN, OCTETS_MAX);
-        let has = |part| self.entries >= entries_max / part || self.octets >= octets_max / part;
-        has(1)
-            || (self.time >= QUIET && has(QUIET_PART))
-            || (self.time >= ALONE_MAX && !self.has_pair && self.entries > 0)
+        let entries_max = ENTRIES_MAX.max(self.snapshot_bytes / BYTES_PER_ENTRY);
+        let bytes_max = self.snapshot_bytes.clamp(BYTES_MIN, BYTES_MAX);
+        let exceeds =
+            |divisor| self.entries >= entries_max / divisor || self.bytes >= bytes_max / divisor;
+        exceeds(1)
+            || (self.time >= AGED_AFTER && exceeds(AGED_DIVISOR))
+            || (self.time >= NO_FALLBACK_MAX && !self.has_fallback && self.entries > 0)
     }
 }
 
 impl Inner {
-    /// Lets the log before the older snapshot go; returns whether that one could take the place of the newest.
+    /// Purges the log up to the older snapshot. Returns whether the newest snapshot has a fallback.
     async fn drop_old_log(&self, purged: Option<u64>) -> bool {
         let snapshots = Arc::clone(&self.snapshots);
         let previous = tokio::task::spawn_blocking(move || snapshots.previous()).await;
         let Some(previous) = previous.ok().and_then(Result::ok).flatten() else {
-            // The first snapshot: the log has everything from the beginning.
+            // With a single snapshot, the fallback is the complete log.
             return purged.is_none();
         };
         if purged.is_none_or(|purged| purged < previous) {
@@ -65,33 +66,33 @@ impl Inner {
     }
 }
 
-/// Runs until the store stops.
+/// Runs compaction until the store stops.
 pub(super) async fn run(inner: Arc<Inner>) {
-    let mut look = tokio::time::interval(LOOK);
-    look.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    let (mut newest, mut written_at, mut has_pair) = (None, Instant::now(), true);
+    let mut ticker = tokio::time::interval(CHECK_INTERVAL);
+    ticker.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    let (mut newest, mut written_at, mut has_fallback) = (None, Instant::now(), true);
     loop {
         tokio::select! {
             () = inner.stop.cancelled() => return,
-            _ = look.tick() => {}
+            _ = ticker.tick() => {}
         }
         let (applied, snapshot, purged) = {
             let status = inner.status.borrow();
             (status.applied, status.snapshot, status.purged)
         };
         if newest != Some(snapshot) {
-            has_pair = inner.drop_old_log(purged).await;
+            has_fallback = inner.drop_old_log(purged).await;
             written_at = if newest.is_some() { Instant::now() } else { written_at };
             newest = Some(snapshot);
         }
-        let since = Since {
+        let since = SinceSnapshot {
             entries: applied.saturating_sub(snapshot.unwrap_or(0)),
-            octets: inner.published.backlog.octets(),
+            bytes: inner.published.backlog.bytes(),
             time: written_at.elapsed(),
-            snapshot_octets: inner.snapshots.current().map_or(0, |c| c.handle.length),
-            has_pair,
+            snapshot_bytes: inner.snapshots.current().map_or(0, |c| c.handle.length),
+            has_fallback,
         };
-        // While one is written, Raft begins no other.
+        // Raft ignores the trigger while a snapshot is being written.
         if since.is_due() && inner.raft.trigger().snapshot().await.is_err() {
             return;
         }
@@ -106,25 +107,25 @@ mod tests {
     fn a_snapshot_is_due_when_applying_the_log_costs_as_much_as_reading_it() {
         const MIB: u64 = 1 << 20;
         const NOW: Duration = Duration::ZERO;
-        // entries, octets, time, size of the newest, another one helps, whether one is due
+        // entries, bytes, age, snapshot size, has a fallback, is due
         let rows = [
-            (0, 0, QUIET * 9, 0, true, false, "nothing happened"),
+            (0, 0, AGED_AFTER * 9, 0, true, false, "nothing happened"),
             (9_999, MIB, NOW, 5 * MIB, true, false, "little"),
             (10_000, MIB, NOW, 5 * MIB, true, true, "many entries"),
             (40_000, MIB, NOW, 50 * MIB, true, false, "not so many for a large state"),
-            (52_000, MIB, NOW, 50 * MIB, true, true, "but these are"),
+            (52_000, MIB, NOW, 50 * MIB, true, true, "enough for a large state"),
             (10, 17 * MIB, NOW, 5 * MIB, true, true, "large entries"),
             (10, 17 * MIB, NOW, 50 * MIB, true, false, "a third of a large state"),
             (10, 50 * MIB, NOW, 50 * MIB, true, true, "as much as a large state"),
             (10, 256 * MIB, NOW, 900 * MIB, true, true, "a bound for any state"),
             (1_200, MIB / 2, NOW, 5 * MIB, true, false, "a few"),
-            (1_300, MIB / 2, QUIET, 5 * MIB, true, true, "a few in a long time"),
-            (100, MIB / 2, QUIET * 9, 5 * MIB, true, false, "hardly anything in a long time"),
-            (1, 10, ALONE_MAX, 5 * MIB, false, true, "no other snapshot helps"),
-            (1, 10, NOW, 5 * MIB, false, false, "nor must it at once"),
+            (1_300, MIB / 2, AGED_AFTER, 5 * MIB, true, true, "a few in a long time"),
+            (100, MIB / 2, AGED_AFTER * 9, 5 * MIB, true, false, "hardly anything in a long time"),
+            (1, 10, NO_FALLBACK_MAX, 5 * MIB, false, true, "no fallback"),
+            (1, 10, NOW, 5 * MIB, false, false, "no fallback, but only briefly"),
         ];
-        for (entries, octets, time, snapshot_octets, has_pair, want, what) in rows {
-            let since = Since { entries, octets, time, snapshot_octets, has_pair };
+        for (entries, bytes, time, snapshot_bytes, has_fallback, want, what) in rows {
+            let since = SinceSnapshot { entries, bytes, time, snapshot_bytes, has_fallback };
             assert_eq!(since.is_due(), want, "{what}: {since:?}");
         }
     }

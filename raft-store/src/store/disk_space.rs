@@ -1,7 +1,7 @@
-//! Whether the disk can take what callers want to write.
+//! Disk space guard for proposals.
 //!
-//! A log that cannot be written ends its node, so a leader refuses in time: with a disk that is nearly full it writes only what
-//! keeps subscribers served.
+//! A failed log write stops the node, so the leader refuses writes early. On a nearly full disk it accepts only the
+//! commands that keep subscribers online.
 
 use super::Store;
 use crate::command::Command;
@@ -9,38 +9,38 @@ use crate::raft::snapshot::SnapshotDir;
 use nix::sys::statvfs::{FsFlags, statvfs};
 use std::fmt;
 
-/// What is kept for the cluster's own work.
-const RESERVE_OCTETS: u64 = 32 << 20;
+/// Free space reserved for essential commands.
+const RESERVE_BYTES: u64 = 32 << 20;
 
-/// What the disk under a store lacks.
+/// A problem with the disk that holds the store.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum DiskLack {
-    /// Room for more than the cluster's own work.
-    Room,
-    /// It cannot be written at all.
-    Writing,
+pub enum DiskProblem {
+    /// Only the reserve for essential commands is left.
+    LowSpace,
+    /// The file system is read-only.
+    ReadOnly,
 }
 
-impl fmt::Display for DiskLack {
+impl fmt::Display for DiskProblem {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Room => write!(f, "its disk has less than {} MiB left", RESERVE_OCTETS >> 20),
-            Self::Writing => f.write_str("its disk is read-only"),
+            Self::LowSpace => write!(f, "its disk has less than {} MiB left", RESERVE_BYTES >> 20),
+            Self::ReadOnly => f.write_str("its disk is read-only"),
         }
     }
 }
 
-impl DiskLack {
-    fn of(is_read_only: bool, octets_left: u64) -> Option<Self> {
+impl DiskProblem {
+    fn of(is_read_only: bool, free_bytes: u64) -> Option<Self> {
         if is_read_only {
-            return Some(Self::Writing);
+            return Some(Self::ReadOnly);
         }
-        (octets_left < RESERVE_OCTETS).then_some(Self::Room)
+        (free_bytes < RESERVE_BYTES).then_some(Self::LowSpace)
     }
 
-    /// Whether a command has to wait until the disk is mended.
-    pub(super) fn stops(self, command: &Command) -> bool {
-        let is_own = matches!(
+    /// Returns whether `command` is refused until the problem is fixed.
+    pub(super) fn blocks(self, command: &Command) -> bool {
+        let is_essential = matches!(
             command,
             Command::Acquire { .. }
                 | Command::Place { .. }
@@ -48,24 +48,24 @@ impl DiskLack {
                 | Command::Expire
                 | Command::RaiseLevel { .. }
         );
-        self == Self::Writing || !is_own
+        self == Self::ReadOnly || !is_essential
     }
 }
 
 impl SnapshotDir {
-    /// What the disk lacks; nothing when it does not say.
-    pub(super) fn disk_lack(&self) -> Option<DiskLack> {
+    /// Returns the disk's problem, or `None` if it has none or `statvfs` fails.
+    pub(super) fn disk_problem(&self) -> Option<DiskProblem> {
         let disk = statvfs(self.dir()).ok()?;
-        let octets_left = disk.blocks_available().saturating_mul(disk.fragment_size());
-        DiskLack::of(disk.flags().contains(FsFlags::ST_RDONLY), octets_left)
+        let free_bytes = disk.blocks_available().saturating_mul(disk.fragment_size());
+        DiskProblem::of(disk.flags().contains(FsFlags::ST_RDONLY), free_bytes)
     }
 }
 
 impl Store {
-    /// What the disk of this node lacks to take every write.
+    /// Returns the problem with this node's disk, if it cannot accept all writes.
     #[must_use]
-    pub fn disk_lack(&self) -> Option<DiskLack> {
-        self.inner.snapshots.disk_lack()
+    pub fn disk_problem(&self) -> Option<DiskProblem> {
+        self.inner.snapshots.disk_problem()
     }
 }
 
@@ -75,21 +75,29 @@ mod tests {
     use model::{Epoch, GroupId, NodeId};
 
     #[test]
-    fn the_last_room_is_for_the_clusters_own_work() {
-        let own = Command::Acquire { group: GroupId(1), node: NodeId(1), epoch: Epoch(2) };
-        let others = Command::RemoveSubscriber("somebody".into());
-        // read-only, octets left, whether the cluster's own work stops, whether that of callers does
+    fn the_reserve_is_only_used_for_essential_commands() {
+        let essential = Command::Acquire { group: GroupId(1), node: NodeId(1), epoch: Epoch(2) };
+        let ordinary = Command::RemoveSubscriber("somebody".into());
+        // read-only, free bytes, essential command refused, other command refused
         let rows = [
             (false, 1 << 40, false, false),
-            (false, RESERVE_OCTETS, false, false),
-            (false, RESERVE_OCTETS - 1, false, true),
+            (false, RESERVE_BYTES, false, false),
+            (false, RESERVE_BYTES - 1, false, true),
             (false, 0, false, true),
             (true, 1 << 40, true, true),
         ];
-        for row @ (is_read_only, left, own_stops, others_stop) in rows {
-            let lack = DiskLack::of(is_read_only, left);
-            assert_eq!(lack.is_some_and(|lack| lack.stops(&own)), own_stops, "{row:?}");
-            assert_eq!(lack.is_some_and(|lack| lack.stops(&others)), others_stop, "{row:?}");
+        for row @ (is_read_only, left, essential_blocked, ordinary_blocked) in rows {
+            let problem = DiskProblem::of(is_read_only, left);
+            assert_eq!(
+                problem.is_some_and(|problem| problem.blocks(&essential)),
+                essential_blocked,
+                "{row:?}"
+            );
+            assert_eq!(
+                problem.is_some_and(|problem| problem.blocks(&ordinary)),
+                ordinary_blocked,
+                "{row:?}"
+            );
         }
     }
 }

@@ -1,4 +1,4 @@
-//! Raising the replicated level: once every member understands more, the leader writes it into the log.
+//! Raises the cluster level once every member supports a higher one.
 
 use super::Inner;
 use crate::command::{Command, LEVEL_SUPPORTED, Reply};
@@ -7,27 +7,27 @@ use crate::raft::wire::proto;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// How often a leader asks while the level is lower than its own build's.
+/// Interval at which the leader polls the members while the cluster level is below its own.
 const CHECK_EVERY: Duration = Duration::from_secs(1);
-/// How long a member may take to answer.
-const ANSWER_WITHIN: Duration = Duration::from_secs(1);
+/// Timeout for a member's response.
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(1);
 
 impl Inner {
-    /// The highest level that all members understand; `None` when one does not answer.
+    /// Returns the highest level that all members support, or `None` if one does not respond.
     ///
-    /// A member that joins afterwards and understands less stops, as one would that slept through an upgrade.
+    /// An older build that joins later stops, like a member that missed the upgrade.
     async fn common_level(&self) -> Option<u32> {
-        let answers = self.others().into_iter().map(|node| async move {
+        let responses = self.others().into_iter().map(|node| async move {
             let mut client = self.client(node, Lane::Forward).ok()?;
-            let answer = within(ANSWER_WITHIN, client.level(proto::LevelRequest {})).await;
-            answer.ok().map(|reply| reply.level)
+            let response = within(RESPONSE_TIMEOUT, client.level(proto::LevelRequest {})).await;
+            response.ok().map(|reply| reply.level)
         });
-        let answers = futures::future::join_all(answers).await;
-        answers.into_iter().try_fold(LEVEL_SUPPORTED, |least, level| Some(least.min(level?)))
+        let responses = futures::future::join_all(responses).await;
+        responses.into_iter().try_fold(LEVEL_SUPPORTED, |least, level| Some(least.min(level?)))
     }
 }
 
-/// Runs until the level is as high as this build knows, or the store stops.
+/// Runs until the cluster reaches this build's level or the store stops.
 pub(super) async fn run(inner: Arc<Inner>) {
     loop {
         tokio::select! {
@@ -44,17 +44,23 @@ pub(super) async fn run(inner: Arc<Inner>) {
         let Some(common) = inner.common_level().await.filter(|common| *common > level) else {
             continue;
         };
-        let raised =
-            inner.propose(Command::RaiseLevel { level: common }, None, None, super::PROPOSE_WITHIN);
+        let raised = inner.propose(
+            Command::RaiseLevel { level: common },
+            None,
+            None,
+            super::PROPOSE_TIMEOUT,
+        );
         match raised.await {
             Ok(committed) if committed.reply == Reply::Done => tracing::info!(
                 event = "TANDEM-LEVEL-RAISED",
                 from = level,
                 to = common,
-                "every member understands more; the cluster now uses it"
+                "all members are upgraded; raised the cluster level"
             ),
-            Ok(committed) => tracing::warn!(reply = ?committed.reply, "the level is not raised"),
-            Err(error) => tracing::debug!(%error, "the level is not raised yet"),
+            Ok(committed) => {
+                tracing::warn!(reply = ?committed.reply, "raising the cluster level was refused")
+            }
+            Err(error) => tracing::debug!(%error, "cannot raise the cluster level yet"),
         }
     }
 }

@@ -1,5 +1,5 @@
-//! Changing members and moving leadership. One at a time, on the leader: openraft can leave a joint configuration behind
-//! when two changes overlap.
+//! Membership changes and leadership transfer. The leader runs them one at a time, because overlapping changes can
+//! leave openraft in a joint configuration.
 
 use super::{Inner, MemberError, RaftStatus, Role, TransferError};
 use crate::net::Lane;
@@ -15,14 +15,14 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::{Instant, timeout};
 
-/// Entries that a learner may be behind when it becomes a voter, and a follower when it becomes the leader.
+/// Maximum lag, in entries, of a learner that is promoted or a follower that takes over leadership.
 const LAG_MAX: u64 = 100;
-/// How long a change may take, waiting for earlier ones included.
-const CHANGE_WITHIN: Duration = Duration::from_secs(10);
-/// How often a leader looks for a joint configuration that nobody finishes: no other change of members begins meanwhile.
+/// Timeout for a change, including the wait for earlier ones.
+const CHANGE_TIMEOUT: Duration = Duration::from_secs(10);
+/// Interval at which the leader checks for an abandoned joint configuration, which blocks all other changes.
 const JOINT_CHECK_EVERY: Duration = Duration::from_millis(100);
 
-/// What can be asked of the leader.
+/// An administrative operation that runs on the leader.
 #[derive(Clone, Debug)]
 pub(super) enum AdminOp {
     AddLearner(NodeId, SocketAddr),
@@ -31,7 +31,7 @@ pub(super) enum AdminOp {
     TransferLeader(NodeId),
 }
 
-/// How it went.
+/// The result of an [`AdminOp`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum AdminOutcome {
     Done,
@@ -110,22 +110,22 @@ fn from_proto(request: proto::AdminRequest) -> Result<AdminOp, String> {
         Some(Op::Promote(node)) => Ok(AdminOp::Promote(NodeId(node))),
         Some(Op::Remove(node)) => Ok(AdminOp::Remove(NodeId(node))),
         Some(Op::TransferLeader(node)) => Ok(AdminOp::TransferLeader(NodeId(node))),
-        None => Err("an operation that this node does not know".to_owned()),
+        None => Err("unknown operation".to_owned()),
     }
 }
 
 impl Inner {
-    /// Does it here when this node leads, else asks the leader once.
+    /// Runs the operation locally on the leader, or forwards it to the leader once.
     pub(super) async fn admin(&self, op: AdminOp) -> AdminOutcome {
         let until = Instant::now() + self.leader_wait();
         let Some(leader) = self.leader(until).await else { return AdminOutcome::NotLeader };
         if leader == self.node {
-            return self.lead(op).await;
+            return self.run_as_leader(op).await;
         }
         let Ok(mut client) = self.client(leader, Lane::Forward) else {
             return AdminOutcome::NotLeader;
         };
-        match timeout(CHANGE_WITHIN, client.admin(to_proto(&op))).await {
+        match timeout(CHANGE_TIMEOUT, client.admin(to_proto(&op))).await {
             Ok(Ok(reply)) => reply.into_inner().into(),
             Ok(Err(status)) if crate::net::was_never_sent(&status) => AdminOutcome::NotLeader,
             Ok(Err(_)) | Err(_) => AdminOutcome::Timeout,
@@ -134,14 +134,14 @@ impl Inner {
 
     pub(crate) async fn serve_admin(&self, request: proto::AdminRequest) -> AdminOutcome {
         match from_proto(request) {
-            Ok(op) => self.lead(op).await,
+            Ok(op) => self.run_as_leader(op).await,
             Err(reason) => AdminOutcome::Refused(reason),
         }
     }
 
-    async fn lead(&self, op: AdminOp) -> AdminOutcome {
+    async fn run_as_leader(&self, op: AdminOp) -> AdminOutcome {
         let work = async {
-            let _one = self.changing.lock().await;
+            let _guard = self.admin_lock.lock().await;
             if self.status.borrow().role != Role::Leader {
                 return AdminOutcome::NotLeader;
             }
@@ -152,7 +152,7 @@ impl Inner {
                 AdminOp::TransferLeader(node) => self.transfer(node).await,
             }
         };
-        timeout(CHANGE_WITHIN, work).await.unwrap_or(AdminOutcome::Timeout)
+        timeout(CHANGE_TIMEOUT, work).await.unwrap_or(AdminOutcome::Timeout)
     }
 
     async fn add_learner(&self, node: NodeId, addr: SocketAddr) -> AdminOutcome {
@@ -167,7 +167,7 @@ impl Inner {
         if members.values().any(|known| *known == addr) {
             return AdminOutcome::Refused(format!("{addr} is the address of another member"));
         }
-        changed(self.raft.add_learner(node.0, BasicNode::new(addr), false).await)
+        to_outcome(self.raft.add_learner(node.0, BasicNode::new(addr), false).await)
     }
 
     async fn promote(&self, node: NodeId) -> AdminOutcome {
@@ -179,7 +179,7 @@ impl Inner {
             return AdminOutcome::Refused(reason);
         }
         let change = ChangeMembers::AddVoterIds(BTreeSet::from([node.0]));
-        changed(self.raft.change_membership(change, true).await)
+        to_outcome(self.raft.change_membership(change, true).await)
     }
 
     async fn remove(&self, node: NodeId) -> AdminOutcome {
@@ -189,14 +189,14 @@ impl Inner {
         }
         let ids = BTreeSet::from([node.0]);
         if !membership.voters.iter().any(|set| set.contains(&node)) {
-            return changed(
+            return to_outcome(
                 self.raft.change_membership(ChangeMembers::RemoveNodes(ids), false).await,
             );
         }
         if membership.voters.iter().any(|set| set.len() <= 1) {
             return AdminOutcome::Refused(format!("node {node} is the last voter"));
         }
-        changed(self.raft.change_membership(ChangeMembers::RemoveVoters(ids), false).await)
+        to_outcome(self.raft.change_membership(ChangeMembers::RemoveVoters(ids), false).await)
     }
 
     async fn transfer(&self, node: NodeId) -> AdminOutcome {
@@ -205,9 +205,9 @@ impl Inner {
         }
         let status = self.status.borrow().clone();
         if !status.membership.voters.iter().any(|set| set.contains(&node)) {
-            return AdminOutcome::Refused(format!("node {node} has no vote"));
+            return AdminOutcome::Refused(format!("node {node} is not a voter"));
         }
-        // openraft gives leadership up whether or not the target can take it, so the target is looked at first.
+        // Check the target first: openraft steps down even if the target cannot take over.
         if let Err(reason) = check_lag(&status, node) {
             return AdminOutcome::Refused(reason);
         }
@@ -230,7 +230,7 @@ impl Inner {
 fn check_lag(status: &RaftStatus, node: NodeId) -> Result<(), String> {
     match status.peers.get(&node) {
         None => Err(format!("node {node} is not a member")),
-        Some(None) => Err(format!("node {node} has nothing of the log yet")),
+        Some(None) => Err(format!("node {node} has not replicated any of the Raft log yet")),
         Some(Some(matched)) if matched + LAG_MAX < status.last_log => Err(format!(
             "node {node} is {} entries behind, at most {LAG_MAX} are allowed",
             status.last_log - matched
@@ -239,10 +239,10 @@ fn check_lag(status: &RaftStatus, node: NodeId) -> Result<(), String> {
     }
 }
 
-type Changed =
+type ChangeResult =
     Result<ClientWriteResponse<TypeConfig>, RaftError<TypeConfig, ClientWriteError<TypeConfig>>>;
 
-fn changed(result: Changed) -> AdminOutcome {
+fn to_outcome(result: ChangeResult) -> AdminOutcome {
     match result {
         Ok(_) => AdminOutcome::Done,
         Err(RaftError::APIError(ClientWriteError::ForwardToLeader(_))) => AdminOutcome::NotLeader,
@@ -256,7 +256,8 @@ fn changed(result: Changed) -> AdminOutcome {
     }
 }
 
-/// Finishes a change of voters that lost its leader half-way: a joint configuration needs two majorities for ever.
+/// Completes a voter change that a leader failure interrupted. Otherwise the joint configuration would need two
+/// majorities indefinitely.
 pub(super) async fn run(inner: Arc<Inner>) {
     loop {
         tokio::select! {
@@ -267,15 +268,15 @@ pub(super) async fn run(inner: Arc<Inner>) {
             let status = inner.status.borrow();
             status.role == Role::Leader && status.membership.voters.len() > 1
         };
-        // Whoever holds the lock is finishing it.
-        if joint && let Ok(_one) = inner.changing.try_lock() {
-            tracing::warn!("a change of voters was left half-way; finishing it");
+        // If the lock is held, the change is still in progress.
+        if joint && let Ok(_guard) = inner.admin_lock.try_lock() {
+            tracing::warn!("completing an interrupted voter change");
             let change = ChangeMembers::AddVoters(BTreeMap::new());
             let finish = inner.raft.change_membership(change, true);
-            match timeout(CHANGE_WITHIN, finish).await.map(changed) {
+            match timeout(CHANGE_TIMEOUT, finish).await.map(to_outcome) {
                 Ok(AdminOutcome::Done) => {}
-                Ok(outcome) => tracing::warn!(?outcome, "the change of voters is not finished"),
-                Err(_) => tracing::warn!("the change of voters is not finished in time"),
+                Ok(outcome) => tracing::warn!(?outcome, "cannot complete the voter change"),
+                Err(_) => tracing::warn!("the voter change timed out"),
             }
         }
     }

@@ -1,14 +1,14 @@
-//! Opening: verify the disk, start Raft, start the tasks.
+//! Store startup: verifies the files on disk, then starts Raft and the background tasks.
 
 use super::{
-    Engine, Inner, OpenError, Opening, Store, StoreConfig, compaction, level, members, propose,
-    read, status,
+    Engine, Inner, OpenError, OpenProgress, Store, StoreConfig, compaction, level, members,
+    propose, read, status,
 };
 use crate::files::{create_dir, write_private};
 use crate::identity::node_name;
 use crate::log::{
     LogEngine, LogError, MARK_FILE, Opened, SealedEngine, SegmentEngine, SledEngine, Writer,
-    carry_over,
+    migrate_from_sled,
 };
 use crate::metrics::Counters;
 use crate::net::{Factory, Peers, serve};
@@ -35,27 +35,27 @@ use tokio::sync::{mpsc, watch};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
-/// How long connections of peers may take to end.
-const GOODBYE_WITHIN: Duration = Duration::from_millis(500);
-/// Entries read from the log at a time while it is applied at the start.
-const REPLAYED_AT_ONCE: u64 = 1024;
+/// Grace period for peer connections at shutdown.
+const SHUTDOWN_GRACE: Duration = Duration::from_millis(500);
+/// Entries read per batch during replay at startup.
+const REPLAY_BATCH: u64 = 1024;
 const LOG_DIR: &str = "log";
 const SNAPSHOT_DIR: &str = "snapshots";
 
 pub(super) async fn open(
     cfg: StoreConfig,
-    opening: watch::Sender<Opening>,
+    opening: watch::Sender<OpenProgress>,
 ) -> Result<Store, OpenError> {
     let config = Arc::new(check_config(&cfg)?);
-    // openraft's statistics need tables of 26 MiB, made with the first of them: better while the disk is read.
-    let _made_beside = tokio::task::spawn_blocking(|| drop(Histogram::<()>::new()));
+    // openraft's first histogram allocates 26 MiB of tables. Build them while the disk is being read.
+    let _warm_up = tokio::task::spawn_blocking(|| drop(Histogram::<()>::new()));
     let blocking = cfg.clone();
     let opened = tokio::task::spawn_blocking(move || {
-        check_presence(&blocking)?;
+        check_owner_file(&blocking)?;
         let vault = open_vault(&blocking)?;
         let log = open_log(&blocking, &vault)?;
         let snapshots = open_snapshots(&blocking, &log, vault)?;
-        remember_presence(&blocking)?;
+        write_owner_file(&blocking)?;
         Ok::<_, OpenError>((log, snapshots))
     });
     let (log, snapshots) = opened.await.map_err(|e| OpenError::Raft(e.to_string()))??;
@@ -68,51 +68,51 @@ pub(super) async fn open(
     Ok(store)
 }
 
-/// Where the log is in a store.
+/// Returns the log directory of a store.
 pub(super) fn log_dir(dir: &Path) -> PathBuf {
     dir.join(LOG_DIR)
 }
 
-/// The file beside a store that says whose it is, on the disk where the identity is. Without it, a disk that is not mounted
-/// would look like a node that has never voted.
-fn presence(cfg: &StoreConfig) -> (PathBuf, String) {
+/// Returns the path and content of the owner file, which is kept next to the store on the disk that holds the node's
+/// identity. Without it, an unmounted store disk would look like a node that has never voted.
+fn owner_file(cfg: &StoreConfig) -> (PathBuf, String) {
     (cfg.data_dir.with_extension("owner"), node_name(&cfg.cluster_id, cfg.node))
 }
 
-fn check_presence(cfg: &StoreConfig) -> Result<(), OpenError> {
-    let (file, owner) = presence(cfg);
+fn check_owner_file(cfg: &StoreConfig) -> Result<(), OpenError> {
+    let (file, owner) = owner_file(cfg);
     let had = std::fs::read_to_string(&file).is_ok_and(|text| text == owner);
-    let has = written_by(&log_dir(&cfg.data_dir)).map_err(at(&cfg.data_dir))?.is_some();
+    let has = detect_engine(&log_dir(&cfg.data_dir)).map_err(io_error(&cfg.data_dir))?.is_some();
     if had && !has { Err(OpenError::StoreMissing { dir: cfg.data_dir.clone() }) } else { Ok(()) }
 }
 
-fn remember_presence(cfg: &StoreConfig) -> Result<(), OpenError> {
-    let (file, owner) = presence(cfg);
+fn write_owner_file(cfg: &StoreConfig) -> Result<(), OpenError> {
+    let (file, owner) = owner_file(cfg);
     if std::fs::read_to_string(&file).is_ok_and(|text| text == owner) {
         return Ok(());
     }
-    write_private(&file, owner.as_bytes()).map_err(at(&file))
+    write_private(&file, owner.as_bytes()).map_err(io_error(&file))
 }
 
-fn at(dir: &Path) -> impl Fn(io::Error) -> OpenError + use<> {
+fn io_error(dir: &Path) -> impl Fn(io::Error) -> OpenError + use<> {
     let dir = dir.to_owned();
     move |source| OpenError::Io { dir: dir.clone(), source }
 }
 
-/// The engine whose files are in the folder of a log.
-fn written_by(log: &Path) -> io::Result<Option<Engine>> {
-    // While a log is carried over, both are there, and sled's is whole.
+/// Returns the engine whose files are in the log directory.
+fn detect_engine(log: &Path) -> io::Result<Option<Engine>> {
+    // During a migration both exist, and only the sled log is complete.
     if SledEngine::is_in(log) {
         return Ok(Some(Engine::Sled));
     }
     Ok(SegmentEngine::is_in(log)?.then_some(Engine::Segments))
 }
 
-/// Reads the key, or makes it before anything else, so that no store can be older than its key.
+/// Loads the storage key, or generates it before any other file so that no store exists without its key.
 pub(super) fn open_vault(cfg: &StoreConfig) -> Result<Arc<Vault>, OpenError> {
     let dir = &cfg.data_dir;
     let key_file = || cfg.key_file.clone();
-    create_dir(dir).map_err(at(dir))?;
+    create_dir(dir).map_err(io_error(dir))?;
     let store_exists =
         [LOG_DIR, SNAPSHOT_DIR, MARK_FILE].into_iter().any(|name| dir.join(name).exists());
     key_file::load(&cfg.key_file, store_exists).map(Arc::new).map_err(|e| match e {
@@ -127,9 +127,9 @@ pub(super) fn open_log(cfg: &StoreConfig, vault: &Arc<Vault>) -> Result<Opened, 
     let opened = || {
         let (log, vault) = (log_dir(dir), Arc::clone(vault));
         if cfg.engine == Engine::Segments {
-            carry_over(&log)?;
+            migrate_from_sled(&log)?;
         }
-        let engine = match written_by(&log)?.unwrap_or(cfg.engine) {
+        let engine = match detect_engine(&log)?.unwrap_or(cfg.engine) {
             Engine::Segments => SealedEngine::open(SegmentEngine::open(&log)?, vault),
             Engine::Sled => SealedEngine::open(SledEngine::open(&log)?, vault),
         };
@@ -149,13 +149,13 @@ pub(super) fn open_log(cfg: &StoreConfig, vault: &Arc<Vault>) -> Result<Opened, 
             OpenError::Format { dir: dir.clone(), what: "is not encrypted".to_owned() }
         }
         LogError::Format(version) => {
-            let what = format!("has format version {version}, which this build does not know");
+            let what = format!("has format version {version}, which this build does not support");
             OpenError::Format { dir: dir.clone(), what }
         }
     })
 }
 
-fn is_damage(e: &io::Error) -> bool {
+fn is_corruption(e: &io::Error) -> bool {
     matches!(e.kind(), io::ErrorKind::InvalidData | io::ErrorKind::UnexpectedEof)
 }
 
@@ -167,7 +167,7 @@ pub(super) fn open_snapshots(
     let dir = &cfg.data_dir;
     let snapshots = SnapshotDir::open(dir.join(SNAPSHOT_DIR), cfg.cluster_id.clone(), vault)
         .map_err(|source| {
-            if is_damage(&source) {
+            if is_corruption(&source) {
                 OpenError::Corrupt { dir: dir.clone(), what: source.to_string() }
             } else {
                 OpenError::Io { dir: dir.clone(), source }
@@ -206,7 +206,7 @@ fn check_config(cfg: &StoreConfig) -> Result<openraft::Config, OpenError> {
 fn bind(address: SocketAddr) -> io::Result<TcpListener> {
     let domain = socket2::Domain::for_address(address);
     let socket = socket2::Socket::new(domain, socket2::Type::STREAM, Some(socket2::Protocol::TCP))?;
-    // A restarted node must get its address back while old connections linger in TIME-WAIT.
+    // A restarted node must be able to bind while old connections are in TIME-WAIT.
     socket.set_reuse_address(true)?;
     socket.set_nonblocking(true)?;
     socket.bind(&address.into())?;
@@ -222,10 +222,10 @@ async fn run_server(inner: Arc<Inner>, listener: TcpListener) {
         result = &mut serving => if let Err(e) = result {
             inner.fail(format!("the raft transport has failed: {e}"));
         },
-        // Peers are told to go; a stream that lasts longer than this is cut.
+        // Peers get a GOAWAY; streams that outlast the grace period are dropped.
         () = async {
             stop.cancelled().await;
-            tokio::time::sleep(GOODBYE_WITHIN).await;
+            tokio::time::sleep(SHUTDOWN_GRACE).await;
         } => {}
     }
 }
@@ -236,7 +236,7 @@ async fn start(
     log: Opened,
     snapshots: SnapshotDir,
     address: SocketAddr,
-    opening: watch::Sender<Opening>,
+    opening: watch::Sender<OpenProgress>,
 ) -> Result<Store, OpenError> {
     let dir: &Path = &cfg.data_dir;
     let counters = Arc::new(Counters::default());
@@ -288,8 +288,8 @@ async fn start(
         queues,
         reads,
         status: watch::Sender::new(first),
-        heard: Mutex::default(),
-        changing: tokio::sync::Mutex::new(()),
+        last_heartbeat: Mutex::default(),
+        admin_lock: tokio::sync::Mutex::new(()),
         handler: ArcSwapOption::empty(),
         engine,
         writer: Mutex::new(Some(writer)),
@@ -297,18 +297,18 @@ async fn start(
         tasks: TaskTracker::new(),
     });
     let (local, forward) = ends.split();
-    keep(&inner, status::run(Arc::clone(&inner)));
-    keep(&inner, propose::run_local(Arc::clone(&inner), local));
-    keep(&inner, propose::run_forward(Arc::clone(&inner), forward));
-    keep(&inner, read::run(Arc::clone(&inner), read_ends));
-    keep(&inner, members::run(Arc::clone(&inner)));
-    keep(&inner, level::run(Arc::clone(&inner)));
-    keep(&inner, compaction::run(Arc::clone(&inner)));
+    spawn_critical(&inner, status::run(Arc::clone(&inner)));
+    spawn_critical(&inner, propose::run_local(Arc::clone(&inner), local));
+    spawn_critical(&inner, propose::run_forward(Arc::clone(&inner), forward));
+    spawn_critical(&inner, read::run(Arc::clone(&inner), read_ends));
+    spawn_critical(&inner, members::run(Arc::clone(&inner)));
+    spawn_critical(&inner, level::run(Arc::clone(&inner)));
+    spawn_critical(&inner, compaction::run(Arc::clone(&inner)));
     Ok(Store { inner })
 }
 
-/// Applies what the log says is committed. Raft would do so as well, but shows the state to everybody after each 64 entries, and
-/// the next ones then have to copy what they change.
+/// Replays the committed entries. Raft would do this too, but it publishes the state every 64 entries, which forces the
+/// following entries to copy what they modify.
 async fn replay(
     log: &mut LogStore,
     machine: &mut Machine,
@@ -316,14 +316,14 @@ async fn replay(
 ) -> io::Result<()> {
     let (applied, _) = machine.applied_state().await?;
     if snapshots.current().and_then(|current| current.meta.last_log_id) != applied {
-        // Raft hears why the snapshot cannot be used.
+        // The snapshot was not loaded. Raft will try to install it and report the error.
         return Ok(());
     }
     let end = log.read_committed().await?.map_or(0, |id| id.index + 1);
     let mut from = applied.map_or(0, |id| id.index + 1);
     while from < end {
-        let entries = log.try_get_log_entries(from..end.min(from + REPLAYED_AT_ONCE)).await?;
-        // Raft says what is missing.
+        let entries = log.try_get_log_entries(from..end.min(from + REPLAY_BATCH)).await?;
+        // On a gap, leave it to Raft to report the missing entries.
         let Some(last) = entries.last().filter(|_| entries[0].log_id.index == from) else { break };
         from = last.log_id.index + 1;
         machine.apply(stream::iter(entries.into_iter().map(|entry| Ok((entry, None))))).await?;
@@ -331,14 +331,12 @@ async fn replay(
     Ok(())
 }
 
-/// Starts a part of the store. One that panics ends the whole store: without it, proposals or reads would hang for ever.
-fn keep(inner: &Arc<Inner>, part: impl Future<Output = ()> + Send + 'static) {
+/// Spawns a background task. A panic in it is fatal, because proposals or reads would otherwise hang.
+fn spawn_critical(inner: &Arc<Inner>, task: impl Future<Output = ()> + Send + 'static) {
     let store = Arc::clone(inner);
     inner.tasks.spawn(async move {
-        if AssertUnwindSafe(part).catch_unwind().await.is_err() {
-            store.fail(
-                "a part of the store has panicked; the log has the reason before this line".into(),
-            );
+        if AssertUnwindSafe(task).catch_unwind().await.is_err() {
+            store.fail("a store task panicked; see the preceding log lines".into());
         }
     });
 }

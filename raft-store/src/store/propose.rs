@@ -1,7 +1,7 @@
-//! Proposals: batched on the leader, forwarded once from everywhere else.
+//! Proposal pipeline: the leader batches proposals into Raft, and other nodes forward theirs to the leader.
 
 use super::{Committed, Inner, ProposeError, Role};
-use crate::command::{Command, Entry, Refusal, Reply};
+use crate::command::{Command, Entry, Refusal, Reply, RequestId};
 use crate::metrics::add;
 use crate::net::{Lane, was_never_sent};
 use crate::raft::wire::proto;
@@ -21,48 +21,48 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, timeout_at};
 use tracing::Span;
 
-/// Proposals of this node that wait for an answer.
+/// Maximum outstanding proposals on this node.
 pub(super) const OUTSTANDING_MAX: usize = 16_384;
-/// Proposals in a queue of this file.
+/// Capacity of the local and forwarding queues.
 pub(super) const QUEUE_MAX: usize = 4_096;
-/// Commands handed to Raft, or to the leader, together.
+/// Maximum commands per batch, whether submitted to Raft or forwarded.
 const BATCH_MAX: usize = 256;
-/// Octets of one entry. A follower must be able to take it in one message, far below [`crate::net`]'s bound.
-const ENTRY_OCTETS_MAX: usize = 16 << 20;
-/// Batches of which some proposal waits for an answer. What comes meanwhile makes the next one: the busier a node,
-/// the more proposals share a message, a flush and a turn of the state machine.
+/// Maximum size of an entry. It must fit in one message, so it is well below the limit in [`crate::net`].
+const ENTRY_BYTES_MAX: usize = 16 << 20;
+/// Maximum batches in flight. Proposals that arrive meanwhile form the next batch, so under load more of them share a
+/// message, a flush and a state machine pass.
 const BATCHES_IN_FLIGHT_MAX: usize = 2;
-/// The longest anybody waits for an answer.
+/// Upper bound on any proposal's timeout.
 const DEADLINE_MAX: Duration = Duration::from_secs(60);
-/// Pause before another try when the known leader turned out not to be one.
+/// Delay before retrying after a node turned out not to be the leader.
 const RETRY_PAUSE: Duration = Duration::from_millis(15);
-/// The shortest time one try with the leader is given.
-const TRY_MIN: Duration = Duration::from_millis(500);
+/// Minimum timeout of one attempt.
+const ATTEMPT_MIN: Duration = Duration::from_millis(500);
 
-/// A proposal on its way.
+/// A queued proposal.
 pub(crate) struct Pending {
     command: Command,
-    client: Option<(u64, u64)>,
+    client: Option<RequestId>,
     trace: Option<String>,
     deadline: Instant,
-    answer: oneshot::Sender<Outcome>,
+    responder: oneshot::Sender<Outcome>,
 }
 
-/// What became of one try.
+/// The result of one attempt.
 #[derive(Clone, Debug)]
 enum Outcome {
     Committed(Committed),
-    /// Surely not appended.
+    /// Certainly not appended.
     NotLeader,
-    /// Perhaps applied, perhaps later.
+    /// May have been applied, or may be applied later.
     Unknown,
     Invalid(String),
-    /// Not appended, and nowhere else either as long as this node leads.
+    /// Not appended, and a retry will fail while this node is the leader.
     DiskFull,
     Stopped,
 }
 
-/// The queues of the batching tasks.
+/// The sending ends of the batching tasks' queues.
 #[derive(Clone)]
 pub(crate) struct Queues {
     local: mpsc::Sender<Pending>,
@@ -70,7 +70,7 @@ pub(crate) struct Queues {
     outstanding: Arc<Semaphore>,
 }
 
-/// The other ends of the queues.
+/// The receiving ends of the queues.
 pub(crate) struct QueueEnds {
     local: mpsc::Receiver<Pending>,
     forward: mpsc::Receiver<(NodeId, Pending)>,
@@ -85,7 +85,7 @@ pub(crate) fn queues() -> (Queues, QueueEnds) {
 }
 
 impl Inner {
-    /// How long a call waits for a leader before it gives up: an election and a bit.
+    /// Returns how long a call waits for a leader: long enough for an election.
     pub(super) fn leader_wait(&self) -> Duration {
         4 * self.timing.election_max
     }
@@ -105,42 +105,47 @@ impl Inner {
     pub(super) async fn propose(
         &self,
         command: Command,
-        client: Option<(u64, u64)>,
+        client: Option<RequestId>,
         trace: Option<String>,
         within: Duration,
     ) -> Result<Committed, ProposeError> {
         let start = Instant::now();
         let deadline = start + within.min(DEADLINE_MAX);
         add(&self.counters.proposals, 1);
-        // Part of the caller's trace; a proposal without one, such as a dial-in, is not traced.
+        // Join the caller's trace. Proposals without one, such as session setups, are not traced.
         let trace = trace.or_else(|| crate::trace::parent_of(&Span::current()));
         let node = self.node.0;
         let span = span_under!(trace.as_deref(), "raft.propose", node, command = command.label());
         let trace = crate::trace::parent_of(&span).or(trace);
         let _slot = self.slot(deadline).await?;
         let mut give_up = deadline.min(start + self.leader_wait());
-        // Once a try may have been carried out, no later one can tell the caller that nothing was done.
+        // Once an attempt may have been applied, later failures must be reported as a timeout.
         let mut is_unknown = false;
         let failed = |error, is_unknown| if is_unknown { ProposeError::Timeout } else { error };
         loop {
             let Some(leader) = self.leader(give_up).await else {
                 return Err(failed(self.no_leader(), is_unknown));
             };
-            let (answer, outcome) = oneshot::channel();
-            // With a client sequence a second try cannot apply it twice, so a silent leader need not be waited for.
-            let try_until = match client {
-                Some(_) => deadline.min(Instant::now() + self.leader_wait().max(TRY_MIN)),
+            let (responder, outcome) = oneshot::channel();
+            // A request id makes a retry idempotent, so give up early on an unresponsive leader.
+            let attempt_deadline = match client {
+                Some(_) => deadline.min(Instant::now() + self.leader_wait().max(ATTEMPT_MIN)),
                 None => deadline,
             };
             let command = command.clone();
-            let pending =
-                Pending { command, client, trace: trace.clone(), deadline: try_until, answer };
+            let pending = Pending {
+                command,
+                client,
+                trace: trace.clone(),
+                deadline: attempt_deadline,
+                responder,
+            };
             match self.enqueue(leader, pending, deadline).await {
                 Ok(true) => {}
                 Ok(false) => return Err(failed(self.overloaded(), is_unknown)),
                 Err(error) => return Err(failed(error, is_unknown)),
             }
-            match timeout_at(try_until, outcome).await {
+            match timeout_at(attempt_deadline, outcome).await {
                 Ok(Ok(Outcome::Committed(committed))) => {
                     self.counters.commit.record(start.elapsed());
                     return Ok(committed);
@@ -184,7 +189,7 @@ impl Inner {
         ProposeError::Overloaded { retry_after: self.timing.heartbeat }
     }
 
-    /// Queues a proposal; false when there was no room until the deadline.
+    /// Queues a proposal. Returns false if the queue stayed full until the deadline.
     async fn enqueue(
         &self,
         leader: NodeId,
@@ -209,7 +214,7 @@ impl Inner {
         self.status.borrow().role == Role::Leader
     }
 
-    /// Answers proposals that another node forwarded. They go no further: this node leads, or says that it does not.
+    /// Handles proposals forwarded by a peer. They are never forwarded again: a non-leader returns `NotLeader`.
     pub(crate) async fn serve_proposals(
         &self,
         request: proto::ProposeRequest,
@@ -226,9 +231,9 @@ impl Inner {
                     continue;
                 }
             };
-            let (answer, outcome) = oneshot::channel();
-            let client = proposal.client.map(|c| (c.id, c.sequence));
-            let pending = Pending { command, client, trace: proposal.trace, deadline, answer };
+            let (responder, outcome) = oneshot::channel();
+            let client = proposal.client.map(|c| RequestId::new(c.id, c.sequence));
+            let pending = Pending { command, client, trace: proposal.trace, deadline, responder };
             let queued = timeout_at(deadline, self.queues.local.send(pending)).await;
             waiting.push(match queued {
                 Ok(Ok(())) => Ok(outcome),
@@ -272,7 +277,7 @@ impl From<proto::ProposeResult> for Outcome {
             Some(Out::Committed(c)) => match Reply::decode(&c.reply) {
                 Ok(reply) => Self::Committed(Committed { revision: Revision(c.revision), reply }),
                 Err(e) => {
-                    tracing::error!(error = %e, "the leader's reply cannot be read");
+                    tracing::error!(error = %e, "cannot decode the leader's reply");
                     Self::Unknown
                 }
             },
@@ -284,14 +289,14 @@ impl From<proto::ProposeResult> for Outcome {
     }
 }
 
-fn answer_all(pending: Vec<Pending>, outcome: &Outcome) {
+fn respond_all(pending: Vec<Pending>, outcome: &Outcome) {
     for p in pending {
-        // A caller that went away does not want its answer.
-        drop(p.answer.send(outcome.clone()));
+        // The caller may have gone away.
+        drop(p.responder.send(outcome.clone()));
     }
 }
 
-/// Waits until a batch may leave, and takes all that has come by then; `None` when the store stops.
+/// Waits for an in-flight slot and returns the proposals queued by then, or `None` when the store stops.
 async fn next_batch(
     inner: &Inner,
     queue: &mut mpsc::Receiver<Pending>,
@@ -305,27 +310,27 @@ async fn next_batch(
             (n > 0).then_some(slot)
         };
         let slot = tokio::select! {
-            // First: what was taken from the queue gets its answer.
+            // Prefer this branch, so that dequeued proposals get a reply.
             biased;
             slot = next => slot?,
             () = inner.stop.cancelled() => return None,
         };
         let now = Instant::now();
-        batch.retain(|p| p.deadline > now && !p.answer.is_closed());
+        batch.retain(|p| p.deadline > now && !p.responder.is_closed());
         if !batch.is_empty() {
             return Some((batch, slot));
         }
     }
 }
 
-async fn refuse_rest(mut queue: mpsc::Receiver<Pending>) {
+async fn drain_queue(mut queue: mpsc::Receiver<Pending>) {
     queue.close();
     while let Some(p) = queue.recv().await {
-        drop(p.answer.send(Outcome::Stopped));
+        drop(p.responder.send(Outcome::Stopped));
     }
 }
 
-/// Stamps and hands over local proposals until the store stops.
+/// Timestamps local proposals and submits them to Raft until the store stops.
 pub(super) async fn run_local(inner: Arc<Inner>, ends: mpsc::Receiver<Pending>) {
     let mut queue = ends;
     let slots = Arc::new(Semaphore::new(BATCHES_IN_FLIGHT_MAX));
@@ -333,25 +338,25 @@ pub(super) async fn run_local(inner: Arc<Inner>, ends: mpsc::Receiver<Pending>) 
         if inner.leads() {
             write_batch(&inner, batch, slot).await;
         } else {
-            answer_all(batch, &Outcome::NotLeader);
+            respond_all(batch, &Outcome::NotLeader);
         }
     }
-    refuse_rest(queue).await;
+    drain_queue(queue).await;
 }
 
-/// What becomes of a command that must not stand in the log: one whose bytes others cannot read.
-fn unfit(inner: &Inner, command: &Command) -> Option<Outcome> {
+/// Returns the outcome for a command that must not be appended because some member could not decode it.
+fn reject_undecodable(inner: &Inner, command: &Command) -> Option<Outcome> {
     if let Command::Documents(batch) = command
         && batch.also.iter().any(|also| matches!(also, Command::Documents(_)))
     {
-        return Some(Outcome::Invalid("a batch of documents in another".to_owned()));
+        return Some(Outcome::Invalid("document batches cannot be nested".to_owned()));
     }
     if command.level() <= inner.published.state.load().level() {
         return None;
     }
     let metrics = inner.raft.metrics();
     let metrics = metrics.borrow_watched();
-    // A new leader may not have applied everything yet, the raised level among it.
+    // A new leader may not have applied the entry that raised the level yet.
     let settled = metrics.last_applied.is_some_and(|id| id.leader_id.term == metrics.current_term);
     if !settled {
         return Some(Outcome::NotLeader);
@@ -361,46 +366,47 @@ fn unfit(inner: &Inner, command: &Command) -> Option<Outcome> {
 }
 
 async fn write_batch(inner: &Inner, batch: Vec<Pending>, slot: OwnedSemaphorePermit) {
-    inner.know_time().await;
+    inner.ensure_time_known().await;
     let at = inner.published.clock.stamp((inner.clock)(), Instant::now());
     let mut entries = Vec::with_capacity(batch.len());
-    let mut answers = Vec::with_capacity(batch.len());
-    let lack = inner.snapshots.disk_lack();
-    for Pending { command, client, trace, answer, .. } in batch {
-        let unwritten = lack.filter(|lack| lack.stops(&command)).map(|_| Outcome::DiskFull);
-        if let Some(outcome) = unwritten.or_else(|| unfit(inner, &command)) {
-            drop(answer.send(outcome));
+    let mut responders = Vec::with_capacity(batch.len());
+    let problem = inner.snapshots.disk_problem();
+    for Pending { command, client, trace, responder, .. } in batch {
+        let disk_full =
+            problem.filter(|problem| problem.blocks(&command)).map(|_| Outcome::DiskFull);
+        if let Some(outcome) = disk_full.or_else(|| reject_undecodable(inner, &command)) {
+            drop(responder.send(outcome));
             continue;
         }
         let (node, label) = (inner.node.0, command.label());
         let span = span_under!(trace.as_deref(), "raft.replicate", node, command = label);
         let trace = crate::trace::parent_of(&span).or(trace);
         let entry = Entry { at, client, trace, command }.encode();
-        if entry.len() > ENTRY_OCTETS_MAX {
-            let why = format!("an entry has at most {ENTRY_OCTETS_MAX} octets");
-            drop(answer.send(Outcome::Invalid(why)));
+        if entry.len() > ENTRY_BYTES_MAX {
+            let why = format!("an entry has at most {ENTRY_BYTES_MAX} bytes");
+            drop(responder.send(Outcome::Invalid(why)));
             continue;
         }
         entries.push(Payload(entry.into()));
-        answers.push((answer, span));
+        responders.push((responder, span));
     }
     if entries.is_empty() {
         return;
     }
     match inner.raft.client_write_many(entries).await {
         Ok(results) => {
-            // It ends at once when Raft stops, and may then not be asked again for those who still wait.
+            // The stream ends early if Raft stops, and must not be polled again for the remaining proposals.
             let mut results = results.fuse();
             tokio::spawn(async move {
-                for (answer, span) in answers {
-                    drop(answer.send(outcome(results.next().await)));
+                for (responder, span) in responders {
+                    drop(responder.send(outcome(results.next().await)));
                     drop(span);
                 }
                 drop(slot);
             });
         }
-        // Raft stopped before or after taking the batch; a caller may not take this for "not done".
-        Err(_) => answers.into_iter().for_each(|(a, _)| drop(a.send(Outcome::Unknown))),
+        // Raft may have accepted the batch before it stopped, so the outcome is unknown.
+        Err(_) => responders.into_iter().for_each(|(a, _)| drop(a.send(Outcome::Unknown))),
     }
 }
 
@@ -413,7 +419,7 @@ fn outcome(result: Option<Result<WriteResult<TypeConfig>, Fatal<TypeConfig>>>) -
             None => Outcome::Unknown,
         },
         Some(Ok(Err(ClientWriteError::ForwardToLeader(_)))) => Outcome::NotLeader,
-        // A discarded entry may still come back through another leader's log.
+        // A discarded entry may still be committed by another leader.
         Some(Ok(Err(
             ClientWriteError::LogEntryDiscarded(_)
             | ClientWriteError::ChangeMembershipError(_)
@@ -424,8 +430,8 @@ fn outcome(result: Option<Result<WriteResult<TypeConfig>, Fatal<TypeConfig>>>) -
     }
 }
 
-/// Forwards proposals to the leader until the store stops. Each leader has a lane of its own, so that nothing waits
-/// behind what a former one does not answer.
+/// Forwards proposals until the store stops. Each leader has its own queue, so that an unresponsive previous leader
+/// blocks nothing.
 pub(super) async fn run_forward(inner: Arc<Inner>, ends: mpsc::Receiver<(NodeId, Pending)>) {
     let mut queue = ends;
     let mut tasks = JoinSet::new();
@@ -441,14 +447,15 @@ pub(super) async fn run_forward(inner: Arc<Inner>, ends: mpsc::Receiver<(NodeId,
             tasks.spawn(run_lane(Arc::clone(&inner), leader, ends));
             lane
         });
-        // There is room for all that may wait, and the lane lives as long as the store: if not, nothing was sent.
+        // The queue fits all outstanding proposals and lives as long as the store. If this fails anyway, nothing was
+        // sent.
         if let Err(TrySendError::Full(p) | TrySendError::Closed(p)) = lane.try_send(pending) {
-            drop(p.answer.send(Outcome::NotLeader));
+            drop(p.responder.send(Outcome::NotLeader));
         }
     }
     queue.close();
     while let Some((_, p)) = queue.recv().await {
-        drop(p.answer.send(Outcome::Stopped));
+        drop(p.responder.send(Outcome::Stopped));
     }
     while tasks.join_next().await.is_some() {}
 }
@@ -463,7 +470,7 @@ async fn run_lane(inner: Arc<Inner>, leader: NodeId, ends: mpsc::Receiver<Pendin
             drop(slot);
         });
     }
-    refuse_rest(queue).await;
+    drain_queue(queue).await;
 }
 
 async fn forward(inner: &Inner, leader: NodeId, pending: Vec<Pending>) {
@@ -474,13 +481,13 @@ async fn forward(inner: &Inner, leader: NodeId, pending: Vec<Pending>) {
         .iter()
         .map(|p| proto::Proposal {
             command: p.command.encode(),
-            client: p.client.map(|(id, sequence)| proto::Client { id, sequence }),
+            client: p.client.map(|r| proto::Client { id: r.client, sequence: r.sequence }),
             trace: p.trace.clone(),
         })
         .collect();
     let deadline_ms = u64::try_from(within.as_millis()).unwrap_or(u64::MAX);
     let Ok(mut client) = inner.client(leader, Lane::Forward) else {
-        return answer_all(pending, &Outcome::NotLeader);
+        return respond_all(pending, &Outcome::NotLeader);
     };
     let call = client.propose(proto::ProposeRequest { proposals, deadline_ms });
     match tokio::time::timeout(within, call).await {
@@ -488,15 +495,15 @@ async fn forward(inner: &Inner, leader: NodeId, pending: Vec<Pending>) {
             let mut results = reply.into_inner().results.into_iter();
             for p in pending {
                 let outcome = results.next().map_or(Outcome::Unknown, Into::into);
-                drop(p.answer.send(outcome));
+                drop(p.responder.send(outcome));
             }
         }
         Ok(Err(status)) => {
             tracing::debug!(%leader, reason = status.message(), "forwarding failed");
             let sent = !was_never_sent(&status);
-            answer_all(pending, if sent { &Outcome::Unknown } else { &Outcome::NotLeader });
+            respond_all(pending, if sent { &Outcome::Unknown } else { &Outcome::NotLeader });
         }
-        Err(_) => answer_all(pending, &Outcome::Unknown),
+        Err(_) => respond_all(pending, &Outcome::Unknown),
     }
 }
 

@@ -1,4 +1,4 @@
-//! Linearizable reads: ask the leader how far the log must be applied, then wait for it here.
+//! Linearizable reads (ReadIndex): get the commit index from the leader, then wait until it is applied locally.
 
 use super::{Inner, ProposeError, Role};
 use crate::net::Lane;
@@ -11,24 +11,24 @@ use std::time::Duration;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::{Instant, timeout, timeout_at};
 
-/// Reads that wait for one answer of the leader.
+/// Maximum reads that share one ReadIndex round.
 const SHARED_MAX: usize = 1024;
-/// Reads that wait at all.
+/// Maximum queued reads.
 pub(super) const QUEUE_MAX: usize = 4096;
-/// How long a read may take.
-const READ_WITHIN: Duration = Duration::from_secs(3);
-/// Pause before the leader is asked again.
+/// Timeout for a read.
+const READ_TIMEOUT: Duration = Duration::from_secs(3);
+/// Delay before retrying with the leader.
 const RETRY_PAUSE: Duration = Duration::from_millis(15);
 
-/// One read.
+/// A queued read.
 pub(crate) struct ReadRequest {
-    /// Forwarded already: this node answers as the leader, or not at all.
+    /// Set for a forwarded read, which only a leader may serve.
     local_only: bool,
-    answer: oneshot::Sender<Result<u64, NoAnswer>>,
+    responder: oneshot::Sender<Result<u64, ReadError>>,
 }
 
 #[derive(Clone, Copy, Debug)]
-enum NoAnswer {
+enum ReadError {
     NotLeader,
     Stopped,
 }
@@ -36,7 +36,7 @@ enum NoAnswer {
 impl Inner {
     pub(super) async fn read_index(&self) -> Result<Revision, ProposeError> {
         let start = Instant::now();
-        let deadline = start + READ_WITHIN;
+        let deadline = start + READ_TIMEOUT;
         let give_up = start + self.leader_wait();
         let index = loop {
             if self.stop.is_cancelled() {
@@ -45,14 +45,14 @@ impl Inner {
             if self.leader(give_up).await.is_none() {
                 return Err(self.no_leader());
             }
-            match self.ask(false, deadline).await {
+            match self.request_index(false, deadline).await {
                 Some(Ok(index)) => break index,
-                Some(Err(NoAnswer::Stopped)) => return Err(ProposeError::Stopped),
-                Some(Err(NoAnswer::NotLeader)) if Instant::now() < give_up => {
+                Some(Err(ReadError::Stopped)) => return Err(ProposeError::Stopped),
+                Some(Err(ReadError::NotLeader)) if Instant::now() < give_up => {
                     tokio::time::sleep(RETRY_PAUSE).await;
                 }
-                Some(Err(NoAnswer::NotLeader)) => return Err(self.no_leader()),
-                // A read changes nothing, so not knowing and no leader are the same to its caller.
+                Some(Err(ReadError::NotLeader)) => return Err(self.no_leader()),
+                // A read has no side effects, so a timeout can be reported as no leader.
                 None => return Err(self.no_leader()),
             }
         };
@@ -66,63 +66,67 @@ impl Inner {
         }
     }
 
-    async fn ask(&self, local_only: bool, deadline: Instant) -> Option<Result<u64, NoAnswer>> {
-        let (answer, index) = oneshot::channel();
-        let request = ReadRequest { local_only, answer };
+    async fn request_index(
+        &self,
+        local_only: bool,
+        deadline: Instant,
+    ) -> Option<Result<u64, ReadError>> {
+        let (responder, index) = oneshot::channel();
+        let request = ReadRequest { local_only, responder };
         match timeout_at(deadline, self.reads.send(request)).await {
             Ok(Ok(())) => {}
-            Ok(Err(_)) => return Some(Err(NoAnswer::Stopped)),
+            Ok(Err(_)) => return Some(Err(ReadError::Stopped)),
             Err(_) => return None,
         }
         match timeout_at(deadline, index).await {
             Ok(Ok(index)) => Some(index),
-            Ok(Err(_)) => Some(Err(NoAnswer::Stopped)),
+            Ok(Err(_)) => Some(Err(ReadError::Stopped)),
             Err(_) => None,
         }
     }
 
     pub(crate) async fn serve_read_index(&self) -> proto::ReadIndexReply {
         use proto::read_index_reply::Outcome;
-        let outcome = match self.ask(true, Instant::now() + READ_WITHIN).await {
+        let outcome = match self.request_index(true, Instant::now() + READ_TIMEOUT).await {
             Some(Ok(index)) => Outcome::Index(index),
             Some(Err(_)) | None => Outcome::NotLeader(true),
         };
         proto::ReadIndexReply { outcome: Some(outcome) }
     }
 
-    /// How long one question to a quorum, or to the leader, may take.
-    pub(super) fn round_within(&self) -> Duration {
+    /// Returns the timeout for one round trip to a quorum or the leader.
+    pub(super) fn round_timeout(&self) -> Duration {
         (2 * self.timing.election_max).max(Duration::from_millis(300))
     }
 
-    async fn leader_index(&self) -> Result<u64, NoAnswer> {
+    async fn leader_index(&self) -> Result<u64, ReadError> {
         let quorum = self.raft.get_read_linearizer(ReadPolicy::ReadIndex);
-        match timeout(self.round_within(), quorum).await {
+        match timeout(self.round_timeout(), quorum).await {
             Ok(Ok(linearizer)) => Ok(linearizer.read_log_id().index()),
             Ok(Err(RaftError::APIError(
                 LinearizableReadError::ForwardToLeader(_)
                 | LinearizableReadError::QuorumNotEnough(_),
             )))
-            | Err(_) => Err(NoAnswer::NotLeader),
-            Ok(Err(RaftError::Fatal(_))) => Err(NoAnswer::Stopped),
+            | Err(_) => Err(ReadError::NotLeader),
+            Ok(Err(RaftError::Fatal(_))) => Err(ReadError::Stopped),
         }
     }
 
-    async fn remote_index(&self, leader: NodeId) -> Result<u64, NoAnswer> {
+    async fn remote_index(&self, leader: NodeId) -> Result<u64, ReadError> {
         use proto::read_index_reply::Outcome;
-        let mut client = self.client(leader, Lane::Forward).map_err(|_| NoAnswer::NotLeader)?;
+        let mut client = self.client(leader, Lane::Forward).map_err(|_| ReadError::NotLeader)?;
         let call = client.read_index(proto::ReadIndexRequest {});
-        match timeout(self.round_within(), call).await {
+        match timeout(self.round_timeout(), call).await {
             Ok(Ok(reply)) => match reply.into_inner().outcome {
                 Some(Outcome::Index(index)) => Ok(index),
-                Some(Outcome::NotLeader(_)) | None => Err(NoAnswer::NotLeader),
+                Some(Outcome::NotLeader(_)) | None => Err(ReadError::NotLeader),
             },
-            Ok(Err(_)) | Err(_) => Err(NoAnswer::NotLeader),
+            Ok(Err(_)) | Err(_) => Err(ReadError::NotLeader),
         }
     }
 }
 
-/// Answers reads, as many as wait with one question, until the store stops.
+/// Serves queued reads, one ReadIndex round per batch, until the store stops.
 pub(super) async fn run(inner: Arc<Inner>, mut queue: mpsc::Receiver<ReadRequest>) {
     let mut waiting = Vec::with_capacity(SHARED_MAX);
     loop {
@@ -130,12 +134,12 @@ pub(super) async fn run(inner: Arc<Inner>, mut queue: mpsc::Receiver<ReadRequest
             () = inner.stop.cancelled() => return,
             n = queue.recv_many(&mut waiting, SHARED_MAX) => if n == 0 { return },
         }
-        // Everybody in `waiting` asked before this question is put, so one answer is new enough for all.
+        // Every read in `waiting` arrived before this round starts, so its result is fresh enough for all of them.
         let (role, leader) = {
             let status = inner.status.borrow();
             (status.role, status.leader)
         };
-        let (answer, local) = match (role, leader) {
+        let (result, local) = match (role, leader) {
             (Role::Leader, _) => (inner.leader_index().await, true),
             (Role::Follower | Role::Candidate | Role::Learner, Some(leader))
                 if waiting.iter().any(|r| !r.local_only) =>
@@ -143,13 +147,13 @@ pub(super) async fn run(inner: Arc<Inner>, mut queue: mpsc::Receiver<ReadRequest
                 (inner.remote_index(leader).await, false)
             }
             (Role::Follower | Role::Candidate | Role::Learner, _) => {
-                (Err(NoAnswer::NotLeader), false)
+                (Err(ReadError::NotLeader), false)
             }
         };
         for request in waiting.drain(..) {
             let refused = request.local_only && !local;
-            let answer = if refused { Err(NoAnswer::NotLeader) } else { answer };
-            let _ = request.answer.send(answer);
+            let result = if refused { Err(ReadError::NotLeader) } else { result };
+            let _ = request.responder.send(result);
         }
     }
 }

@@ -1,5 +1,5 @@
-//! Beginning anew on what one node still has: after the majority is gone for ever, from a backup, or to come back to
-//! one's own cluster without a store. Everything here works on a disk whose store does not run.
+//! Disaster recovery: backup and restore, forced recovery after permanent quorum loss, and peer requests from a node
+//! without a usable store. The local store must not be running during recovery or restore.
 
 use super::open::{open_log, open_snapshots, open_vault};
 use super::{CallError, OpenError, RaftTiming, StoreConfig, call_result};
@@ -11,7 +11,7 @@ use crate::raft::snapshot::{read, write};
 use crate::raft::wire::{log_id, proto};
 use crate::raft::{Membership, SnapshotMeta, StoredMembership};
 use crate::state::State;
-use crate::vault::{KEY_OCTETS, Vault};
+use crate::vault::{KEY_BYTES, Vault};
 use model::{ClusterId, Node, NodeId, Revision};
 use openraft::BasicNode;
 use std::collections::{BTreeMap, BTreeSet};
@@ -20,28 +20,28 @@ use std::ops::ControlFlow;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-/// What stands before the digits of a backup key.
+/// Prefix of a backup key, followed by its hex digits.
 const BACKUP_KEY_PREFIX: &str = "tandem-backup-key-1:";
 
-/// A backup cannot be written or read.
+/// Error writing or reading a backup.
 #[derive(Debug, thiserror::Error)]
 pub enum BackupError {
-    /// The state belongs to no cluster yet.
+    /// The cluster is not bootstrapped.
     #[error("there is no cluster to back up")]
     Empty,
-    /// The text is no key.
+    /// The backup key is malformed.
     #[error("the backup key must be one line {BACKUP_KEY_PREFIX}<64 hexadecimal digits>")]
     Key,
-    /// The disk failed.
+    /// I/O error.
     #[error("the backup file")]
     Io(#[source] io::Error),
-    /// Another key, a damaged file, or a newer build.
+    /// The key is wrong, or the file is corrupt or from a newer build.
     #[error("the backup cannot be read with this key: {0}")]
     Unreadable(String),
 }
 
 impl BackupError {
-    /// The stable name, as in logs.
+    /// Returns the stable name used in logs.
     #[must_use]
     pub fn label(&self) -> &'static str {
         match self {
@@ -55,12 +55,12 @@ impl BackupError {
 
 fn backup_vault(key: &str) -> Result<Vault, BackupError> {
     let digits = key.trim().strip_prefix(BACKUP_KEY_PREFIX).ok_or(BackupError::Key)?;
-    let mut octets = [0; KEY_OCTETS];
-    hex::decode_to_slice(digits, &mut octets).map_err(|_| BackupError::Key)?;
-    Ok(Vault::new(&octets))
+    let mut bytes = [0; KEY_BYTES];
+    hex::decode_to_slice(digits, &mut bytes).map_err(|_| BackupError::Key)?;
+    Ok(Vault::new(&bytes))
 }
 
-/// Writes a state to `path`, encrypted under a backup key: a snapshot that needs no node's storage key.
+/// Writes a backup to `path`: a snapshot encrypted with the backup key instead of a node's storage key.
 ///
 /// # Errors
 /// [`BackupError`].
@@ -74,7 +74,7 @@ pub fn write_backup(state: &State, key: &str, path: &Path) -> Result<(), BackupE
     write(path, &vault, cluster, &meta, state.write_sections()).map_err(BackupError::Io)
 }
 
-/// Reads what [`write_backup`] wrote of that cluster.
+/// Reads a backup of `cluster` written by [`write_backup`].
 ///
 /// # Errors
 /// [`BackupError`].
@@ -86,21 +86,21 @@ pub fn read_backup(path: &Path, key: &str, cluster: &ClusterId) -> Result<State,
     let contents = read(&handle, cluster).map_err(|e| unreadable(&e))?;
     let state = State::from_sections(contents.sections).map_err(|e| unreadable(&e))?;
     if state.level() > crate::LEVEL_SUPPORTED {
-        let (level, known) = (state.level(), crate::LEVEL_SUPPORTED);
+        let (level, supported) = (state.level(), crate::LEVEL_SUPPORTED);
         return Err(BackupError::Unreadable(format!(
-            "it is of level {level}, this build knows {known}"
+            "it is at level {level}, this build supports {supported}"
         )));
     }
     Ok(state)
 }
 
-fn at(dir: &Path) -> impl Fn(io::Error) -> OpenError + use<> {
+fn io_error(dir: &Path) -> impl Fn(io::Error) -> OpenError + use<> {
     let dir = dir.to_owned();
     move |source| OpenError::Io { dir: dir.clone(), source }
 }
 
-/// What a store on disk holds: everything in its log, also what no majority has confirmed yet. What was acknowledged to
-/// anybody is among it, if this node had it at all.
+/// Rebuilds the state from the snapshot and the whole log, and returns it with the highest term. Uncommitted entries
+/// are included, so that no acknowledged write that reached this node is lost.
 fn replay(cfg: &StoreConfig) -> Result<(State, u64), OpenError> {
     let dir = &cfg.data_dir;
     let corrupt = |what: String| OpenError::Corrupt { dir: dir.clone(), what };
@@ -137,23 +137,27 @@ fn replay(cfg: &StoreConfig) -> Result<(State, u64), OpenError> {
             }
         }
     };
-    log.engine.range(from, u64::MAX, each).map_err(at(dir))?;
+    log.engine.range(from, u64::MAX, each).map_err(io_error(dir))?;
     let term = log.vote.map_or(0, |v| v.term).max(log.last.map_or(0, |p| p.term));
     fault.map_or(Ok((state, term)), |what| Err(corrupt(what)))
 }
 
-/// Makes the store of a cluster whose only member is `node`, and which begins with `state`
-/// (see [`State::begin_anew`]).
+/// Creates the store of a single-node cluster from `state` (see [`State::into_recovered`]).
 ///
 /// # Errors
-/// [`OpenError`], also when there is a store already.
-pub fn found(cfg: &StoreConfig, state: &State, node: &Node, term: u64) -> Result<(), OpenError> {
+/// [`OpenError`], also if a store already exists.
+pub fn create_from_state(
+    cfg: &StoreConfig,
+    state: &State,
+    node: &Node,
+    term: u64,
+) -> Result<(), OpenError> {
     let dir = &cfg.data_dir;
     let vault = open_vault(cfg)?;
     let log = open_log(cfg, &vault)?;
     if log.last.is_some() {
-        let source = io::Error::new(io::ErrorKind::AlreadyExists, "there is a store already");
-        return Err(at(dir)(source));
+        let source = io::Error::new(io::ErrorKind::AlreadyExists, "a store already exists");
+        return Err(io_error(dir)(source));
     }
     let last = Position { term, index: state.applied().0 };
     let nodes = BTreeMap::from([(node.id.0, BasicNode::new(node.raft_addr))]);
@@ -164,53 +168,59 @@ pub fn found(cfg: &StoreConfig, state: &State, node: &Node, term: u64) -> Result
         last_log_id: Some(id),
         last_membership: StoredMembership::new(Some(id), members),
     };
-    open_snapshots(cfg, &log, vault)?.save(&meta, state.write_sections()).map_err(at(dir))?;
+    open_snapshots(cfg, &log, vault)?.save(&meta, state.write_sections()).map_err(io_error(dir))?;
     let vote = StoredVote { term, node: node.id.0, committed: true };
-    log.begin_after(last, vote).map_err(at(dir))
+    log.begin_after(last, vote).map_err(io_error(dir))
 }
 
-fn beside(dir: &Path, suffix: &str) -> PathBuf {
+fn with_suffix(dir: &Path, suffix: &str) -> PathBuf {
     let mut path = dir.as_os_str().to_owned();
     path.push(suffix);
     path.into()
 }
 
-/// Makes the node of a store that does not run the only member of its cluster, with everything that it had. The former
-/// store stays beside the new one, under the name that is returned.
+/// Forces recovery: rebuilds a stopped store as a single-node cluster with all its data. The old store is kept, and its
+/// new path is returned.
 ///
-/// Can be repeated after it was interrupted at any moment.
+/// It is safe to run again after an interruption at any point.
 ///
 /// # Errors
-/// [`OpenError`]; the store is as it was before then.
+/// [`OpenError`]. The old store's data is then unchanged.
 pub fn recover(cfg: &StoreConfig, node: &Node) -> Result<Option<PathBuf>, OpenError> {
     let dir = &cfg.data_dir;
-    let (new, failed) = (beside(dir, ".new"), at(dir));
-    let mut former = None;
+    let (new, failed) = (with_suffix(dir, ".new"), io_error(dir));
+    let mut old_dir = None;
     if dir.exists() {
         if new.exists() {
             std::fs::remove_dir_all(&new).map_err(&failed)?;
         }
         let (state, term) = replay(cfg)?;
-        let old = beside(dir, &format!(".before-{}", state.applied()));
-        let state = state.begin_anew(cfg.cluster_id.clone(), node);
-        found(&StoreConfig { data_dir: new.clone(), ..cfg.clone() }, &state, node, term + 1)?;
+        let old = with_suffix(dir, &format!(".before-{}", state.applied()));
+        let state = state.into_recovered(cfg.cluster_id.clone(), node);
+        create_from_state(
+            &StoreConfig { data_dir: new.clone(), ..cfg.clone() },
+            &state,
+            node,
+            term + 1,
+        )?;
         std::fs::rename(dir, &old).map_err(&failed)?;
-        former = Some(old);
+        old_dir = Some(old);
     }
     std::fs::rename(&new, dir).map_err(&failed)?;
     sync_parent(dir).map_err(&failed)?;
-    Ok(former)
+    Ok(old_dir)
 }
 
-/// Asks a member in the name of a node whose own store cannot run; its certificate is proof enough as long as it is a
-/// member.
+/// Sends a request to `member` from a node whose own store cannot run. The node's certificate authenticates it as long
+/// as it is still a member.
 ///
 /// # Errors
 /// [`CallError`].
-pub async fn ask_member(
+pub async fn request_member(
     identity: &Identity,
     timing: &RaftTiming,
-    (member, addr): (NodeId, &str),
+    member: NodeId,
+    addr: &str,
     payload: Vec<u8>,
     limit: Duration,
 ) -> Result<Vec<u8>, CallError> {

@@ -10,14 +10,14 @@ use std::sync::{Arc, PoisonError};
 use std::time::Duration;
 use tokio::time::MissedTickBehavior;
 
-/// How often a leader's quorum age is brought up to date when nothing else changes.
+/// Interval at which the leader's quorum age is refreshed when nothing else changes.
 const AGE_EVERY: Duration = Duration::from_millis(50);
 
 pub(super) fn status(metrics: &RaftMetrics<TypeConfig>) -> RaftStatus {
     let index = |id: &Option<crate::raft::LogId>| id.as_ref().map(|id| id.index);
     let stored = &metrics.membership_config;
     let membership = stored.membership();
-    // Nobody answers a leader that is the only voter, so Raft notes no answer after its election.
+    // A sole voter gets no responses, so Raft records no quorum acknowledgement after its election.
     let alone = metrics.state == ServerState::Leader
         && membership.voter_ids().all(|voter| voter == metrics.id);
     let acked_age = metrics.last_quorum_acked.as_ref().map(|at| at.elapsed());
@@ -60,31 +60,32 @@ pub(super) fn status(metrics: &RaftMetrics<TypeConfig>) -> RaftStatus {
     }
 }
 
-/// For how many election time-outs a cluster may be without a leader: an election may take some.
+/// Number of election timeouts without contact after which the leader counts as lost.
 const ELECTIONS_MAX: u32 = 10;
 
 impl Store {
-    /// Whether somebody leads with a quorum, as far as this node can tell. Raft keeps the last leader in its status, also when
-    /// nobody can be elected in its place, and a leader that lost its quorum in its role.
+    /// Returns whether this node knows of a leader with a quorum. The Raft status is not enough: it keeps the last
+    /// leader when no successor can be elected, and a leader keeps its role after losing its quorum.
     #[must_use]
     pub fn has_leader(&self) -> bool {
         let silence_max = self.inner.timing.election_max * ELECTIONS_MAX;
         let status = self.inner.status.borrow();
-        let heard = *self.inner.heard.lock().unwrap_or_else(PoisonError::into_inner);
+        let last_heartbeat =
+            *self.inner.last_heartbeat.lock().unwrap_or_else(PoisonError::into_inner);
         status.leads_within(silence_max)
             || (status.role != Role::Leader
                 && status.leader.is_some()
-                && heard.is_some_and(|at| at.elapsed() <= silence_max))
+                && last_heartbeat.is_some_and(|at| at.elapsed() <= silence_max))
     }
 }
 
-/// Publishes until the store stops; also notices when Raft stops by itself.
+/// Publishes the status until the store stops, and reports a fatal error if Raft stops unexpectedly.
 pub(super) async fn run(inner: Arc<Inner>) {
     let mut metrics = inner.raft.metrics();
     let mut age = tokio::time::interval(AGE_EVERY);
     age.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {
-        // Cloned at once: a borrow that is held blocks Raft itself.
+        // Clone at once, because holding the borrow blocks Raft.
         let now = metrics.borrow_and_update().clone();
         if let Err(fatal) = &now.running_state {
             if !inner.stop.is_cancelled() {

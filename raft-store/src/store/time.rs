@@ -1,5 +1,4 @@
-//! What a leader does that does not know the replicated time: it asks the others before it stamps its first entry. And how an operator's word
-//! puts a wrong time right.
+//! Cluster time operations: a new leader's initial query of its peers, clock offset reports, and operator corrections.
 
 use super::{Inner, Store};
 use crate::net::{Lane, within};
@@ -10,24 +9,24 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// How far a wall clock may be behind the newest entry of the log, in milliseconds: a day.
+/// A wall clock more than a day behind the last log entry is ignored.
 const BEHIND_MAX_MS: u64 = 86_400_000;
 
 impl Inner {
-    /// Makes sure that this node knows the replicated time.
+    /// Ensures that this node knows the cluster time.
     ///
-    /// It does unless it has just started and heard no leader since; then whoever knows the time tells it. If nobody does, all
-    /// have just started, and the clocks on the walls decide: the middle one, since a single wrong clock must not end leases.
-    pub(super) async fn know_time(&self) {
+    /// A node that has not heard from a leader since it started takes the time from any peer that knows it. If none
+    /// does, all have just started, and the median wall clock is used so that one wrong clock cannot expire leases.
+    pub(super) async fn ensure_time_known(&self) {
         let clock = &self.published.clock;
         if self.published.time_ms(&self.clock) > 0 {
             return;
         }
-        let mut answers: FuturesUnordered<_> =
+        let mut responses: FuturesUnordered<_> =
             self.others().into_iter().map(|node| self.time_of(node)).collect();
         let mut walls = vec![(self.clock)()];
-        while let Some(answer) = answers.next().await {
-            match answer {
+        while let Some(response) = responses.next().await {
+            match response {
                 Some(proto::TimeReply { time_ms, .. }) if time_ms > 0 => {
                     return clock.learn(UnixMs(time_ms), Instant::now());
                 }
@@ -36,15 +35,15 @@ impl Inner {
             }
         }
         let last = self.published.state.load().time();
-        let at = middle(walls, last);
-        // In a new cluster nothing has an end yet that could come early.
-        clock.note_guess(if last.0 == 0 { 0 } else { at.0 - last.0 });
+        let at = median(walls, last);
+        // A new cluster has no deadlines that could expire early.
+        clock.record_guess(if last.0 == 0 { 0 } else { at.0 - last.0 });
         clock.learn(at, Instant::now());
     }
 
     async fn time_of(&self, node: NodeId) -> Option<proto::TimeReply> {
         let mut client = self.client(node, Lane::Forward).ok()?;
-        within(self.round_within(), client.time(proto::TimeRequest {})).await.ok()
+        within(self.round_timeout(), client.time(proto::TimeRequest {})).await.ok()
     }
 
     pub(crate) fn serve_time(&self) -> proto::TimeReply {
@@ -54,54 +53,54 @@ impl Inner {
 }
 
 impl Store {
-    /// How far the wall clock of each member that answers is from the replicated time, in milliseconds; positive when it is ahead.
+    /// Returns each responding member's wall clock offset from the cluster time, in milliseconds. Positive means ahead.
     pub async fn clocks(&self) -> BTreeMap<NodeId, i64> {
         let inner = &self.inner;
-        let apart = |wall: UnixMs| {
-            let apart = i128::from(wall.0) - i128::from(self.now().0);
-            i64::try_from(apart).unwrap_or(if apart < 0 { i64::MIN } else { i64::MAX })
+        let offset = |wall: UnixMs| {
+            let offset = i128::from(wall.0) - i128::from(self.now().0);
+            i64::try_from(offset).unwrap_or(if offset < 0 { i64::MIN } else { i64::MAX })
         };
-        let mut answers: FuturesUnordered<_> = inner
+        let mut responses: FuturesUnordered<_> = inner
             .others()
             .into_iter()
             .map(|node| async move { (node, inner.time_of(node).await) })
             .collect();
-        let mut clocks = BTreeMap::from([(inner.node, apart((inner.clock)()))]);
-        while let Some((node, answer)) = answers.next().await {
-            if let Some(reply) = answer {
-                clocks.insert(node, apart(UnixMs(reply.wall_ms)));
+        let mut clocks = BTreeMap::from([(inner.node, offset((inner.clock)()))]);
+        while let Some((node, response)) = responses.next().await {
+            if let Some(reply) = response {
+                clocks.insert(node, offset(UnixMs(reply.wall_ms)));
             }
         }
         clocks
     }
 
-    /// Lets this node, while it leads, hold the replicated time back until its wall clock has caught up. The time runs at half its speed
-    /// meanwhile.
+    /// Starts or ends a backward correction. While this node leads, cluster time runs at half speed until its wall
+    /// clock catches up.
     pub fn hold_time(&self, held: bool) {
         self.inner.published.clock.hold(held, (self.inner.clock)(), Instant::now());
     }
 
-    /// Takes the replicated time forward in one step, on the leader. Whatever has an end by it ends so much earlier.
+    /// Steps the cluster time forward on the leader. Leases and tokens expire correspondingly earlier.
     pub fn step_time(&self, by: Duration) {
         self.inner.published.clock.step(by, (self.inner.clock)(), Instant::now());
     }
 
-    /// How far the clocks on the walls took the replicated time forward when this node began to lead and nobody knew it: as long as
-    /// all members were down, if they are right. Zero once [`Store::guess_is_cared_for`] was called.
+    /// Returns how far the wall clocks advanced the cluster time after a full restart. If they are right, this is how
+    /// long all members were down. Zero after [`Store::clear_guessed_time`].
     #[must_use]
     pub fn guessed_time(&self) -> Duration {
         self.inner.published.clock.guessed()
     }
 
-    /// Ends what [`Store::guessed_time`] tells.
-    pub fn guess_is_cared_for(&self) {
-        self.inner.published.clock.note_guess(0);
+    /// Resets [`Store::guessed_time`] to zero.
+    pub fn clear_guessed_time(&self) {
+        self.inner.published.clock.record_guess(0);
     }
 }
 
-/// The middle one, not before `last`, the time in the log; of two in the middle the earlier: time can be caught up with, but not turned
-/// back. Clocks far behind the log have lost their battery and do not count.
-fn middle(mut walls: Vec<UnixMs>, last: UnixMs) -> UnixMs {
+/// Returns the median wall clock, but not earlier than `last`, the time of the last entry. A tie takes the earlier
+/// clock, since time cannot be stepped back. Clocks far behind the log, as after a dead RTC battery, are ignored.
+fn median(mut walls: Vec<UnixMs>, last: UnixMs) -> UnixMs {
     walls.retain(|wall| wall.0 + BEHIND_MAX_MS >= last.0);
     walls.sort_unstable();
     walls.get(walls.len().saturating_sub(1) / 2).copied().unwrap_or(last).max(last)
@@ -114,7 +113,7 @@ mod tests {
     #[test]
     fn one_wrong_clock_does_not_decide() {
         const LAST: u64 = 1_700_000_000_000;
-        // Seconds after the newest entry, and the one that counts.
+        // Wall clocks in seconds after the last entry, and the expected result.
         let rows: &[(&[i64], i64)] = &[
             (&[7], 7),
             (&[9, 5], 5),
@@ -126,7 +125,7 @@ mod tests {
         ];
         for (walls, want) in rows {
             let at = |s: i64| UnixMs(LAST.checked_add_signed(s * 1000).unwrap());
-            assert_eq!(middle(walls.iter().copied().map(at).collect(), UnixMs(LAST)), at(*want));
+            assert_eq!(median(walls.iter().copied().map(at).collect(), UnixMs(LAST)), at(*want));
         }
     }
 }

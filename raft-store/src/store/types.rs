@@ -1,4 +1,4 @@
-//! The plain types of the facade.
+//! Configuration, status and error types of [`super::Store`].
 
 use crate::identity::{Identity, IdentityError};
 use futures::future::BoxFuture;
@@ -10,30 +10,31 @@ use std::str::FromStr;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// The wall clock of the driver. Only a leader asks it, and does not follow it blindly.
+/// Source of wall clock time. Cluster time is only slewed towards it.
 pub type Clock = Arc<dyn Fn() -> UnixMs + Send + Sync>;
 
-/// Answers requests of other nodes: sender, kind, payload.
+/// Handler for peer requests, called with the sender, the request kind and the payload.
 pub type RequestHandler = Arc<
     dyn Fn(NodeId, String, Vec<u8>) -> BoxFuture<'static, Result<Vec<u8>, String>> + Send + Sync,
 >;
 
-/// Raft's timing. The election timeout also bounds how long a leader may be slow, so it must be well above the time of a
-/// flush and of a round trip.
+/// Raft timing. A leader that stalls for an election timeout is replaced, so it must be well above the flush and
+/// round-trip times.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct RaftTiming {
-    /// Between heartbeats; less than half of `election_min`.
+    /// Heartbeat interval; at most half of `election_min`.
     pub heartbeat: Duration,
-    /// Shortest silence after which a follower asks for votes.
+    /// Minimum election timeout.
     pub election_min: Duration,
-    /// Longest such silence.
+    /// Maximum election timeout.
     pub election_max: Duration,
 }
 
-/// What keeps a new log on disk. One that exists stays with the engine that wrote it.
+/// The storage engine of the Raft log. An existing segment log is never converted; a sled log is migrated if `Segments`
+/// is chosen.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Engine {
-    /// Our own files, which only grow.
+    /// Append-only segment files.
     #[default]
     Segments,
     /// sled 0.34.
@@ -47,27 +48,28 @@ impl FromStr for Engine {
         match name.trim().to_ascii_lowercase().as_str() {
             "segments" => Ok(Self::Segments),
             "sled" => Ok(Self::Sled),
-            _ => Err(format!("{name:?} is no engine: write \"segments\" or \"sled\"")),
+            _ => Err(format!("{name:?} is not a storage engine: use \"segments\" or \"sled\"")),
         }
     }
 }
 
-/// How to open a [`super::Store`].
+/// Settings for opening a [`super::Store`].
 #[derive(Clone)]
 pub struct StoreConfig {
     /// This node.
     pub node: NodeId,
     /// Its cluster.
     pub cluster_id: ClusterId,
-    /// Where log and snapshots live; nobody else's.
+    /// Directory for the log and snapshots, used by this store only.
     pub data_dir: PathBuf,
-    /// The key that encrypts them. Made at the first start, in a directory that exists; may be on another device.
+    /// File with the storage key. It is created on first start in an existing directory, which may be on another
+    /// device.
     pub key_file: PathBuf,
-    /// Where other nodes reach Raft on this one.
+    /// Listening address of the Raft transport.
     pub listen: SocketAddr,
-    /// Certificates.
+    /// TLS credentials.
     pub identity: Identity,
-    /// Raft's timing.
+    /// Raft timing.
     pub timing: RaftTiming,
     /// Storage engine.
     pub engine: Engine,
@@ -89,22 +91,22 @@ impl std::fmt::Debug for StoreConfig {
     }
 }
 
-/// What a store does that is being opened.
+/// Startup progress of a store.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum Opening {
-    /// It reads and checks its log and its newest snapshot.
+pub enum OpenProgress {
+    /// Reading and verifying the log and the newest snapshot.
     #[default]
     Reading,
-    /// It applies the log after the snapshot.
+    /// Replaying the log after the snapshot.
     Applying {
         /// Entries applied.
         done: u64,
-        /// Entries there.
+        /// Total entries.
         of: u64,
     },
 }
 
-impl std::fmt::Display for Opening {
+impl std::fmt::Display for OpenProgress {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match self {
             Self::Reading => f.write_str("reading its log"),
@@ -113,118 +115,118 @@ impl std::fmt::Display for Opening {
     }
 }
 
-/// The way out when a node has lost what it knew.
+/// The remedy for a node that has lost its data.
 const REJOIN: &str = "run `bngctl node rejoin` on it";
 
-/// The store cannot be opened.
+/// Error opening the store.
 #[derive(Debug, thiserror::Error)]
 pub enum OpenError {
-    /// The store contradicts itself, or what this node has acknowledged. Nothing is repaired: a node that has forgotten a
-    /// vote or an entry can make the cluster lose committed data.
+    /// The store is inconsistent or lacks acknowledged writes. It is not repaired, because a node that has lost a vote
+    /// or an entry can make the cluster lose committed data.
     #[error(
         "the store in {} cannot be trusted: {what}. This node must not vote under its old identity: {REJOIN}",
         dir.display()
     )]
     Corrupt {
-        /// The store.
+        /// The store directory.
         dir: PathBuf,
-        /// What is wrong.
+        /// The inconsistency.
         what: String,
     },
-    /// There is a store, but not the key it was written with.
+    /// The store exists but its key file is missing.
     #[error(
-        "the key file {} is missing, and without it the store in {} cannot be read. Put it back: see that its device is \
-         mounted, that `storage.key_file` names it, or take it from its copy. If the key is lost, this node must not vote \
+        "the key file {} is missing, so the store in {} cannot be read. Check that its device is mounted and that \
+         `storage.key_file` is correct, or restore it from a backup. If the key is lost, this node must not vote \
          under its old identity: {REJOIN}",
         key_file.display(), dir.display()
     )]
     KeyMissing {
-        /// Where the key should be.
+        /// The expected key file.
         key_file: PathBuf,
-        /// The store.
+        /// The store directory.
         dir: PathBuf,
     },
-    /// This node had a store under its identity, and there is none.
+    /// This node had a store, but it is missing.
     #[error(
-        "there is no store in {}, where this node had one. See that its disk is mounted there. If the store is lost, this \
+        "there is no store in {}, where this node had one. Check that its disk is mounted there. If the store is lost, this \
          node must not vote under its old identity: {REJOIN}",
         dir.display()
     )]
     StoreMissing {
-        /// Where it should be.
+        /// The expected store directory.
         dir: PathBuf,
     },
-    /// The key file cannot be used as it is.
+    /// The key file is unusable.
     #[error("the key file {} cannot be used: {reason}", key_file.display())]
     KeyFile {
         /// The file.
         key_file: PathBuf,
-        /// Why.
+        /// The reason.
         reason: String,
     },
     /// The store was written with another key.
     #[error(
-        "the key in {} is not the one that the store in {} was written with. Put the right key there, or let \
-         `storage.key_file` name it. If it is lost, this node must not vote under its old identity: {REJOIN}",
+        "the key in {} is not the one that the store in {} was written with. Restore the right key or correct \
+         `storage.key_file`. If it is lost, this node must not vote under its old identity: {REJOIN}",
         key_file.display(), dir.display()
     )]
     WrongKey {
-        /// The key that was tried.
+        /// The key file that was tried.
         key_file: PathBuf,
-        /// The store.
+        /// The store directory.
         dir: PathBuf,
     },
-    /// Another build wrote the store, in a format that this one does not read.
+    /// The store has a format that this build cannot read.
     #[error("the store in {} {what}. Start the build that wrote it, or {REJOIN}", dir.display())]
     Format {
-        /// The store.
+        /// The store directory.
         dir: PathBuf,
-        /// What differs.
+        /// The incompatibility.
         what: String,
     },
-    /// The store is another node's, or another cluster's.
+    /// The store belongs to another node or cluster.
     #[error("the store in {} belongs to {found}, not to {expected}", dir.display())]
     Owner {
-        /// The store.
+        /// The store directory.
         dir: PathBuf,
-        /// Whose it is.
+        /// Its actual owner.
         found: String,
-        /// Whose it should be.
+        /// Its expected owner.
         expected: String,
     },
-    /// Certificates do not fit, or name another node.
+    /// The TLS credentials are invalid or name another node.
     #[error("node identity")]
     Identity(#[from] IdentityError),
-    /// The settings contradict each other.
+    /// The settings are inconsistent.
     #[error("configuration: {0}")]
     Config(String),
-    /// The address is taken, or not this machine's.
+    /// The address is in use or not local.
     #[error("listening on {address}")]
     Listen {
         /// The address.
         address: SocketAddr,
-        /// Why.
+        /// The I/O error.
         source: std::io::Error,
     },
-    /// The disk failed, or another process holds the store.
+    /// A disk error occurred, or another process has locked the store.
     #[error(
-        "the store in {} cannot be read or written. See that its disk is mounted and writable and has free space (the \
-         kernel's log says more), then start bngd again",
+        "the store in {} cannot be read or written. Check that its disk is mounted, is writable and has free space (see \
+         the kernel log), then start bngd again",
         dir.display()
     )]
     Io {
-        /// The store.
+        /// The store directory.
         dir: PathBuf,
-        /// Why.
+        /// The I/O error.
         source: std::io::Error,
     },
-    /// Raft does not start.
+    /// Raft failed to start.
     #[error("raft: {0}")]
     Raft(String),
 }
 
 impl OpenError {
-    /// The stable name, as in logs and counters.
+    /// Returns the stable name used in logs and metrics.
     #[must_use]
     pub fn label(&self) -> &'static str {
         match self {
@@ -243,9 +245,10 @@ impl OpenError {
         }
     }
 
-    /// What is missing and may only be late, such as a device that is not mounted yet. Once it is there, the store may open.
+    /// Returns the missing path if it may still appear, for example when a device is mounted late. Opening can then be
+    /// retried.
     #[must_use]
-    pub fn awaited(&self) -> Option<PathBuf> {
+    pub fn missing_path(&self) -> Option<PathBuf> {
         match self {
             Self::KeyMissing { key_file, .. } => Some(key_file.clone()),
             Self::StoreMissing { dir } => Some(super::open::log_dir(dir)),
@@ -263,11 +266,11 @@ impl OpenError {
     }
 }
 
-/// The first node cannot make the cluster.
+/// Error initialising the Raft membership.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum InitializeError {
-    /// There is a cluster already.
-    #[error("this node is a member of a cluster already")]
+    /// The node already belongs to a cluster.
+    #[error("this node is already a member of a cluster")]
     AlreadyInitialized,
     /// This node is not among the members.
     #[error("this node is not among the members")]
@@ -277,46 +280,46 @@ pub enum InitializeError {
     Stopped,
 }
 
-/// A command that was committed and applied on this node.
+/// A command that the leader has committed and applied.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Committed {
-    /// Index of its entry; zero when the leader could not read the command, or the cluster's level is too low for it,
-    /// and it made no entry.
+    /// Index of its entry. Zero if the leader refused it without appending, because it was invalid or above the cluster
+    /// level.
     pub revision: Revision,
-    /// What applying it answered.
+    /// The reply of `apply`.
     pub reply: crate::Reply,
 }
 
 impl Committed {
-    /// The same, unless the command was refused.
+    /// Turns a refusal into an error.
     ///
     /// # Errors
-    /// The refusal: nothing was changed.
+    /// The refusal; nothing was changed.
     pub fn accepted(self) -> Result<Self, crate::Refusal> {
         if let crate::Reply::Refused(refusal) = self.reply { Err(refusal) } else { Ok(self) }
     }
 }
 
-/// A command has no answer.
+/// Error proposing a command.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ProposeError {
     /// No leader with a quorum is known. Nothing was proposed.
     #[error("no leader; retry after {retry_after:?}")]
     NoLeader {
-        /// When a retry makes sense.
+        /// Suggested delay before a retry.
         retry_after: Duration,
     },
     /// Too many proposals are outstanding. Nothing was proposed.
     #[error("too many proposals are outstanding; retry after {retry_after:?}")]
     Overloaded {
-        /// When a retry makes sense.
+        /// Suggested delay before a retry.
         retry_after: Duration,
     },
     /// The leader's disk is full or read-only. Nothing was proposed.
     #[error("the leader's disk is full or read-only")]
     DiskFull,
-    /// The outcome is unknown: it may have been applied, or still be.
-    #[error("no answer in time; the command may have been applied")]
+    /// The outcome is unknown: the command may have been applied, or may be applied later.
+    #[error("timed out; the command may have been applied")]
     Timeout,
     /// The store has stopped.
     #[error("the store has stopped")]
@@ -324,7 +327,7 @@ pub enum ProposeError {
 }
 
 impl ProposeError {
-    /// The stable name, as in counters.
+    /// Returns the stable name used in metrics.
     #[must_use]
     pub fn label(&self) -> &'static str {
         match self {
@@ -337,16 +340,16 @@ impl ProposeError {
     }
 }
 
-/// Leadership was not handed over.
+/// Error transferring leadership.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum TransferError {
     /// No leader is known.
     #[error("no leader")]
     NoLeader,
-    /// The target cannot lead now.
+    /// The target cannot become leader now.
     #[error("{0}")]
     Refused(String),
-    /// The target did not take over in time; the old leader may go on.
+    /// The target did not take over in time. The old leader may remain.
     #[error("the target did not take over in time")]
     Timeout,
     /// The store has stopped.
@@ -354,75 +357,75 @@ pub enum TransferError {
     Stopped,
 }
 
-/// Members were not changed.
+/// Error changing the membership.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum MemberError {
     /// No leader is known.
     #[error("no leader")]
     NoLeader,
-    /// The change makes no sense, or not yet.
+    /// The change is invalid or not possible yet.
     #[error("{0}")]
     Refused(String),
     /// The outcome is unknown.
-    #[error("no answer in time; the change may have been made")]
+    #[error("timed out; the change may have been made")]
     Timeout,
     /// The store has stopped.
     #[error("the store has stopped")]
     Stopped,
 }
 
-/// Another node did not answer a request.
+/// Error sending a request to a peer.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum CallError {
-    /// It is not a member, so its address is unknown.
+    /// The node is not a member, so its address is unknown.
     #[error("node {0} is not a member")]
     UnknownNode(NodeId),
-    /// It cannot be reached, or did not answer in time.
+    /// The node is unreachable or did not respond in time.
     #[error("node {node}: {reason}")]
     Unreachable {
         /// The node.
         node: NodeId,
-        /// Why.
+        /// The reason.
         reason: String,
     },
-    /// Its handler refused.
+    /// The peer's handler returned an error.
     #[error("{0}")]
     Refused(String),
 }
 
-/// What a node is in Raft.
+/// A node's Raft role.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Role {
-    /// Orders the log. Whether it still has a quorum is another question: see [`RaftStatus::quorum_acked_age`].
+    /// Appends and replicates entries. It may have lost its quorum; see [`RaftStatus::quorum_acked_age`].
     Leader,
-    /// Votes and follows.
+    /// Replicates the log and votes.
     Follower,
-    /// Asks for votes.
+    /// Requests votes in an election.
     Candidate,
-    /// Follows without a vote.
+    /// Replicates the log without voting.
     #[default]
     Learner,
 }
 
-/// Who takes part.
+/// The Raft membership.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Membership {
-    /// Index of the entry that made it so; the newest that this node has, committed or not.
+    /// Index of this node's newest membership entry, committed or not.
     pub log_index: u64,
-    /// One set of voters, or two while voters change: then both need a majority.
+    /// One set of voters, or two in a joint configuration, where each needs a majority.
     pub voters: Vec<BTreeSet<NodeId>>,
     /// Members without a vote.
     pub learners: BTreeSet<NodeId>,
-    /// Where Raft on each member is reached.
+    /// The Raft address of each member.
     pub addresses: std::collections::BTreeMap<NodeId, String>,
 }
 
-/// Raft on this node.
+/// This node's Raft status.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct RaftStatus {
     /// This node.
     pub node: NodeId,
-    /// The leader it follows, or itself.
+    /// The current leader, which may be this node.
     pub leader: Option<NodeId>,
     /// The term.
     pub term: u64,
@@ -436,19 +439,19 @@ pub struct RaftStatus {
     pub committed: u64,
     /// Last entry in the newest snapshot.
     pub snapshot: Option<u64>,
-    /// Last entry removed from the log.
+    /// Last entry purged from the log.
     pub purged: Option<u64>,
-    /// On a leader: how long ago a quorum last confirmed it. openraft keeps a leader that lost its quorum in its role, so
-    /// this, not the role, says whether it leads.
+    /// On a leader, the time since a quorum last acknowledged it. openraft keeps the leader role after quorum loss, so
+    /// check this rather than `role`.
     pub quorum_acked_age: Option<Duration>,
     /// Members.
     pub membership: Membership,
-    /// On a leader: the last log index known to be on each other member.
+    /// On a leader, the last log index replicated to each other member.
     pub peers: std::collections::BTreeMap<NodeId, Option<u64>>,
 }
 
 impl RaftStatus {
-    /// Whether this node leads and a quorum confirmed it within `age`.
+    /// Returns whether this node is the leader and a quorum acknowledged it within `age`.
     #[must_use]
     pub fn leads_within(&self, age: Duration) -> bool {
         self.role == Role::Leader && self.quorum_acked_age.is_some_and(|a| a <= age)

@@ -1,11 +1,11 @@
-//! The file with the node's key: one line of text, so that it can be kept on paper.
+//! The storage key file. It is one line of text, so that it can be backed up on paper.
 //!
 //! ```text
 //! tandem-storage-key-1:<64 hexadecimal digits>
 //! ```
-//! It is made at the first start, before anything is written that needs it, and never again while there is a store.
+//! The key is generated on first start, before anything is encrypted, and is never regenerated while a store exists.
 
-use super::{KEY_OCTETS, Vault};
+use super::{KEY_BYTES, Vault};
 use ring::rand::{SecureRandom as _, SystemRandom};
 use std::fs::File;
 use std::io::{self, Read as _};
@@ -13,12 +13,12 @@ use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
 
 const PREFIX: &str = "tandem-storage-key-1:";
-/// Octets of the file, without its line end.
-const TEXT_OCTETS: usize = PREFIX.len() + 2 * KEY_OCTETS;
-/// A longer file is not a key.
-const FILE_OCTETS_MAX: u64 = 4096;
+/// Length of the file, without the line ending.
+const TEXT_BYTES: usize = PREFIX.len() + 2 * KEY_BYTES;
+/// Maximum bytes read from a key file.
+const FILE_BYTES_MAX: u64 = 4096;
 
-/// Why there is no key.
+/// Error loading the key.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum KeyFileError {
     #[error("missing")]
@@ -29,7 +29,7 @@ pub(crate) enum KeyFileError {
     Io(#[from] io::Error),
 }
 
-/// Reads the key; makes one when there is neither a key nor a store that would need it.
+/// Loads the key, or generates one if neither a key nor a store exists.
 pub(crate) fn load(path: &Path, store_exists: bool) -> Result<Vault, KeyFileError> {
     let text = match read(path) {
         Ok(text) => text,
@@ -39,12 +39,12 @@ pub(crate) fn load(path: &Path, store_exists: bool) -> Result<Vault, KeyFileErro
     if let Some(key) = parse(&text) {
         return Ok(Vault::new(&key));
     }
-    if !store_exists && text.len() < TEXT_OCTETS && PREFIX.as_bytes().starts_with(head(&text)) {
-        // The first start was interrupted while it wrote the key; nothing was sealed with it.
+    if !store_exists && text.len() < TEXT_BYTES && PREFIX.as_bytes().starts_with(head(&text)) {
+        // The first start was interrupted while writing the key, so nothing was encrypted with it.
         std::fs::remove_file(path)?;
         return create(path);
     }
-    Err(KeyFileError::Unusable(format!("it does not hold one line {PREFIX}<64 hex digits>")))
+    Err(KeyFileError::Unusable(format!("expected one line of the form {PREFIX}<64 hex digits>")))
 }
 
 fn head(text: &[u8]) -> &[u8] {
@@ -63,32 +63,32 @@ fn read(path: &Path) -> Result<Vec<u8>, KeyFileError> {
     }
     let mode = meta.permissions().mode() & 0o777;
     if mode & 0o077 != 0 {
-        let why = format!("others than its owner may use it (mode {mode:04o}): chmod 600 it");
+        let why = format!("it is accessible by other users (mode {mode:04o}); run chmod 600 on it");
         return Err(KeyFileError::Unusable(why));
     }
     let mut text = Vec::new();
-    file.take(FILE_OCTETS_MAX).read_to_end(&mut text)?;
+    file.take(FILE_BYTES_MAX).read_to_end(&mut text)?;
     Ok(text)
 }
 
-fn parse(text: &[u8]) -> Option<[u8; KEY_OCTETS]> {
+fn parse(text: &[u8]) -> Option<[u8; KEY_BYTES]> {
     let digits = text.trim_ascii().strip_prefix(PREFIX.as_bytes())?;
-    let mut key = [0; KEY_OCTETS];
+    let mut key = [0; KEY_BYTES];
     hex::decode_to_slice(digits, &mut key).ok()?;
     Some(key)
 }
 
 fn create(path: &Path) -> Result<Vault, KeyFileError> {
-    let mut key = [0; KEY_OCTETS];
+    let mut key = [0; KEY_BYTES];
     SystemRandom::new()
         .fill(&mut key)
-        .map_err(|_| io::Error::other("the kernel gives no random octets"))?;
-    // Durable before the first octet that needs it.
+        .map_err(|_| io::Error::other("cannot get random bytes from the kernel"))?;
+    // The key must be durable before anything is encrypted with it.
     crate::files::write_private(path, format!("{PREFIX}{}\n", hex::encode(key)).as_bytes())?;
     tracing::info!(
         event = "TANDEM-STORAGE-KEY-CREATED",
         path = %path.display(),
-        "made the key that encrypts this node's store; keep a copy of it apart from the store"
+        "generated this node's storage key; back it up separately from the store"
     );
     Ok(Vault::new(&key))
 }

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::os::unix::fs::PermissionsExt as _;
 
 fn vault(n: u8) -> Vault {
-    Vault::new(&[n; KEY_OCTETS])
+    Vault::new(&[n; KEY_BYTES])
 }
 
 fn sealed(vault: &Vault, plain: &[u8]) -> Vec<u8> {
@@ -14,49 +14,49 @@ fn sealed(vault: &Vault, plain: &[u8]) -> Vec<u8> {
 }
 
 #[test]
-fn what_was_sealed_can_be_opened_only_with_its_key_purpose_and_place() {
+fn decryption_needs_the_same_key_purpose_and_aad() {
     let (mine, other) = (vault(1), vault(2));
     for plain in [&b""[..], b"x", &[9; 70_000]] {
         let out = sealed(&mine, plain);
-        assert_eq!(out.len(), plain.len() + SEAL_OCTETS);
-        let open = |vault: &Vault, purpose, place: &[u8]| {
-            vault.open(purpose, place, &mut out.clone()).map(<[u8]>::to_vec)
+        assert_eq!(out.len(), plain.len() + SEAL_BYTES);
+        let open = |vault: &Vault, purpose, aad: &[u8]| {
+            vault.open(purpose, aad, &mut out.clone()).map(<[u8]>::to_vec)
         };
         assert_eq!(open(&mine, Purpose::Entry, b"7").as_deref(), Ok(plain));
         assert_eq!(open(&other, Purpose::Entry, b"7"), Err(Unreadable), "another key");
         assert_eq!(open(&mine, Purpose::Value, b"7"), Err(Unreadable), "another purpose");
-        assert_eq!(open(&mine, Purpose::Entry, b"8"), Err(Unreadable), "another place");
+        assert_eq!(open(&mine, Purpose::Entry, b"8"), Err(Unreadable), "other associated data");
     }
 }
 
 #[test]
-fn every_changed_octet_and_every_cut_is_noticed() {
+fn every_modification_and_truncation_is_detected() {
     let vault = vault(1);
     let good = sealed(&vault, b"a password");
     for at in 0..good.len() {
         let mut bad = good.clone();
         bad[at] ^= 1;
-        assert_eq!(vault.open(Purpose::Entry, b"7", &mut bad), Err(Unreadable), "octet {at}");
+        assert_eq!(vault.open(Purpose::Entry, b"7", &mut bad), Err(Unreadable), "byte {at}");
         let mut short = good[..at].to_vec();
         assert_eq!(vault.open(Purpose::Entry, b"7", &mut short), Err(Unreadable), "cut to {at}");
     }
 }
 
 #[test]
-fn sealing_the_same_octets_twice_shows_nothing_of_it() {
+fn each_message_gets_a_new_random_selector() {
     let vault = vault(1);
-    let drawn: BTreeSet<_> =
-        (0..1000).map(|_| sealed(&vault, b"same")[..SELECTOR_OCTETS].to_vec()).collect();
-    assert_eq!(drawn.len(), 1000);
+    let selectors: BTreeSet<_> =
+        (0..1000).map(|_| sealed(&vault, b"same")[..SELECTOR_BYTES].to_vec()).collect();
+    assert_eq!(selectors.len(), 1000);
 }
 
-/// The layout is on disks: another KDF or order would make them unreadable.
+/// Guards the on-disk format: a change to the KDF or layout would make existing stores unreadable.
 #[test]
-fn sealed_octets_of_older_builds_can_be_opened() {
+fn ciphertext_from_older_builds_can_be_decrypted() {
     let frozen = include_str!("tests/frozen.txt").trim();
-    let mut octets = hex::decode(frozen).unwrap_or_default();
+    let mut bytes = hex::decode(frozen).unwrap_or_default();
     let vault = vault(1);
-    let Ok(plain) = vault.open(Purpose::Entry, b"7", &mut octets) else {
+    let Ok(plain) = vault.open(Purpose::Entry, b"7", &mut bytes) else {
         panic!("expected something like {}", hex::encode(sealed(&vault, b"frozen")));
     };
     assert_eq!(plain, b"frozen");
@@ -65,34 +65,36 @@ fn sealed_octets_of_older_builds_can_be_opened() {
 }
 
 #[test]
-fn blocks_of_a_file_cannot_be_moved_left_out_or_cut_off() {
+fn reordered_missing_or_truncated_blocks_are_detected() {
     let key = vault(1).file_key().unwrap();
     let mut writer = Blocks::new(&key);
     let mut blocks: Vec<_> = [&b"one"[..], b"two"].map(<[u8]>::to_vec).into();
     for block in &mut blocks {
-        writer.seal(Place::Middle, block).unwrap();
+        writer.seal(BlockPosition::Middle, block).unwrap();
     }
     let mut end = vec![];
-    writer.seal(Place::End, &mut end).unwrap();
+    writer.seal(BlockPosition::End, &mut end).unwrap();
     let read = |order: &[&Vec<u8>]| {
         let mut reader = Blocks::new(&key);
         let (last, middle) = order.split_last().unwrap();
         for block in middle {
-            reader.open(Place::Middle, &mut (*block).clone())?;
+            reader.open(BlockPosition::Middle, &mut (*block).clone())?;
         }
-        reader.open(Place::End, &mut (*last).clone())
+        reader.open(BlockPosition::End, &mut (*last).clone())
     };
     assert_eq!(read(&[&blocks[0], &blocks[1], &end]), Ok(()));
     assert_eq!(read(&[&blocks[1], &blocks[0], &end]), Err(Unreadable), "moved");
     assert_eq!(read(&[&blocks[0], &end]), Err(Unreadable), "left out");
     assert_eq!(read(&[&blocks[0], &blocks[1]]), Err(Unreadable), "cut off");
     assert!(
-        Blocks::new(&vault(1).file_key().unwrap()).open(Place::Middle, &mut blocks[0]).is_err()
+        Blocks::new(&vault(1).file_key().unwrap())
+            .open(BlockPosition::Middle, &mut blocks[0])
+            .is_err()
     );
 }
 
 #[test]
-fn a_key_is_made_once_for_its_owner_alone() {
+fn a_key_is_generated_once_with_mode_0600() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("key");
     let made = load(&path, false).unwrap();
@@ -106,7 +108,7 @@ fn a_key_is_made_once_for_its_owner_alone() {
 }
 
 #[test]
-fn a_key_that_a_store_needs_is_never_made_anew() {
+fn a_key_is_never_regenerated_for_an_existing_store() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("key");
     assert!(matches!(load(&path, true), Err(KeyFileError::Missing)));
@@ -114,7 +116,7 @@ fn a_key_that_a_store_needs_is_never_made_anew() {
     load(&path, false).unwrap();
     let good = std::fs::read_to_string(&path).unwrap();
     let write = |text: &str| std::fs::write(&path, text).unwrap();
-    // Cut short by a crash: made anew only when nothing can have been sealed with it.
+    // A key file truncated by a crash is regenerated only if no store exists.
     for length in [0, 5, 40] {
         write(&good[..length]);
         assert!(matches!(load(&path, true), Err(KeyFileError::Unusable(_))), "{length}");
@@ -124,7 +126,7 @@ fn a_key_that_a_store_needs_is_never_made_anew() {
     let other = "something else";
     write(other);
     assert!(matches!(load(&path, false), Err(KeyFileError::Unusable(_))));
-    assert_eq!(std::fs::read_to_string(&path).unwrap(), other, "not ours to remove");
+    assert_eq!(std::fs::read_to_string(&path).unwrap(), other, "an unrelated file is kept");
 }
 
 #[test]

@@ -1,6 +1,6 @@
-//! Members, leadership, snapshots, and who may connect.
+//! Membership changes, leadership transfer, snapshot transfer and peer authentication.
 
-use crate::support::{Cluster, PATIENCE, has, put, until};
+use crate::support::{Cluster, TIMEOUT, has, put, until};
 use model::{ClusterId, NodeId, Revision};
 use raft_store::{
     CallError, ClusterCa, Command, Identity, LEVEL_SUPPORTED, MemberError, OpenError, Store,
@@ -40,7 +40,7 @@ async fn a_wiped_node_returns_under_a_new_id_through_a_snapshot() {
     let lost = cluster.followers().await[0];
     cluster.stop(lost).await;
     std::fs::remove_dir_all(cluster.data_dir(lost)).unwrap();
-    // The log before the snapshot goes, so that only the snapshot can bring the new node up.
+    // Purge the log, so that the new node can only catch up from a snapshot.
     for store in cluster.stores.values() {
         let upto = store.status().borrow().applied;
         store.snapshot_and_purge().await.unwrap();
@@ -73,8 +73,8 @@ async fn a_wiped_node_returns_under_a_new_id_through_a_snapshot() {
     assert_eq!(logged.load(Ordering::Acquire), status.membership.log_index);
     let gone = cluster.store(4).changes(Revision(1)).unwrap_err();
     let mut feed = cluster.store(4).changes(gone.oldest).unwrap();
-    timeout(PATIENCE, feed.next()).await.unwrap().unwrap();
-    // From its own snapshot and log after a restart.
+    timeout(TIMEOUT, feed.next()).await.unwrap().unwrap();
+    // The node restarts from its own snapshot and log.
     cluster.stop(new).await;
     cluster.start(new).await;
     let logged = cluster.store(4).logged_membership();
@@ -84,7 +84,7 @@ async fn a_wiped_node_returns_under_a_new_id_through_a_snapshot() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
-async fn nodes_ask_each_other_over_the_same_connection() {
+async fn peer_requests_use_the_raft_transport() {
     let cluster = Cluster::started(2).await;
     let none = cluster.store(2).request(NodeId(1), "echo", vec![1]).await.unwrap_err();
     assert!(matches!(none, CallError::Refused(_)), "{none:?}");
@@ -105,8 +105,8 @@ async fn nodes_ask_each_other_over_the_same_connection() {
     assert_eq!(unknown, CallError::UnknownNode(NodeId(9)));
 }
 
-/// A node with `identity` that claims `node` and knows the others' addresses cannot reach them.
-async fn is_shut_out(cluster: &Cluster, identity: Identity) {
+/// Checks that a node with `identity` cannot reach the cluster, although it knows the addresses.
+async fn assert_rejected(cluster: &Cluster, identity: Identity) {
     let dir = tempfile::tempdir().unwrap();
     let mut config = cluster.config(NodeId(1));
     config.node = identity.node;
@@ -115,20 +115,20 @@ async fn is_shut_out(cluster: &Cluster, identity: Identity) {
     config.data_dir = dir.path().to_owned();
     config.listen = crate::support::free_addresses(1)[0];
     let members = [(config.node, config.listen), (NodeId(1), cluster.addresses[&NodeId(1)])];
-    let stranger = Store::open(config).await.unwrap();
-    stranger.initialize(members.into()).await.unwrap();
-    until(&stranger, "its own membership", |s| s.membership.addresses.len() == 2).await;
-    // It calls as a member in its own eyes; node 1 must not even finish the handshake.
-    let refused = stranger.request(NodeId(1), "echo", vec![]).await.unwrap_err();
+    let outsider = Store::open(config).await.unwrap();
+    outsider.initialize(members.into()).await.unwrap();
+    until(&outsider, "its own membership", |s| s.membership.addresses.len() == 2).await;
+    // The outsider considers itself a member, but node 1 must reject it.
+    let refused = outsider.request(NodeId(1), "echo", vec![]).await.unwrap_err();
     assert!(matches!(refused, CallError::Unreachable { .. }), "{refused:?}");
-    let mut status = stranger.status();
+    let mut status = outsider.status();
     let leads = status.wait_for(|s| s.leader.is_some());
-    assert!(timeout(Duration::from_secs(3), leads).await.is_err(), "a stranger won an election");
-    stranger.shutdown().await;
+    assert!(timeout(Duration::from_secs(3), leads).await.is_err(), "an outsider won an election");
+    outsider.shutdown().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
-async fn strangers_are_shut_out() {
+async fn nodes_of_other_clusters_are_rejected() {
     let cluster = Cluster::started(1).await;
     let term = cluster.store(1).status().borrow().term;
     let identity = |ca: &ClusterCa, node: u64, cluster_id: &ClusterId| {
@@ -143,16 +143,16 @@ async fn strangers_are_shut_out() {
     };
     let other = ClusterId("other".to_owned());
     let other_ca = ClusterCa::generate(&other).unwrap();
-    is_shut_out(&cluster, identity(&other_ca, 2, &other)).await;
+    assert_rejected(&cluster, identity(&other_ca, 2, &other)).await;
     let forged = ClusterCa::generate(&cluster.id).unwrap();
-    is_shut_out(&cluster, identity(&forged, 2, &cluster.id)).await;
-    // One authority, two clusters: the name in the certificate still tells them apart.
-    is_shut_out(&cluster, identity(&cluster.ca, 2, &other)).await;
-    assert_eq!(cluster.store(1).status().borrow().term, term, "a stranger raised the term");
+    assert_rejected(&cluster, identity(&forged, 2, &cluster.id)).await;
+    // With a shared CA, the cluster name in the certificate still separates the clusters.
+    assert_rejected(&cluster, identity(&cluster.ca, 2, &other)).await;
+    assert_eq!(cluster.store(1).status().borrow().term, term, "an outsider raised the term");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
-async fn a_damaged_store_says_what_to_do_and_another_nodes_store_is_refused() {
+async fn a_corrupt_or_foreign_store_is_refused_with_a_remedy() {
     let mut cluster = Cluster::started(1).await;
     for n in 0..20 {
         cluster.store(1).propose(put(&format!("user{n}"))).await.unwrap();
@@ -175,13 +175,13 @@ async fn a_damaged_store_says_what_to_do_and_another_nodes_store_is_refused() {
 async fn a_build_that_is_too_old_for_the_cluster_stops_and_does_not_start_again() {
     let mut cluster = Cluster::started(1).await;
     let mut fatal = cluster.store(1).fatal();
-    // The answer is lost with the node.
+    // The reply is lost because the node stops.
     let level = LEVEL_SUPPORTED + 1;
     let _ = cluster.store(1).propose(Command::RaiseLevel { level }).await;
-    let reason = timeout(PATIENCE, fatal.wait_for(Option::is_some)).await.unwrap().unwrap().clone();
+    let reason = timeout(TIMEOUT, fatal.wait_for(Option::is_some)).await.unwrap().unwrap().clone();
     let reason = reason.unwrap();
     assert!(reason.contains("upgrade this node"), "{reason}");
-    assert!(cluster.store(1).state().level() <= LEVEL_SUPPORTED, "the state was shown");
+    assert!(cluster.store(1).state().level() <= LEVEL_SUPPORTED, "the state was published");
     cluster.stop(NodeId(1)).await;
     let refused = cluster.try_start(NodeId(1)).await.unwrap_err();
     assert!(refused.to_string().contains("upgrade this node"), "{refused}");

@@ -1,4 +1,4 @@
-//! A node that others cannot reach: its connections hang instead of failing, as behind a dead link.
+//! Network partition in which a node's connections hang instead of failing, as on a dead link.
 
 use crate::support::{Cluster, TIMING, put};
 use model::NodeId;
@@ -10,7 +10,7 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::watch;
 use tokio::time::{Instant, timeout};
 
-/// Passes connections on to `target`, unless frozen: then octets stay where they are and nothing is closed.
+/// TCP proxy to a target. While frozen, it forwards nothing and closes nothing.
 struct Link {
     address: SocketAddr,
     frozen: watch::Sender<bool>,
@@ -35,8 +35,8 @@ impl Link {
                     let (near_in, near_out) = near.into_split();
                     let (far_in, far_out) = far.into_split();
                     tokio::join!(
-                        pass(near_in, far_out, gate.clone()),
-                        pass(far_in, near_out, gate)
+                        relay(near_in, far_out, gate.clone()),
+                        relay(far_in, near_out, gate)
                     );
                 });
             }
@@ -45,21 +45,21 @@ impl Link {
     }
 }
 
-async fn pass(mut from: OwnedReadHalf, mut to: OwnedWriteHalf, mut gate: watch::Receiver<bool>) {
-    let mut octets = vec![0; 16 << 10];
+async fn relay(mut from: OwnedReadHalf, mut to: OwnedWriteHalf, mut gate: watch::Receiver<bool>) {
+    let mut bytes = vec![0; 16 << 10];
     loop {
-        let n = from.read(&mut octets).await.unwrap_or(0);
+        let n = from.read(&mut bytes).await.unwrap_or(0);
         if gate.wait_for(|frozen| !frozen).await.is_err() || n == 0 {
             return;
         }
-        if to.write_all(&octets[..n]).await.is_err() {
+        if to.write_all(&bytes[..n]).await.is_err() {
             return;
         }
     }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
-async fn an_unreachable_follower_delays_nobody_and_is_back_soon_after_the_link_heals() {
+async fn an_unreachable_follower_does_not_delay_commits_and_catches_up_quickly() {
     let mut cluster = Cluster::planned(3);
     let mut links = vec![];
     let mut members = std::collections::BTreeMap::new();
@@ -80,15 +80,11 @@ async fn an_unreachable_follower_delays_nobody_and_is_back_soon_after_the_link_h
     let mut last = None;
     let start = Instant::now();
     let mut n = 0;
-    // Long enough for every time limit on that connection to pass several times.
+    // Long enough for every timeout on the connection to expire several times.
     while start.elapsed() < 5 * TIMING.election_max {
-        let asked = Instant::now();
+        let sent = Instant::now();
         last = Some(cluster.stores[&leader].propose(put(&format!("user{n}"))).await.unwrap());
-        assert!(
-            asked.elapsed() < Duration::from_secs(2),
-            "proposal {n} took {:?}",
-            asked.elapsed()
-        );
+        assert!(sent.elapsed() < Duration::from_secs(2), "proposal {n} took {:?}", sent.elapsed());
         n += 1;
         tokio::time::sleep(Duration::from_millis(20)).await;
     }

@@ -1,9 +1,10 @@
-//! Beginning anew on what one node still has.
+//! Forced recovery and restore from a backup.
 
-use crate::support::{Cluster, PATIENCE, has, put, until};
+use crate::support::{Cluster, TIMEOUT, has, put, until};
 use model::{ClusterId, Epoch, GroupId, Node, NodeId, NodeRole, Revision};
 use raft_store::{
-    BackupError, Command, State, TAKEN_OUT, found, read_backup, recover, write_backup,
+    BackupError, Command, REMOVED_FROM_CLUSTER, State, create_from_state, read_backup, recover,
+    write_backup,
 };
 use std::future::pending;
 use std::time::Duration;
@@ -25,7 +26,7 @@ fn record(cluster: &Cluster, id: u64) -> Node {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
-async fn a_survivor_keeps_log_and_snapshot_and_tells_the_dead_that_they_are() {
+async fn a_recovered_node_keeps_its_data_and_rejects_the_old_members() {
     let mut cluster = Cluster::started(3).await;
     cluster.store(1).propose(put("in the snapshot")).await.unwrap();
     let newest = cluster.store(2).propose(put("before")).await.unwrap().revision;
@@ -41,43 +42,43 @@ async fn a_survivor_keeps_log_and_snapshot_and_tells_the_dead_that_they_are() {
     let former = recover(&cfg, &record(&cluster, 1)).unwrap().expect("there was a store");
     assert!(former.exists());
     cluster.start(NodeId(1)).await;
-    until(cluster.store(1), "it leads alone", |s| s.leads_within(PATIENCE)).await;
+    until(cluster.store(1), "it leads alone", |s| s.leads_within(TIMEOUT)).await;
     let store = cluster.store(1);
     for name in ["in the snapshot", "before", "in the log"] {
         assert!(has(store, name), "{name}");
     }
     let done = store.propose(put("after")).await.unwrap();
-    assert!(done.revision.0 > newest.0 + State::STEP_ANEW, "no number comes twice");
+    assert!(done.revision.0 > newest.0 + State::RECOVERY_OFFSET, "revisions are not reused");
     assert_eq!(store.state().nodes().count(), 1);
 
-    // Two of the dead are a majority of what they remember. Whoever wants to lead hears the truth, and its daemon ends;
-    // then the other one does.
+    // The two removed nodes are a majority of the old membership. The first one to contact the survivor is rejected and
+    // stops; then the other does the same.
     for node in [2, 3] {
         cluster.start(NodeId(node)).await;
     }
     for _ in 0..2 {
-        let told = async |node: u64| {
+        let stopped = async |node: u64| {
             let Some(store) = cluster.stores.get(&NodeId(node)) else { return pending().await };
             let mut fatal = store.fatal();
             let reason = fatal.wait_for(Option::is_some).await.unwrap().clone().unwrap();
-            assert!(reason.starts_with(TAKEN_OUT), "{reason}");
+            assert!(reason.starts_with(REMOVED_FROM_CLUSTER), "{reason}");
             NodeId(node)
         };
         let first = async {
-            tokio::select! { node = told(2) => node, node = told(3) => node }
+            tokio::select! { node = stopped(2) => node, node = stopped(3) => node }
         };
-        let node = timeout(PATIENCE, first).await.expect("one of them is told");
+        let node = timeout(TIMEOUT, first).await.expect("one of them stops");
         cluster.stop(node).await;
     }
     let store = cluster.store(1);
     store.propose(put("undisturbed")).await.unwrap();
     assert!(has(store, "in the log") && store.fatal().borrow().is_none());
     let status = store.status().borrow().clone();
-    assert!(status.leads_within(Duration::ZERO), "a single voter needs nobody: {status:?}");
+    assert!(status.leads_within(Duration::ZERO), "a single voter is its own quorum: {status:?}");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
-async fn a_backup_needs_its_key_and_makes_a_cluster_of_its_own() {
+async fn a_backup_needs_its_key_and_restores_into_a_new_cluster() {
     let mut cluster = Cluster::started(1).await;
     cluster.store(1).propose(put("alice")).await.unwrap();
     let state = cluster.store(1).state();
@@ -86,8 +87,8 @@ async fn a_backup_needs_its_key_and_makes_a_cluster_of_its_own() {
     assert!(matches!(write_backup(&state, "no key", &path), Err(BackupError::Key)));
     let other = KEY.replace("00", "01");
     assert!(matches!(read_backup(&path, &other, &cluster.id), Err(BackupError::Unreadable(_))));
-    let stranger = ClusterId("stranger".into());
-    assert!(matches!(read_backup(&path, KEY, &stranger), Err(BackupError::Unreadable(_))));
+    let other_cluster = ClusterId("other".into());
+    assert!(matches!(read_backup(&path, KEY, &other_cluster), Err(BackupError::Unreadable(_))));
     let restored = read_backup(&path, KEY, &cluster.id).unwrap();
     assert_eq!(restored.digest(), state.digest());
 
@@ -96,13 +97,16 @@ async fn a_backup_needs_its_key_and_makes_a_cluster_of_its_own() {
     cluster.ca = raft_store::ClusterCa::generate(&cluster.id).unwrap();
     cluster.add_address(NodeId(9));
     let node = record(&cluster, 9);
-    let anew = restored.begin_anew(cluster.id.clone(), &node);
-    found(&cluster.config(NodeId(9)), &anew, &node, 1).unwrap();
-    assert!(found(&cluster.config(NodeId(9)), &anew, &node, 1).is_err(), "never over a store");
+    let recovered = restored.into_recovered(cluster.id.clone(), &node);
+    create_from_state(&cluster.config(NodeId(9)), &recovered, &node, 1).unwrap();
+    assert!(
+        create_from_state(&cluster.config(NodeId(9)), &recovered, &node, 1).is_err(),
+        "never over a store"
+    );
     cluster.start(NodeId(9)).await;
-    until(cluster.store(9), "it leads", |s| s.leads_within(PATIENCE)).await;
+    until(cluster.store(9), "it leads", |s| s.leads_within(TIMEOUT)).await;
     assert!(has(cluster.store(9), "alice"));
     let acquire = Command::Acquire { group: GroupId(1), node: NodeId(9), epoch: Epoch(1) };
     cluster.store(9).propose(acquire).await.unwrap();
-    assert!(cluster.store(9).state().applied() > Revision(State::STEP_ANEW));
+    assert!(cluster.store(9).state().applied() > Revision(State::RECOVERY_OFFSET));
 }

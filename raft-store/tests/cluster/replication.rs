@@ -1,8 +1,10 @@
-//! Proposals, reads and the change feed on three nodes, across the death of a leader and a restart from disk.
+//! Proposals, reads and the change feed on three nodes, including leader failure and restart from disk.
 
-use crate::support::{Cluster, PATIENCE, TIMING, has, put, read, until};
+use crate::support::{Cluster, TIMEOUT, TIMING, has, put, read, until};
 use model::{NodeId, Revision, UnixMs};
-use raft_store::{Command, ProposeError, RaftTiming, Refusal, Reply, Store, StoreConfig};
+use raft_store::{
+    Command, ProposeError, RaftTiming, Refusal, Reply, RequestId, Store, StoreConfig,
+};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::{Instant, timeout};
@@ -43,20 +45,23 @@ async fn every_node_takes_proposals_and_all_apply_them_in_one_order() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
-async fn a_refusal_is_a_reply_and_a_repetition_is_applied_once() {
+async fn a_refusal_is_a_reply_and_a_retry_is_applied_once() {
     let cluster = Cluster::started(3).await;
     let follower = cluster.followers().await[0];
     let store = &cluster.stores[&follower];
     let refused = store.propose(Command::RemoveSubscriber("nobody".to_owned())).await.unwrap();
     assert_eq!(refused.reply, Reply::Refused(Refusal::UnknownSubscriber));
     let within = Duration::from_secs(10);
-    let first = store.propose_as(put("a"), (7, 1), None, within).await.unwrap();
+    let first = store.propose_as(put("a"), RequestId::new(7, 1), None, within).await.unwrap();
     let leader = cluster.leader().await;
-    let gone = Command::RemoveSubscriber("a".to_owned());
-    cluster.stores[&leader].propose_as(gone, (7, 2), None, within).await.unwrap();
-    let again = cluster.stores[&leader].propose_as(put("a"), (7, 1), None, within).await.unwrap();
+    let remove = Command::RemoveSubscriber("a".to_owned());
+    cluster.stores[&leader].propose_as(remove, RequestId::new(7, 2), None, within).await.unwrap();
+    let again = cluster.stores[&leader]
+        .propose_as(put("a"), RequestId::new(7, 1), None, within)
+        .await
+        .unwrap();
     assert_eq!(again.reply, first.reply);
-    assert!(!has(&cluster.stores[&leader], "a"), "the repetition was applied a second time");
+    assert!(!has(&cluster.stores[&leader], "a"), "the retry was applied a second time");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
@@ -92,7 +97,7 @@ async fn a_dead_leader_is_replaced_and_nothing_acknowledged_is_lost() {
         for n in 0..150 {
             let name = format!("user{n}");
             let within = Duration::from_secs(20);
-            let done = client.propose_as(put(&name), (1, n), None, within).await;
+            let done = client.propose_as(put(&name), RequestId::new(1, n), None, within).await;
             acknowledged.push((name, done.expect("a proposal that may be repeated succeeds")));
         }
         acknowledged
@@ -103,7 +108,7 @@ async fn a_dead_leader_is_replaced_and_nothing_acknowledged_is_lost() {
     cluster.leader().await;
     let bound = 6 * TIMING.election_max;
     assert!(killed.elapsed() < bound, "a new leader took {:?}", killed.elapsed());
-    let acknowledged = timeout(PATIENCE, writing).await.unwrap().unwrap();
+    let acknowledged = timeout(TIMEOUT, writing).await.unwrap().unwrap();
     cluster.start(leader).await;
     let last = acknowledged.iter().map(|(_, done)| done.revision).max().unwrap();
     cluster.all_applied(last).await;
@@ -125,16 +130,16 @@ async fn without_a_quorum_a_proposal_is_refused_and_all_nodes_come_back_from_dis
     for follower in cluster.followers().await {
         cluster.stop(follower).await;
     }
-    let lonely = cluster.stores[&leader].clone();
-    until(&lonely, "the quorum's age grows", |s| {
+    let isolated = cluster.stores[&leader].clone();
+    until(&isolated, "the quorum's age grows", |s| {
         s.quorum_acked_age.is_none_or(|age| age > 2 * TIMING.election_max)
     })
     .await;
-    let refused = lonely.propose(put("late")).await.unwrap_err();
+    let refused = isolated.propose(put("late")).await.unwrap_err();
     assert!(matches!(refused, ProposeError::NoLeader { .. }), "{refused:?}");
-    let refused = lonely.read_index().await.unwrap_err();
+    let refused = isolated.read_index().await.unwrap_err();
     assert!(matches!(refused, ProposeError::NoLeader { .. }), "{refused:?}");
-    drop(lonely);
+    drop(isolated);
     cluster.stop(leader).await;
     for node in [1, 2, 3] {
         cluster.start(NodeId(node)).await;
@@ -148,7 +153,7 @@ async fn without_a_quorum_a_proposal_is_refused_and_all_nodes_come_back_from_dis
     }
 }
 
-/// Starts a node whose wall clock is a day ahead, and which stands for election long before the others do.
+/// Starts a node whose wall clock is a day ahead and whose election timeout is much shorter than the others'.
 async fn start_ahead(cluster: &mut Cluster, node: NodeId, now: UnixMs) {
     let ms = Duration::from_millis;
     let config = StoreConfig {
@@ -159,7 +164,7 @@ async fn start_ahead(cluster: &mut Cluster, node: NodeId, now: UnixMs) {
     cluster.stores.insert(node, Store::open(config).await.unwrap());
 }
 
-/// Writes through `node` and looks at the time on all.
+/// Writes through `node` and checks that the cluster time is near `now` on every node.
 async fn time_is_near(cluster: &Cluster, node: NodeId, now: UnixMs) {
     cluster.leader().await;
     cluster.stores[&node].propose(put("late")).await.unwrap();
@@ -171,7 +176,7 @@ async fn time_is_near(cluster: &Cluster, node: NodeId, now: UnixMs) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
-async fn a_leader_that_has_just_started_with_a_wrong_wall_clock_asks_the_others_for_the_time() {
+async fn a_restarted_leader_with_a_wrong_clock_takes_the_time_from_its_peers() {
     let mut cluster = Cluster::started(3).await;
     let now = cluster.store(1).now();
     let followers = cluster.followers().await;

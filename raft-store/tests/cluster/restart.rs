@@ -1,8 +1,8 @@
-//! What a node finds on its own disk when it starts again.
+//! Restarting a node from its own disk.
 
 use crate::support::{Cluster, has, put, until};
 use model::NodeId;
-use raft_store::{Opening, Store, StoreConfig};
+use raft_store::{OpenProgress, Store, StoreConfig};
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,7 +17,7 @@ fn snapshots(cluster: &Cluster) -> Vec<PathBuf> {
     whole
 }
 
-/// Writes `n` entries and a snapshot that holds them; returns its index.
+/// Writes one entry per name and a snapshot that covers them. Returns the snapshot's index.
 async fn fill(cluster: &Cluster, names: std::ops::Range<u32>) -> u64 {
     let store = cluster.store(1);
     let mut last = 0;
@@ -29,7 +29,7 @@ async fn fill(cluster: &Cluster, names: std::ops::Range<u32>) -> u64 {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
-async fn a_damaged_newest_snapshot_costs_nothing_but_time() {
+async fn a_corrupt_newest_snapshot_loses_no_data() {
     let mut cluster = Cluster::started(1).await;
     fill(&cluster, 0..10).await;
     let older = fill(&cluster, 10..20).await;
@@ -42,10 +42,10 @@ async fn a_damaged_newest_snapshot_costs_nothing_but_time() {
 
     let files = snapshots(&cluster);
     assert_eq!(files.len(), 2);
-    let mut octets = std::fs::read(&files[1]).unwrap();
-    let middle = octets.len() / 2;
-    octets[middle] ^= 1;
-    std::fs::write(&files[1], octets).unwrap();
+    let mut bytes = std::fs::read(&files[1]).unwrap();
+    let middle = bytes.len() / 2;
+    bytes[middle] ^= 1;
+    std::fs::write(&files[1], bytes).unwrap();
 
     cluster.start(NodeId(1)).await;
     let store = cluster.store(1);
@@ -54,26 +54,28 @@ async fn a_damaged_newest_snapshot_costs_nothing_but_time() {
         assert!(has(store, &format!("user{n}")), "user{n}");
     }
     assert!(has(store, "last"));
-    // And the next damage finds a pair again.
+    // The next snapshot restores the fallback.
     let again = fill(&cluster, 30..31).await;
     assert_eq!(snapshots(&cluster).len(), 2);
     assert!(again > newest);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
-async fn a_start_tells_how_far_it_is() {
+async fn startup_reports_its_progress() {
     let mut cluster = Cluster::started(1).await;
     let at = fill(&cluster, 0..5).await;
     let mut last = 0;
-    // More than Raft asks for at a time.
+    // More entries than Raft reads in one batch.
     for n in 5..205 {
         last = cluster.store(1).propose(put(&format!("user{n}"))).await.unwrap().revision.0;
     }
     cluster.stop(NodeId(1)).await;
-    let opening = watch::Sender::new(Opening::Reading);
-    let told = opening.subscribe();
+    let opening = watch::Sender::new(OpenProgress::Reading);
+    let progress = opening.subscribe();
     let store = Store::open_watched(cluster.config(NodeId(1)), opening).await.unwrap();
-    let Opening::Applying { done, of } = *told.borrow() else { panic!("nothing was told") };
+    let OpenProgress::Applying { done, of } = *progress.borrow() else {
+        panic!("no progress was reported")
+    };
     assert_eq!(of, last - at, "what comes after the snapshot");
     assert!(done > 0 && done <= of, "{done} of {of}");
     let applied = |n: u64| has(&store, &format!("user{n}"));
@@ -82,7 +84,7 @@ async fn a_start_tells_how_far_it_is() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
-async fn only_a_cluster_that_was_down_guesses_for_how_long() {
+async fn the_outage_is_estimated_only_after_a_full_restart() {
     const OUTAGE: Duration = Duration::from_secs(7200);
     let mut cluster = Cluster::started(1).await;
     cluster.store(1).propose(put("first")).await.unwrap();
@@ -94,7 +96,7 @@ async fn only_a_cluster_that_was_down_guesses_for_how_long() {
     let config = StoreConfig { clock: Arc::new(move || later), ..cluster.config(NodeId(1)) };
     let store = Store::open(config).await.unwrap();
     store.propose(put("second")).await.unwrap();
-    // The former daemon's last stamp is a little older than its clock.
+    // The last timestamp before the stop is slightly older than `before`.
     let more = store.guessed_time().checked_sub(OUTAGE).unwrap();
     assert!(more < Duration::from_secs(60), "{more:?}");
     store.shutdown().await;

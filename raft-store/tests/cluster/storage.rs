@@ -1,6 +1,6 @@
-//! What stands on disk, who can read it, and what older members can decode.
+//! Encryption at rest, documents, size limits and cluster level upgrades.
 
-use crate::support::{Cluster, PATIENCE, has, put, until};
+use crate::support::{Cluster, TIMEOUT, has, put, until};
 use model::{Collection, NodeId, Revision, Secret, Subscriber};
 use raft_store::{
     Bootstrap, Change, Command, DocKey, DocumentBatch, DocumentOp, Expect, LEVEL_SUPPORTED,
@@ -43,8 +43,8 @@ fn files(dir: &Path) -> Vec<PathBuf> {
     out
 }
 
-/// The files of a folder that hold the text; and how many there are.
-fn holding(dir: &Path, text: &str) -> (Vec<PathBuf>, usize) {
+/// Returns the files under `dir` that contain `text`, and the total number of files.
+fn files_containing(dir: &Path, text: &str) -> (Vec<PathBuf>, usize) {
     let files = files(dir);
     let all = files.len();
     let holds = |path: &PathBuf| {
@@ -54,7 +54,7 @@ fn holding(dir: &Path, text: &str) -> (Vec<PathBuf>, usize) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
-async fn no_secret_stands_in_any_file_of_any_node() {
+async fn no_file_of_any_node_contains_a_plaintext_secret() {
     let mut cluster = Cluster::started(3).await;
     for n in 0..20 {
         cluster.store(n % 3 + 1).propose(with_password(&format!("user{n}"))).await.unwrap();
@@ -62,7 +62,7 @@ async fn no_secret_stands_in_any_file_of_any_node() {
     let secret = setting("smtp", &format!("{{\"password\":\"{PASSWORD}\"}}"), Expect::Any);
     let newest = cluster.store(1).propose(secret).await.unwrap();
     cluster.all_applied(newest.revision).await;
-    // Snapshots of their own on three nodes, one that travels to a fourth, and logs after them.
+    // Cover local snapshots on three nodes, a snapshot transferred to a fourth, and the logs after them.
     for store in cluster.stores.values() {
         store.snapshot_and_purge().await.unwrap();
     }
@@ -86,17 +86,17 @@ async fn no_secret_stands_in_any_file_of_any_node() {
         cluster.stop(NodeId(n)).await;
         let dir = cluster.data_dir(NodeId(n));
         for secret in [PASSWORD, "jwt-secret-of-the-lab", "user7"] {
-            let (found, all) = holding(&dir, secret);
+            let (found, all) = files_containing(&dir, secret);
             assert!(found.is_empty() && all >= 3, "{secret}: {found:?} of {all} files");
         }
     }
-    // The check above would find it.
+    // Verify that the search finds plaintext.
     std::fs::write(cluster.data_dir(NodeId(1)).join("plain"), format!("...{PASSWORD}...")).unwrap();
-    assert_eq!(holding(&cluster.data_dir(NodeId(1)), PASSWORD).0.len(), 1);
+    assert_eq!(files_containing(&cluster.data_dir(NodeId(1)), PASSWORD).0.len(), 1);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
-async fn without_its_key_a_node_does_not_start_and_with_it_it_goes_on() {
+async fn a_node_starts_only_with_its_own_key() {
     let mut cluster = Cluster::started(3).await;
     cluster.store(1).propose(put("before")).await.unwrap();
     let node = cluster.followers().await[0];
@@ -129,7 +129,7 @@ async fn without_its_key_a_node_does_not_start_and_with_it_it_goes_on() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
-async fn documents_written_on_any_node_are_seen_on_all_and_conflicts_are_answered() {
+async fn documents_replicate_from_any_node_and_conflicts_are_reported() {
     let cluster = Cluster::started(3).await;
     let mut feed = cluster.store(3).changes(Revision(0)).unwrap();
     let first = cluster.store(1).propose(setting("dns", "1", Expect::Absent)).await.unwrap();
@@ -159,24 +159,24 @@ async fn documents_written_on_any_node_are_seen_on_all_and_conflicts_are_answere
             }
         }
     };
-    assert_eq!(timeout(PATIENCE, seen).await.expect("a change comes"), first.revision);
+    assert_eq!(timeout(TIMEOUT, seen).await.expect("a change comes"), first.revision);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn the_largest_batch_passes_log_network_and_snapshot_and_a_larger_entry_is_refused() {
     let mut cluster = Cluster::started(3).await;
     let collection = Collection::Config;
-    let octets = collection.limits().value_octets_max;
-    let put = |key: &str, octets| DocumentOp::Put {
+    let size = collection.limits().value_octets_max;
+    let put = |key: &str, size| DocumentOp::Put {
         collection,
         key: DocKey::Named(key.to_owned()),
-        value: vec![b'x'; octets],
+        value: vec![b'x'; size],
         expect: Expect::Any,
     };
-    let largest = vec![put("a", octets), put("b", DocumentBatch::OCTETS_MAX - octets)];
+    let largest = vec![put("a", size), put("b", DocumentBatch::BYTES_MAX - size)];
     let done = cluster.store(2).propose(Command::Documents(largest.into())).await.unwrap();
     assert!(matches!(done.reply, Reply::Documents { .. }), "{done:?}");
-    let too_large = (0..5).map(|_| put("c", octets)).collect::<Vec<_>>();
+    let too_large = (0..5).map(|_| put("c", size)).collect::<Vec<_>>();
     for n in 1..=3 {
         let batch = Command::Documents(too_large.clone().into());
         let refused = cluster.store(n).propose(batch).await.unwrap();
@@ -192,12 +192,12 @@ async fn the_largest_batch_passes_log_network_and_snapshot_and_a_larger_entry_is
         let state = store.state();
         let lengths: Vec<_> =
             state.documents(collection).map(|(key, doc)| (key, doc.value.len())).collect();
-        assert_eq!(lengths, [("a", octets), ("b", DocumentBatch::OCTETS_MAX - octets)]);
+        assert_eq!(lengths, [("a", size), ("b", DocumentBatch::BYTES_MAX - size)]);
     }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
-async fn the_level_is_raised_when_every_member_is_there_to_say_that_it_can_follow() {
+async fn the_level_is_raised_once_every_member_confirms_support() {
     let mut cluster = Cluster::planned(3);
     for n in [1, 2] {
         cluster.start(NodeId(n)).await;
@@ -207,7 +207,7 @@ async fn the_level_is_raised_when_every_member_is_there_to_say_that_it_can_follo
     let Command::Bootstrap(bootstrap) = cluster.bootstrap() else { panic!("no bootstrap") };
     let old = Command::Bootstrap(Box::new(Bootstrap { level: 1, ..*bootstrap }));
     assert_eq!(cluster.store(1).propose(old).await.unwrap().reply, Reply::Done);
-    // Node 3 may be of any build, so nothing may stand in the log that it could not decode.
+    // Node 3's build is unknown, so nothing may be appended that it might not decode.
     let refused = cluster.store(1).propose(setting("dns", "1", Expect::Any)).await.unwrap();
     assert_eq!(refused.reply, Reply::Refused(Refusal::LevelTooLow));
     assert_eq!(refused.revision, Revision(0), "it made no entry");
@@ -220,7 +220,7 @@ async fn the_level_is_raised_when_every_member_is_there_to_say_that_it_can_follo
         let store = cluster.store(n);
         let mut applied = store.applied();
         let raised = applied.wait_for(|_| store.state().level() == LEVEL_SUPPORTED);
-        timeout(PATIENCE, raised).await.expect("the level is raised").unwrap();
+        timeout(TIMEOUT, raised).await.expect("the level is raised").unwrap();
     }
     let done = cluster.store(3).propose(setting("dns", "1", Expect::Any)).await.unwrap();
     assert!(matches!(done.reply, Reply::Documents { .. }), "{done:?}");

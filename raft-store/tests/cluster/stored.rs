@@ -1,4 +1,4 @@
-//! Stores that earlier builds wrote.
+//! Opens stores written by earlier releases; see `tests/stored/README.md`.
 
 use crate::support::{Cluster, has, put};
 use model::NodeId;
@@ -20,7 +20,7 @@ fn copy(from: &Path, to: &Path) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_store_of_an_earlier_build_opens_whole_and_goes_on() {
+async fn a_sled_store_is_migrated_and_accepts_writes() {
     let node = NodeId(1);
     let mut cluster = Cluster::planned(1);
     let (dir, key) = (cluster.data_dir(node), cluster.key_file(node));
@@ -38,20 +38,20 @@ async fn a_store_of_an_earlier_build_opens_whole_and_goes_on() {
         for name in &names {
             assert!(has(cluster.store(1), name), "{name} in round {round}");
         }
-        assert!(!dir.join("log/db").exists(), "sled keeps a log only where it is asked to");
+        assert!(!dir.join("log/db").exists(), "the sled log is migrated");
         cluster.stop(node).await;
     }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_disk_that_is_not_mounted_is_not_taken_for_a_new_node() {
+async fn an_unmounted_disk_is_not_mistaken_for_a_new_node() {
     let node = NodeId(1);
     let mut cluster = Cluster::started(1).await;
     cluster.store(1).propose(put("before")).await.unwrap();
     cluster.stop(node).await;
     let (dir, aside) = (cluster.data_dir(node), cluster.dir.path().join("aside"));
     std::fs::rename(&dir, &aside).unwrap();
-    // The mount point alone.
+    // Leave only the empty mount point.
     std::fs::create_dir(&dir).unwrap();
     let missing = cluster.try_start(node).await.unwrap_err();
     assert!(matches!(missing, OpenError::StoreMissing { .. }), "{missing}");
@@ -59,12 +59,12 @@ async fn a_disk_that_is_not_mounted_is_not_taken_for_a_new_node() {
     for word in [dir.to_str().unwrap(), "mounted", "must not vote", "node rejoin"] {
         assert!(text.contains(word), "{word:?} is not in: {text}");
     }
-    let awaited = missing.awaited().unwrap();
-    assert!(!awaited.exists() && std::fs::read_dir(&dir).unwrap().next().is_none());
+    let missing_path = missing.missing_path().unwrap();
+    assert!(!missing_path.exists() && std::fs::read_dir(&dir).unwrap().next().is_none());
 
     std::fs::remove_dir(&dir).unwrap();
     std::fs::rename(&aside, &dir).unwrap();
-    assert!(awaited.exists());
+    assert!(missing_path.exists());
     cluster.start(node).await;
     cluster.leader().await;
     assert!(has(cluster.store(1), "before"));

@@ -1,4 +1,4 @@
-//! A cluster on this machine: real sockets, real TLS, real disks. Waits are for conditions.
+//! Test cluster on loopback with real sockets, TLS and disks.
 
 use model::{ClusterId, NodeId, NodeRole, Revision, Secret, Subscriber, UnixMs};
 use raft_store::{
@@ -13,14 +13,14 @@ use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
 use std::time::Duration;
 use tokio::time::timeout;
 
-/// Generous: the machine that runs this may have two cores and other work.
+/// Generous timing for a loaded two-core machine.
 pub(crate) const TIMING: RaftTiming = RaftTiming {
     heartbeat: Duration::from_millis(100),
     election_min: Duration::from_millis(400),
     election_max: Duration::from_millis(800),
 };
-/// A condition that does not hold by then fails the test.
-pub(crate) const PATIENCE: Duration = Duration::from_secs(30);
+/// Timeout for any awaited condition.
+pub(crate) const TIMEOUT: Duration = Duration::from_secs(30);
 
 pub(crate) struct Cluster {
     pub(crate) id: ClusterId,
@@ -30,8 +30,10 @@ pub(crate) struct Cluster {
     pub(crate) stores: BTreeMap<NodeId, Store>,
 }
 
-/// Ports that were free a moment ago, and that the kernel gives to nobody by itself: a node that is down finds its own again. Tests that run
-/// beside this one begin elsewhere.
+/// Returns `n` currently free loopback addresses.
+///
+/// The ports are below the ephemeral range, so a stopped node can rebind its own. The counter keeps the tests of one
+/// process apart, and the process id spreads concurrent processes.
 pub(crate) fn free_addresses(n: usize) -> Vec<SocketAddr> {
     static NEXT: AtomicU32 = AtomicU32::new(0);
     let ports = std::iter::repeat_with(|| {
@@ -43,7 +45,7 @@ pub(crate) fn free_addresses(n: usize) -> Vec<SocketAddr> {
 }
 
 impl Cluster {
-    /// Addresses for `n` nodes, none of them running.
+    /// Allocates addresses for `n` nodes without starting them.
     pub(crate) fn planned(n: u64) -> Self {
         if std::env::var_os("RUST_LOG").is_some() {
             drop(
@@ -61,7 +63,7 @@ impl Cluster {
         Self { id, ca, dir, addresses, stores: BTreeMap::new() }
     }
 
-    /// `n` running voters with a bootstrapped state.
+    /// Starts and bootstraps a cluster of `n` voters.
     pub(crate) async fn started(n: u64) -> Self {
         let mut cluster = Self::planned(n);
         for node in cluster.addresses.clone().into_keys() {
@@ -153,7 +155,7 @@ impl Cluster {
         }))
     }
 
-    /// The node that all running nodes follow.
+    /// Waits until all running nodes agree on a leader, and returns it.
     pub(crate) async fn leader(&self) -> NodeId {
         let agreed = async {
             loop {
@@ -169,7 +171,7 @@ impl Cluster {
                 tokio::time::sleep(Duration::from_millis(10)).await;
             }
         };
-        timeout(PATIENCE, agreed).await.expect("the nodes agree on a leader")
+        timeout(TIMEOUT, agreed).await.expect("the nodes agree on a leader")
     }
 
     pub(crate) async fn followers(&self) -> Vec<NodeId> {
@@ -182,7 +184,7 @@ impl Cluster {
         for (node, store) in &self.stores {
             let mut applied = store.applied();
             let reached = applied.wait_for(|at| *at >= revision);
-            timeout(PATIENCE, reached)
+            timeout(TIMEOUT, reached)
                 .await
                 .unwrap_or_else(|_| panic!("node {node} applies {revision}"))
                 .unwrap();
@@ -208,18 +210,18 @@ pub(crate) async fn until(
     check: impl Fn(&RaftStatus) -> bool,
 ) -> RaftStatus {
     let mut status = store.status();
-    let found = timeout(PATIENCE, status.wait_for(|s| check(s))).await;
+    let found = timeout(TIMEOUT, status.wait_for(|s| check(s))).await;
     match found {
         Ok(found) => found.unwrap().clone(),
         Err(_) => panic!("{what}: {:?}", store.status().borrow().clone()),
     }
 }
 
-/// Reads `n` batches and checks that their revisions only grow.
+/// Reads `n` batches and checks that their revisions increase.
 pub(crate) async fn read(feed: &mut ChangeFeed, n: usize) -> Vec<Revision> {
     let mut out: Vec<Revision> = vec![];
     for _ in 0..n {
-        let batch = timeout(PATIENCE, feed.next()).await.expect("a batch comes").unwrap();
+        let batch = timeout(TIMEOUT, feed.next()).await.expect("a batch comes").unwrap();
         assert!(out.last().is_none_or(|last| *last < batch.revision), "{out:?} {batch:?}");
         out.push(batch.revision);
     }

@@ -1,9 +1,9 @@
-//! Replies to protobuf and back.
+//! Protobuf conversions for replies.
 
 use super::super::document::collection;
 use super::super::proto::{self, op_reply, reply};
 use super::super::{CommandError, OpReply, Refusal, Reply};
-use super::{many, many_back};
+use super::{decode_all, encode_all};
 use model::{Epoch, GroupId, NodeId, Revision};
 use std::sync::Arc;
 
@@ -20,7 +20,7 @@ impl From<&Reply> for proto::Reply {
                 })
             }
             Reply::Sessions(replies) => {
-                reply::Kind::Sessions(proto::SessionReplies { replies: many(replies) })
+                reply::Kind::Sessions(proto::SessionReplies { replies: encode_all(replies) })
             }
             Reply::NodeId(id) => reply::Kind::NodeId(id.0),
             Reply::Documents { keys } => {
@@ -46,7 +46,7 @@ impl TryFrom<proto::Reply> for Reply {
                 previous: acquired.previous.map(NodeId),
             },
             reply::Kind::Sessions(proto::SessionReplies { replies }) => {
-                Self::Sessions(many_back(replies)?)
+                Self::Sessions(decode_all(replies)?)
             }
             reply::Kind::NodeId(id) => Self::NodeId(NodeId(id)),
             reply::Kind::Documents(proto::DocumentReplies { keys }) => Self::Documents { keys },
@@ -137,7 +137,7 @@ impl TryFrom<proto::Refusal> for Refusal {
     fn try_from(refusal: proto::Refusal) -> Result<Self, CommandError> {
         use proto::RefusalKind as K;
         let proto::Refusal { kind: number, number: value, text, revision } = refusal;
-        let of = |number: u64| {
+        let to_collection = |number: u64| {
             let out_of_range = CommandError::OutOfRange { field: "refusal.number", value: number };
             let number = u32::try_from(number).map_err(|_| out_of_range)?;
             collection(number, "refusal.number")
@@ -167,12 +167,14 @@ impl TryFrom<proto::Refusal> for Refusal {
             K::SequenceTooOld => Self::SequenceTooOld,
             K::Invalid => Self::Invalid(text),
             K::DocumentConflict => Self::DocumentConflict {
-                collection: of(value)?,
+                collection: to_collection(value)?,
                 key: text,
                 revision: revision.map(Revision),
             },
-            K::DocumentUnknown => Self::DocumentUnknown { collection: of(value)?, key: text },
-            K::CollectionFull => Self::CollectionFull { collection: of(value)? },
+            K::DocumentUnknown => {
+                Self::DocumentUnknown { collection: to_collection(value)?, key: text }
+            }
+            K::CollectionFull => Self::CollectionFull { collection: to_collection(value)? },
             K::ApiUserConflict => Self::ApiUserConflict { revision: revision.map(Revision) },
             K::UnknownStatic => Self::UnknownStatic,
             K::UnknownBan => Self::UnknownBan,

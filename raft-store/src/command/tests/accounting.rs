@@ -1,4 +1,4 @@
-//! What logins give, and accounting, in their frozen bytes.
+//! Frozen encodings of authorisation attributes and accounting records.
 
 use super::*;
 use crate::state::{AccountingKey, AccountingRecord, SessionEnd};
@@ -14,7 +14,7 @@ fn terms() -> Terms {
     }
 }
 
-fn given() -> Authorisation {
+fn sample_authorisation() -> Authorisation {
     Authorisation {
         username: "alice@isp".to_owned(),
         nas_address: Some(Ipv4Addr::new(192, 0, 2, 1)),
@@ -50,7 +50,7 @@ pub(super) fn change() -> ChangeTerms {
 }
 
 #[test]
-fn what_a_login_gives_is_frozen_wherever_it_stands() {
+fn authorisation_encoding_is_frozen_for_pppoe_and_dhcp() {
     let batch = |op| {
         let (group, node, epoch) = (GroupId(1), NodeId(7), Epoch(4));
         Command::Sessions(SessionBatch { group, node, epoch, ops: vec![op] })
@@ -60,7 +60,7 @@ fn what_a_login_gives_is_frozen_wherever_it_stands() {
         let name = format!("with_login.{}", op.label());
         match &mut op {
             SessionOp::PppoeUp(PppoeUp { authorisation, .. }) => {
-                *authorisation = Some(Box::new(given()));
+                *authorisation = Some(Box::new(sample_authorisation()));
             }
             SessionOp::LeaseGrant(LeaseGrant { authorisation, rate, .. }) => {
                 *authorisation = Some(Box::default());
@@ -84,11 +84,11 @@ fn what_a_login_gives_is_frozen_wherever_it_stands() {
 }
 
 #[test]
-fn dns_servers_by_ipv6_wait_for_their_level_and_are_frozen() {
+fn ipv6_dns_servers_need_their_level_and_are_frozen() {
     let dns_v6 = vec!["2001:db8::53".parse().unwrap()];
     let mut op = ops().remove(0);
     if let SessionOp::PppoeUp(PppoeUp { authorisation, .. }) = &mut op {
-        *authorisation = Some(Box::new(Authorisation { dns_v6, ..given() }));
+        *authorisation = Some(Box::new(Authorisation { dns_v6, ..sample_authorisation() }));
     }
     let (group, node, epoch) = (GroupId(1), NodeId(7), Epoch(4));
     let command = Command::Sessions(SessionBatch { group, node, epoch, ops: vec![op] });
@@ -98,17 +98,17 @@ fn dns_servers_by_ipv6_wait_for_their_level_and_are_frozen() {
 }
 
 #[test]
-fn what_came_with_customers_waits_for_its_level_and_is_frozen() {
-    let given = Authorisation { nas_port: Some(0x8000_0001), ..given() };
+fn nas_port_and_usage_day_need_their_level_and_are_frozen() {
+    let with_port = Authorisation { nas_port: Some(0x8000_0001), ..sample_authorisation() };
     let mut op = ops().remove(0);
     if let SessionOp::PppoeUp(PppoeUp { authorisation, .. }) = &mut op {
-        *authorisation = Some(Box::new(given));
+        *authorisation = Some(Box::new(with_port));
     }
     let (group, node, epoch) = (GroupId(1), NodeId(7), Epoch(4));
-    let dial = Command::Sessions(SessionBatch { group, node, epoch, ops: vec![op] });
+    let pppoe_up = Command::Sessions(SessionBatch { group, node, epoch, ops: vec![op] });
     let day = Command::Account(AccountingUpdate { day: Some(20_000), ..update() });
-    assert_eq!([dial.level(), day.level()], [LEVEL_CUSTOMERS; 2]);
-    let samples = [("with_login.pppoe_up.nas_port", dial), ("account.day", day)];
+    assert_eq!([pppoe_up.level(), day.level()], [LEVEL_CUSTOMERS; 2]);
+    let samples = [("with_login.pppoe_up.nas_port", pppoe_up), ("account.day", day)];
     let samples = samples.map(|(name, command)| (name.to_owned(), command));
     assert_frozen(samples.into(), Command::encode, Command::decode);
 }
@@ -123,7 +123,8 @@ fn a_record_in_a_snapshot_is_frozen() {
         mru: 1492,
         agent: AgentIds::default(),
     });
-    let session = Session { authorisation: Some(Box::new(given())), ..session(kind) };
+    let session =
+        Session { authorisation: Some(Box::new(sample_authorisation())), ..session(kind) };
     let (at, session) = (UnixMs(1_700_000_100_000), Arc::new(session));
     let reason = DownReason::IdleTimeout;
     let open = SessionEnd { reason, usage: None, counted_by: Some(NodeId(7)) };

@@ -1,4 +1,4 @@
-//! Takeovers and ended sessions in their frozen bytes.
+//! Frozen encodings of takeover records and ended sessions.
 
 use super::*;
 use crate::state::{PastSession, Takeover};
@@ -10,21 +10,21 @@ fn place(reason: MoveReason) -> Command {
     Command::Place { group: GroupId(1), node: NodeId(7), epoch: Epoch(5), reason }
 }
 
-/// One of each.
+/// Returns one sample of each history command.
 pub(super) fn commands() -> [Command; 2] {
     let note = GapNote { group: GroupId(1), epoch: Epoch(5), gap: GAP };
     [place(MoveReason::Operator), Command::NoteGap(note)]
 }
 
 #[test]
-fn what_takeovers_leave_waits_for_its_level_and_a_reason_is_frozen() {
+fn takeover_commands_need_their_level_and_are_frozen() {
     assert_eq!(commands().map(|command| command.level()), [LEVEL_HISTORY; 2]);
     let samples = vec![("command.place.owner_lost".to_owned(), place(MoveReason::OwnerLost))];
     assert_frozen(samples, Command::encode, Command::decode);
 }
 
 #[test]
-fn every_reason_of_a_takeover_survives() {
+fn every_takeover_reason_round_trips() {
     use MoveReason::*;
     let all = [Operator, NoOwner, OwnerLost, GivenUp, Drained, Stopping, BetterFound, Preferred];
     for reason in all {
@@ -45,14 +45,15 @@ fn takeovers_in_a_snapshot_are_frozen() {
         reason: None,
         gap: None,
     };
-    let known = Takeover {
+    let complete = Takeover {
         epoch: Epoch(5),
         from: Some("bng-a".to_owned()),
         reason: Some(MoveReason::OwnerLost),
         gap: Some(GAP),
         ..first.clone()
     };
-    let samples = vec![("takeover.known".to_owned(), known), ("takeover.first".to_owned(), first)];
+    let samples =
+        vec![("takeover.known".to_owned(), complete), ("takeover.first".to_owned(), first)];
     assert_frozen(
         samples,
         |takeover| Into::<proto::SnapshotTakeover>::into(takeover).encode_to_vec(),

@@ -1,4 +1,4 @@
-//! The bytes of IPv6 in pools, sessions and wishes.
+//! Frozen encodings of IPv6 pools, sessions and requests.
 
 use super::*;
 use model::{Ipv6Binding, Ipv6Lease, Ipv6Wish, PoolIpv6, SessionIpv6};
@@ -14,9 +14,9 @@ pub(super) fn lease() -> LeaseIpv6 {
     }
 }
 
-/// With every field.
+/// Returns a sample with every field set.
 pub(super) fn host() -> HostUp {
-    let wish = Ipv6Wish { link: "2001:db8:100:7::/64".parse().ok(), ..Ipv6Wish::default() };
+    let requested = Ipv6Wish { link: "2001:db8:100:7::/64".parse().ok(), ..Ipv6Wish::default() };
     HostUp {
         attachment: attachment(),
         interface_id: 0x0000_00ff_fe00_abcd,
@@ -25,7 +25,7 @@ pub(super) fn host() -> HostUp {
         pool: Some("homes".to_owned()),
         rate: Some(Rate { down_bps: 5, up_bps: 6 }),
         authorisation: Some(Box::default()),
-        ipv6: Some(Box::new(wish)),
+        ipv6: Some(Box::new(requested)),
     }
 }
 
@@ -50,8 +50,8 @@ fn the_bytes_of_a_pool_with_ipv6_are_frozen() {
 }
 
 #[test]
-fn the_bytes_of_a_wish_are_frozen() {
-    let wish = Ipv6Wish {
+fn the_bytes_of_requested_prefixes_are_frozen() {
+    let requested = Ipv6Wish {
         pool: Some("fixed".to_owned()),
         link: "2001:db8:100:7::/64".parse().ok(),
         address: "2001:db8:0:70::7".parse().ok(),
@@ -59,11 +59,11 @@ fn the_bytes_of_a_wish_are_frozen() {
     };
     let mut ops = ops();
     ops.truncate(2);
-    let wished = |mut op: SessionOp| {
+    let with_request = |mut op: SessionOp| {
         if let SessionOp::PppoeUp(PppoeUp { ipv6, .. })
         | SessionOp::LeaseGrant(LeaseGrant { ipv6, .. }) = &mut op
         {
-            *ipv6 = Some(Box::new(wish.clone()));
+            *ipv6 = Some(Box::new(requested.clone()));
         }
         let name = format!("wish.{}", op.label());
         let (group, node, epoch) = (GroupId(1), NodeId(7), Epoch(4));
@@ -71,7 +71,7 @@ fn the_bytes_of_a_wish_are_frozen() {
         assert_eq!(command.level(), LEVEL_ACCESS);
         (name, command)
     };
-    let samples = ops.into_iter().map(wished).collect();
+    let samples = ops.into_iter().map(with_request).collect();
     assert_frozen(samples, Command::encode, Command::decode);
 }
 
@@ -105,7 +105,7 @@ fn the_bytes_of_a_session_with_ipv6_are_frozen() {
 }
 
 #[test]
-fn a_prefix_longer_than_an_address_is_no_prefix() {
+fn a_prefix_with_an_invalid_length_is_rejected() {
     let decode = |prefix_len, octets| {
         let net = proto::Ipv6Net { address: vec![0x20; octets], prefix_len };
         let binding = Some(proto::Ipv6Binding { iaid: 1, net: Some(net) });

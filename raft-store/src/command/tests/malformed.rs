@@ -1,17 +1,17 @@
-//! What is no command, and what must not be read from one.
+//! Decoding of malformed commands, and redaction of secrets.
 
 use super::*;
 
 #[test]
-fn bytes_that_are_no_command_are_refused_and_never_panic() {
+fn malformed_commands_are_rejected_without_panicking() {
     let no_variant = CommandError::UnknownVariant("command");
     let role = CommandError::UnknownNumber { field: "join_token.role", number: 0 };
     let missing = CommandError::Missing("set_rate.rate");
     let table: &[(&str, &str, CommandError)] = &[
         ("nothing", "", no_variant.clone()),
         ("a variant of a newer build", "ca3e00", no_variant),
-        ("an enumeration left out", "7a00", role),
-        ("a message left out", "620208 01", missing),
+        ("a missing enum field", "7a00", role),
+        ("a missing message field", "620208 01", missing),
     ];
     for (what, hex, want) in table {
         let bytes = hex::decode(hex.replace(' ', "")).unwrap();
@@ -31,7 +31,7 @@ fn bytes_that_are_no_command_are_refused_and_never_panic() {
 }
 
 #[test]
-fn secrets_do_not_reach_a_log() {
+fn debug_output_contains_no_secrets() {
     for command in commands() {
         let text = format!("{command:?}");
         for secret in ["correct horse", "$argon2id$", "7, 7, 7, 7", "jwt\""] {

@@ -1,4 +1,4 @@
-//! Every form of a policy command, in its frozen bytes.
+//! Frozen encodings of the policy commands.
 
 use super::*;
 
@@ -34,7 +34,7 @@ fn the_bytes_of_every_form_of_a_policy_command_are_frozen() {
 }
 
 #[test]
-fn a_ban_of_a_network_with_host_bits_is_no_command() {
+fn an_invalid_ban_rule_is_rejected() {
     let rule = |address: u32, prefix_len, scope| proto::Command {
         kind: Some(proto::command::Kind::PutBan(proto::BanRule { address, prefix_len, scope })),
     };
@@ -47,7 +47,7 @@ fn a_ban_of_a_network_with_host_bits_is_no_command() {
 }
 
 #[test]
-fn the_bytes_of_what_holds_beyond_a_lease_are_frozen() {
+fn the_bytes_of_lease_policy_commands_are_frozen() {
     let address = Ipv4Addr::new(100, 64, 0, 5);
     let edits = [
         ("disallow", LeaseEdit::Allow(false)),

@@ -1,10 +1,10 @@
-//! The bytes of networks behind routers.
+//! Frozen encodings of routed pools and their leases.
 
 use super::*;
 use model::Relay;
 
 #[test]
-fn the_bytes_of_a_pool_behind_routers_and_of_a_lease_there_are_frozen() {
+fn the_bytes_of_a_routed_pool_and_lease_are_frozen() {
     let Attachment { mac, .. } = attachment();
     let relays = [
         (Ipv4Addr::new(100, 64, 0, 1), Relay { line: attachment().line(), mac: None }),

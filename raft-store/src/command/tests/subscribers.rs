@@ -1,4 +1,4 @@
-//! Reservations, and what a dial-in says of its line and limits, in their frozen bytes.
+//! Frozen encodings of reservations, circuit IDs and session limits.
 
 use super::*;
 
@@ -19,14 +19,14 @@ fn the_bytes_of_every_form_of_a_reservation_are_frozen() {
 }
 
 #[test]
-fn the_bytes_of_a_dial_in_with_its_line_and_limits_are_frozen() {
+fn the_bytes_of_pppoe_up_with_circuit_id_and_limits_are_frozen() {
     let mut op = ops().remove(0);
-    let named = |circuit_id: &str| AgentIds {
+    let agent_ids = |circuit_id: &str| AgentIds {
         circuit_id: circuit_id.to_owned(),
         remote_id: "contract 17".to_owned(),
     };
     if let SessionOp::PppoeUp(PppoeUp { agent, limits, .. }) = &mut op {
-        *agent = named("olt1 0/3/7");
+        *agent = agent_ids("olt1 0/3/7");
         *limits = SessionLimits { per_host: 2, per_line: 8, per_user: 300, deny: true };
     }
     let batch = SessionBatch { group: GroupId(1), node: NodeId(7), epoch: Epoch(4), ops: vec![op] };
@@ -39,7 +39,7 @@ fn the_bytes_of_a_dial_in_with_its_line_and_limits_are_frozen() {
         peer_magic: 3,
         mtu: 1500,
         mru: 1500,
-        agent: named("olt1 0/3/8"),
+        agent: agent_ids("olt1 0/3/8"),
     }));
     let reply = Reply::Sessions(vec![OpReply::Session(Arc::new(session))]);
     let sample = vec![("reply.sessions_line".to_owned(), reply)];

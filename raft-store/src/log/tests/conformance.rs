@@ -24,8 +24,8 @@ fn record(term: u64, index: u64) -> Record {
     Record { position: Position { term, index }, kind: RecordKind::Normal, payload }
 }
 
-/// Runs `script` against a writer and returns when all of it is durable and the store is closed.
-async fn written(dir: &Path, script: impl AsyncFnOnce(&WriterHandle)) {
+/// Runs `script` against a writer, then waits until everything is durable and the log is closed.
+async fn with_writer(dir: &Path, script: impl AsyncFnOnce(&WriterHandle)) {
     let opened = open_at(dir).unwrap();
     let (writer, handle) =
         Writer::start(opened, Arc::new(Counters::default()), Box::new(|e| panic!("{e}"))).unwrap();
@@ -59,8 +59,8 @@ fn indexes(opened: &Opened) -> Vec<u64> {
     let mut out = vec![];
     opened
         .engine
-        .range(0, u64::MAX, &mut |key, octets| {
-            assert_eq!(frame::decode(key, octets).unwrap().position.index, key);
+        .range(0, u64::MAX, &mut |key, bytes| {
+            assert_eq!(frame::decode(key, bytes).unwrap().position.index, key);
             out.push(key);
             ControlFlow::Continue(())
         })
@@ -69,9 +69,9 @@ fn indexes(opened: &Opened) -> Vec<u64> {
 }
 
 #[tokio::test]
-async fn a_closed_log_opens_with_all_that_was_acknowledged() {
+async fn a_reopened_log_has_every_acknowledged_write() {
     let dir = tempfile::tempdir().unwrap();
-    written(dir.path(), async |w| {
+    with_writer(dir.path(), async |w| {
         vote(w, 3).await;
         append(w, 3, 0..50).await;
         w.send(Op::Committed(Some(Position { term: 3, index: 40 }))).await.unwrap();
@@ -94,7 +94,7 @@ async fn a_closed_log_opens_with_all_that_was_acknowledged() {
 }
 
 #[tokio::test]
-async fn many_purged_entries_go_while_others_are_written() {
+async fn a_large_purge_proceeds_during_appends() {
     let dir = tempfile::tempdir().unwrap();
     let opened = open_at(dir.path()).unwrap();
     let engine = Arc::clone(&opened.engine);
@@ -123,9 +123,9 @@ async fn many_purged_entries_go_while_others_are_written() {
 }
 
 #[tokio::test]
-async fn a_purge_beyond_the_end_leaves_an_empty_log_that_goes_on_from_there() {
+async fn a_purge_past_the_end_empties_the_log_and_appends_continue_after_it() {
     let dir = tempfile::tempdir().unwrap();
-    written(dir.path(), async |w| {
+    with_writer(dir.path(), async |w| {
         append(w, 1, 0..5).await;
         let (done, rx) = waiter();
         w.send(Op::Purge { upto: Position { term: 2, index: 99 }, done }).await.unwrap();
@@ -140,23 +140,23 @@ async fn a_purge_beyond_the_end_leaves_an_empty_log_that_goes_on_from_there() {
 #[tokio::test]
 async fn a_store_of_another_node_is_refused() {
     let dir = tempfile::tempdir().unwrap();
-    written(dir.path(), async |w| vote(w, 1).await).await;
+    with_writer(dir.path(), async |w| vote(w, 1).await).await;
     let engine = engine_at(dir.path()).unwrap();
     let refused = open(Arc::new(engine), dir.path(), &cluster(), NodeId(2));
     assert!(matches!(refused.err(), Some(LogError::Owner { .. })));
 }
 
-/// Changes something behind the log's back and closes the engine.
+/// Modifies an engine directly, bypassing the writer, then closes it.
 fn tamper(engine: impl LogEngine, change: impl FnOnce(&dyn LogEngine)) {
     change(&engine);
     engine.flush().unwrap();
     drop(engine);
 }
 
-/// A log of 20 entries and a vote, closed.
+/// Creates a closed log with 20 entries and a vote.
 async fn sample() -> tempfile::TempDir {
     let dir = tempfile::tempdir().unwrap();
-    written(dir.path(), async |w| {
+    with_writer(dir.path(), async |w| {
         vote(w, 2).await;
         append(w, 2, 0..20).await;
     })
@@ -165,13 +165,13 @@ async fn sample() -> tempfile::TempDir {
 }
 
 #[tokio::test]
-async fn damage_that_the_engine_does_not_notice_is_found() {
+async fn corruption_missed_by_the_engine_is_detected() {
     type Damage = fn(&dyn LogEngine);
     let rows: [(&str, Damage); 7] = [
         ("a flipped bit", |e| {
-            let mut octets = frame::encode(&record(2, 10));
-            octets[40] ^= 1;
-            e.append_batch(&[(10, octets)]).unwrap();
+            let mut bytes = frame::encode(&record(2, 10));
+            bytes[40] ^= 1;
+            e.append_batch(&[(10, bytes)]).unwrap();
         }),
         ("an entry under another's key", |e| {
             e.append_batch(&[(10, frame::encode(&record(2, 11)))]).unwrap();
@@ -194,12 +194,12 @@ async fn damage_that_the_engine_does_not_notice_is_found() {
 }
 
 #[tokio::test]
-async fn damage_below_the_encryption_is_found() {
+async fn corrupt_ciphertext_is_detected() {
     type Damage = fn(&dyn LogEngine);
     fn entry(e: &dyn LogEngine, index: u64) -> Vec<u8> {
         let mut found = vec![];
-        e.range(index, index + 1, &mut |_, octets| {
-            found = octets.to_vec();
+        e.range(index, index + 1, &mut |_, bytes| {
+            found = bytes.to_vec();
             ControlFlow::Continue(())
         })
         .unwrap();
@@ -207,9 +207,9 @@ async fn damage_below_the_encryption_is_found() {
     }
     let rows: [(&str, Damage); 5] = [
         ("a flipped bit", |e| {
-            let mut octets = entry(e, 10);
-            octets[60] ^= 1;
-            e.append_batch(&[(10, octets)]).unwrap();
+            let mut bytes = entry(e, 10);
+            bytes[60] ^= 1;
+            e.append_batch(&[(10, bytes)]).unwrap();
         }),
         ("an entry under another's key", |e| {
             e.append_batch(&[(10, entry(e, 11))]).unwrap();
@@ -232,12 +232,12 @@ async fn damage_below_the_encryption_is_found() {
 }
 
 #[tokio::test]
-async fn another_key_and_another_format_are_told_from_damage() {
+async fn a_wrong_key_or_format_is_distinguished_from_corruption() {
     let dir = sample().await;
     let sled = || Engine::open(&dir.path().join("log")).unwrap();
     let other = SealedEngine::open(sled(), Arc::new(Vault::new(&[8; 32])));
     assert!(matches!(other.err(), Some(LogError::WrongKey)));
-    assert!(open_at(dir.path()).is_ok(), "nothing was changed by the try");
+    assert!(open_at(dir.path()).is_ok(), "the failed attempt changed nothing");
     let newer = frame::encode_value(&[&[9][..], &vault().check_value()].concat());
     tamper(sled(), |e| e.meta_put("format", &newer).unwrap());
     assert!(matches!(open_at(dir.path()).err(), Some(LogError::Format(9))));
@@ -249,29 +249,29 @@ async fn another_key_and_another_format_are_told_from_damage() {
 }
 
 #[tokio::test]
-async fn nothing_of_an_entry_shows_on_disk() {
+async fn no_plaintext_is_stored_on_disk() {
     let dir = sample().await;
     let mut files = vec![dir.path().to_owned()];
-    let mut octets = 0;
+    let mut bytes = 0;
     while let Some(path) = files.pop() {
         if path.is_dir() {
             files.extend(std::fs::read_dir(&path).unwrap().map(|entry| entry.unwrap().path()));
             continue;
         }
         let content = std::fs::read(&path).unwrap();
-        octets += content.len();
+        bytes += content.len();
         for secret in [&b"of term"[..], b"xxxxxxxx", b"of cluster"] {
             let shows = content.windows(secret.len()).any(|window| window == secret);
             assert!(!shows, "{} in {}", String::from_utf8_lossy(secret), path.display());
         }
     }
-    assert!(octets > 20 * 300, "the entries are somewhere: {octets}");
+    assert!(bytes > 20 * 300, "the entries are somewhere: {bytes}");
 }
 
 #[tokio::test]
-async fn a_wiped_engine_is_not_taken_for_a_new_node() {
+async fn a_wiped_engine_is_not_mistaken_for_a_new_node() {
     let dir = tempfile::tempdir().unwrap();
-    written(dir.path(), async |w| vote(w, 2).await).await;
+    with_writer(dir.path(), async |w| vote(w, 2).await).await;
     std::fs::remove_dir_all(dir.path().join("log")).unwrap();
     assert!(matches!(open_at(dir.path()).err(), Some(LogError::Corrupt(_))));
 }
@@ -289,7 +289,7 @@ fn copy_dir(from: &Path, to: &Path) {
     }
 }
 
-/// A crash image holds all that was acknowledged before it was taken, or is refused.
+/// Checks that a crash image either contains every acknowledged entry or fails to open.
 fn check_image(name: &str, dir: &Path, acknowledged: u64) {
     match open_at(dir) {
         Ok(opened) => {
@@ -313,11 +313,11 @@ async fn a_copy_taken_under_load_has_every_acknowledged_entry() {
     let dir = tempfile::tempdir().unwrap();
     let images = tempfile::tempdir().unwrap();
     let mut taken = vec![];
-    written(dir.path(), async |w| {
+    with_writer(dir.path(), async |w| {
         vote(w, 1).await;
         for round in 0..6 {
             append(w, 1, round * 40..(round + 1) * 40).await;
-            // More are on their way while the copy is taken.
+            // Take the copy while another write is in flight.
             let (done, rx) = waiter();
             let records = ((round + 1) * 40..(round + 1) * 40 + 1).map(|i| record(1, i)).collect();
             w.send(Op::Append { records, queued: Instant::now(), done }).await.unwrap();
@@ -337,9 +337,9 @@ async fn a_copy_taken_under_load_has_every_acknowledged_entry() {
 }
 
 #[tokio::test]
-async fn a_cut_file_is_recovered_in_full_or_refused() {
+async fn a_truncated_file_is_fully_recovered_or_refused() {
     let dir = tempfile::tempdir().unwrap();
-    written(dir.path(), async |w| {
+    with_writer(dir.path(), async |w| {
         vote(w, 1).await;
         append(w, 1, 0..200).await;
     })
@@ -362,13 +362,13 @@ async fn a_cut_file_is_recovered_in_full_or_refused() {
     assert!(refused > 0, "cutting the file was never noticed");
 }
 
-/// An engine whose flush does what the test wants.
-struct OddEngine {
+/// An engine with an injected flush function.
+struct FaultyEngine {
     inner: Engine,
     flush: Box<dyn Fn() -> io::Result<()> + Send + Sync>,
 }
 
-impl LogEngine for OddEngine {
+impl LogEngine for FaultyEngine {
     fn append_batch(&self, frames: &[(u64, Vec<u8>)]) -> io::Result<()> {
         self.inner.append_batch(frames)
     }
@@ -395,15 +395,18 @@ impl LogEngine for OddEngine {
     fn flush(&self) -> io::Result<()> {
         (self.flush)()
     }
-    fn size_octets(&self) -> io::Result<u64> {
-        self.inner.size_octets()
+    fn size_bytes(&self) -> io::Result<u64> {
+        self.inner.size_bytes()
     }
 }
 
-fn odd(dir: &Path, flush: impl Fn() -> io::Result<()> + Send + Sync + 'static) -> Opened {
+fn open_with_flush(
+    dir: &Path,
+    flush: impl Fn() -> io::Result<()> + Send + Sync + 'static,
+) -> Opened {
     let mut opened = open_at(dir).unwrap();
     let inner = Engine::open(&dir.join("other")).unwrap();
-    opened.engine = Arc::new(OddEngine { inner, flush: Box::new(flush) });
+    opened.engine = Arc::new(FaultyEngine { inner, flush: Box::new(flush) });
     opened
 }
 
@@ -412,11 +415,11 @@ async fn after_a_failed_flush_nothing_is_acknowledged_any_more() {
     type Flush = fn() -> io::Result<()>;
     let rows: [(Flush, &str); 2] = [
         (|| Err(io::Error::other("no space left")), "no space left"),
-        (|| panic!("planted: the engine gives up"), "the storage engine panicked"),
+        (|| panic!("injected engine panic"), "the storage engine panicked"),
     ];
     for (flush, want) in rows {
         let dir = tempfile::tempdir().unwrap();
-        let opened = odd(dir.path(), flush);
+        let opened = open_with_flush(dir.path(), flush);
         let (tx, failed) = oneshot::channel();
         let failing = Box::new(move |text| tx.send(text).unwrap());
         let (writer, handle) =
@@ -436,12 +439,12 @@ async fn after_a_failed_flush_nothing_is_acknowledged_any_more() {
 }
 
 #[tokio::test]
-async fn a_truncation_promises_nothing_of_what_was_written_with_it() {
+async fn a_truncation_does_not_mark_unflushed_entries_of_its_batch() {
     let dir = tempfile::tempdir().unwrap();
-    let (let_go, gate) = std::sync::mpsc::channel::<()>();
+    let (release, gate) = std::sync::mpsc::channel::<()>();
     let gate = std::sync::Mutex::new(gate);
-    // The first flush lasts until all is queued, and the power is cut in the second.
-    let opened = odd(dir.path(), move || {
+    // The first flush blocks until everything is queued; the second simulates a power failure.
+    let opened = open_with_flush(dir.path(), move || {
         gate.lock().unwrap().recv().map_err(|_| io::Error::other("the power is cut"))
     });
     let (writer, handle) =
@@ -460,9 +463,9 @@ async fn a_truncation_promises_nothing_of_what_was_written_with_it() {
     let (done, third) = waiter();
     let after = Some(Position { term: 2, index: 5 });
     handle.send(Op::Truncate { after, done }).await.unwrap();
-    let_go.send(()).unwrap();
+    release.send(()).unwrap();
     first.await.unwrap().unwrap();
-    drop(let_go);
+    drop(release);
     assert!(second.await.unwrap().is_err() && third.await.unwrap().is_err());
     drop(handle);
     tokio::task::spawn_blocking(|| writer.join()).await.unwrap();
@@ -471,12 +474,12 @@ async fn a_truncation_promises_nothing_of_what_was_written_with_it() {
 }
 
 #[tokio::test]
-async fn a_flush_that_hangs_is_seen_without_waiting_for_it_and_probes_show_that_it_is_over() {
+async fn a_hung_flush_is_visible_and_probes_detect_recovery() {
     let dir = tempfile::tempdir().unwrap();
-    let (let_go, gate) = std::sync::mpsc::channel::<()>();
+    let (release, gate) = std::sync::mpsc::channel::<()>();
     let gate = std::sync::Mutex::new(gate);
-    // Hangs until it is let go; all flushes after that are quick.
-    let opened = odd(dir.path(), move || {
+    // The first flush blocks until released; later ones return at once.
+    let opened = open_with_flush(dir.path(), move || {
         let _ = gate.lock().unwrap().recv();
         Ok(())
     });
@@ -491,13 +494,13 @@ async fn a_flush_that_hangs_is_seen_without_waiting_for_it_and_probes_show_that_
         tokio::task::yield_now().await;
     }
     assert_eq!(counters.disk.read(Instant::now()).recent, None);
-    drop(let_go);
+    drop(release);
     rx.await.unwrap().unwrap();
     while counters.disk.read(Instant::now()).recent.is_none_or(|took| took >= wanted) {
         writer.probe();
         tokio::task::yield_now().await;
     }
-    assert_eq!(handle.written_end(), 1, "a probe is no entry");
+    assert_eq!(handle.written_end(), 1, "a probe does not append an entry");
     drop(handle);
     tokio::task::spawn_blocking(|| writer.join()).await.unwrap();
 }

@@ -1,24 +1,24 @@
 use super::{
-    BLOCK_OCTETS, BLOCK_OCTETS_MAX, DIGEST_OCTETS, PREFIX_OCTETS, SnapshotError, SnapshotHandle,
+    BLOCK_BYTES, BLOCK_BYTES_MAX, DIGEST_BYTES, PREFIX_BYTES, SnapshotError, SnapshotHandle,
     SnapshotMeta, meta,
 };
 use crate::raft::wire::proto;
 use crate::state::Section;
-use crate::vault::{Blocks, Place, TAG_OCTETS};
+use crate::vault::{BlockPosition, Blocks, TAG_BYTES};
 use model::ClusterId;
 use prost::Message as _;
 use sha2::{Digest as _, Sha256};
 use std::fs::File;
 use std::io::{self, BufReader, Read, Seek as _, SeekFrom};
 
-/// What a snapshot holds.
+/// The decoded contents of a snapshot.
 #[derive(Debug)]
 pub(crate) struct Contents {
     pub(crate) meta: SnapshotMeta,
     pub(crate) sections: Vec<Section>,
 }
 
-/// Reads the body: sealed blocks, and the digest of all of it.
+/// Decrypts the blocks of a body while computing its digest.
 struct Body<R> {
     inner: R,
     digest: Sha256,
@@ -27,36 +27,36 @@ struct Body<R> {
 
 impl<R: Read> Body<R> {
     fn get<const N: usize>(&mut self) -> Result<[u8; N], SnapshotError> {
-        let mut octets = [0; N];
-        self.fill(&mut octets)?;
-        Ok(octets)
+        let mut bytes = [0; N];
+        self.fill(&mut bytes)?;
+        Ok(bytes)
     }
 
-    fn fill(&mut self, octets: &mut [u8]) -> Result<(), SnapshotError> {
-        self.inner.read_exact(octets).map_err(ended)?;
-        self.digest.update(octets);
+    fn fill(&mut self, bytes: &mut [u8]) -> Result<(), SnapshotError> {
+        self.inner.read_exact(bytes).map_err(read_error)?;
+        self.digest.update(bytes);
         Ok(())
     }
 
-    /// The next block; `None` at the end mark.
+    /// Reads the next block, or returns `None` at the end marker.
     fn block(&mut self) -> Result<Option<Vec<u8>>, SnapshotError> {
         let length = u32::from_le_bytes(self.get()?);
         if length == 0 {
-            let mut end = self.get::<TAG_OCTETS>()?.to_vec();
-            self.blocks.open(Place::End, &mut end)?;
+            let mut end = self.get::<TAG_BYTES>()?.to_vec();
+            self.blocks.open(BlockPosition::End, &mut end)?;
             return Ok(None);
         }
-        if length > BLOCK_OCTETS_MAX {
-            return Err(SnapshotError::Damaged(format!("a block of {length} octets")));
+        if length > BLOCK_BYTES_MAX {
+            return Err(SnapshotError::Damaged(format!("a block of {length} bytes")));
         }
         let mut content = vec![0; usize::try_from(length).unwrap_or(usize::MAX)];
         self.fill(&mut content)?;
-        self.blocks.open(Place::Middle, &mut content)?;
+        self.blocks.open(BlockPosition::Middle, &mut content)?;
         Ok(Some(content))
     }
 }
 
-fn ended(e: io::Error) -> SnapshotError {
+fn read_error(e: io::Error) -> SnapshotError {
     if e.kind() == io::ErrorKind::UnexpectedEof {
         SnapshotError::Damaged("the file ends early".to_owned())
     } else {
@@ -64,15 +64,15 @@ fn ended(e: io::Error) -> SnapshotError {
     }
 }
 
-/// Reads and checks a whole snapshot.
+/// Reads and verifies a complete snapshot.
 pub(crate) fn read(
     handle: &SnapshotHandle,
     cluster: &ClusterId,
 ) -> Result<Contents, SnapshotError> {
-    // A descriptor of its own: the handle's position is shared by all who hold it.
+    // Open a new descriptor, because all clones of the handle share one file position.
     let mut file = File::open(&handle.path).or_else(|_| handle.file.try_clone())?;
-    file.seek(SeekFrom::Start(PREFIX_OCTETS))?;
-    let inner = BufReader::with_capacity(BLOCK_OCTETS, file);
+    file.seek(SeekFrom::Start(PREFIX_BYTES))?;
+    let inner = BufReader::with_capacity(BLOCK_BYTES, file);
     let mut from = Body { inner, digest: Sha256::new(), blocks: Blocks::new(&handle.key) };
     let header = from.block()?.ok_or_else(|| SnapshotError::Damaged("no header".to_owned()))?;
     let header = proto::SnapshotHeader::decode(header.as_slice())
@@ -83,26 +83,26 @@ pub(crate) fn read(
     }
     let mut sections: Vec<Section> = Vec::new();
     while let Some(block) = from.block()? {
-        let (kind, mut records) = part(&block)
-            .ok_or_else(|| SnapshotError::Damaged("a block's records do not add up".to_owned()))?;
+        let (kind, mut records) = parse_block(&block)
+            .ok_or_else(|| SnapshotError::Damaged("malformed records in a block".to_owned()))?;
         match sections.last_mut() {
             Some(last) if last.kind == kind => last.records.append(&mut records),
             Some(_) | None => sections.push(Section { kind, records }),
         }
     }
     let Body { mut inner, digest, .. } = from;
-    let mut stored = [0; DIGEST_OCTETS];
-    inner.read_exact(&mut stored).map_err(ended)?;
+    let mut stored = [0; DIGEST_BYTES];
+    inner.read_exact(&mut stored).map_err(read_error)?;
     if digest.finalize()[..] != stored {
-        return Err(SnapshotError::Damaged("the digest differs".to_owned()));
+        return Err(SnapshotError::Damaged("digest mismatch".to_owned()));
     }
     if inner.read(&mut [0])? != 0 {
-        return Err(SnapshotError::Damaged("octets after the end".to_owned()));
+        return Err(SnapshotError::Damaged("trailing data".to_owned()));
     }
     Ok(Contents { meta: meta(header)?, sections })
 }
 
-fn part(block: &[u8]) -> Option<(u32, Vec<Vec<u8>>)> {
+fn parse_block(block: &[u8]) -> Option<(u32, Vec<Vec<u8>>)> {
     let (kind, rest) = block.split_first_chunk::<4>()?;
     let (count, mut rest) = rest.split_first_chunk::<4>()?;
     let mut records = Vec::new();

@@ -22,7 +22,7 @@ fn meta_at(index: u64) -> SnapshotMeta {
 }
 
 fn sections(seed: u8) -> Vec<Section> {
-    let large = vec![seed; BLOCK_OCTETS + 1];
+    let large = vec![seed; BLOCK_BYTES + 1];
     vec![
         Section { kind: 1, records: vec![] },
         Section { kind: 2, records: (0..5000_u32).map(|n| n.to_le_bytes().repeat(40)).collect() },
@@ -44,7 +44,7 @@ fn a_snapshot_reads_back_as_it_was_written() {
 }
 
 #[test]
-fn every_flipped_octet_is_noticed() {
+fn every_corrupted_byte_is_detected() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("s");
     let small = vec![Section { kind: 2, records: vec![b"one".to_vec(), b"two".to_vec()] }];
@@ -56,7 +56,7 @@ fn every_flipped_octet_is_noticed() {
         std::fs::write(&path, &bad).unwrap();
         let read =
             SnapshotHandle::open(&path, &vault()).and_then(|handle| read(&handle, &cluster()));
-        assert!(read.is_err(), "octet {at}");
+        assert!(read.is_err(), "byte {at}");
     }
     for length in 0..good.len() {
         std::fs::write(&path, &good[..length]).unwrap();
@@ -67,7 +67,7 @@ fn every_flipped_octet_is_noticed() {
 }
 
 #[test]
-fn two_are_kept_and_a_damaged_newest_one_gives_way_to_the_older() {
+fn two_snapshots_are_kept_and_the_older_replaces_a_corrupt_newest() {
     let dir = tempfile::tempdir().unwrap();
     let open = || open_dir(dir.path().to_owned());
     let store = open();
@@ -77,9 +77,9 @@ fn two_are_kept_and_a_damaged_newest_one_gives_way_to_the_older() {
     let files = store.list(PREFIX).unwrap();
     assert_eq!(files.len(), KEEP);
     assert_eq!(open().current().unwrap().meta, meta_at(30));
-    let mut octets = std::fs::read(&files[1]).unwrap();
-    octets[200] ^= 1;
-    std::fs::write(&files[1], octets).unwrap();
+    let mut bytes = std::fs::read(&files[1]).unwrap();
+    bytes[200] ^= 1;
+    std::fs::write(&files[1], bytes).unwrap();
     assert_eq!(open().current().unwrap().meta, meta_at(20));
     assert_eq!(open().current().unwrap().meta, meta_at(20), "the damaged file is set aside");
 }
@@ -104,13 +104,13 @@ fn an_installed_file_of_another_directory_is_copied() {
 }
 
 #[test]
-fn a_file_of_another_node_is_set_aside_and_none_of_it_shows() {
+fn a_snapshot_is_encrypted_and_unusable_with_another_key() {
     let dir = tempfile::tempdir().unwrap();
     let secret = b"correct horse battery staple";
     let sections = vec![Section { kind: 1, records: vec![secret.to_vec()] }];
     let handle = open_dir(dir.path().to_owned()).save(&meta_at(10), &sections).unwrap();
-    let octets = std::fs::read(&handle.path).unwrap();
-    assert!(!octets.windows(secret.len()).any(|window| window == secret));
+    let bytes = std::fs::read(&handle.path).unwrap();
+    assert!(!bytes.windows(secret.len()).any(|window| window == secret));
     let other = Arc::new(Vault::new(&[8; 32]));
     let store = SnapshotDir::open(dir.path().to_owned(), cluster(), other).unwrap();
     assert!(store.current().is_none());

@@ -1,6 +1,6 @@
-use super::{BLOCK_OCTETS, SnapshotMeta, header, prefix};
+use super::{BLOCK_BYTES, SnapshotMeta, header, prefix};
 use crate::state::Section;
-use crate::vault::{Blocks, Place, Vault};
+use crate::vault::{BlockPosition, Blocks, Vault};
 use model::ClusterId;
 use prost::Message as _;
 use sha2::{Digest as _, Sha256};
@@ -9,20 +9,20 @@ use std::fs::File;
 use std::io::{self, BufWriter, Write};
 use std::path::Path;
 
-/// Octets that wait for the disk at most. The log is on the same disk, and its next flush would wait for all of them.
-const UNSYNCED_OCTETS_MAX: usize = 4 << 20;
+/// Maximum unsynced bytes. The log shares the disk, and its next flush would have to wait for them.
+const UNSYNCED_BYTES_MAX: usize = 4 << 20;
 
-/// A file that is written to the disk as it grows.
-struct Steady {
+/// A file that syncs periodically while it is written.
+struct SyncingFile {
     file: File,
     unsynced: usize,
 }
 
-impl Write for Steady {
-    fn write(&mut self, octets: &[u8]) -> io::Result<usize> {
-        let written = self.file.write(octets)?;
+impl Write for SyncingFile {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        let written = self.file.write(bytes)?;
         self.unsynced += written;
-        if self.unsynced >= UNSYNCED_OCTETS_MAX {
+        if self.unsynced >= UNSYNCED_BYTES_MAX {
             self.file.sync_data()?;
             self.unsynced = 0;
         }
@@ -34,7 +34,7 @@ impl Write for Steady {
     }
 }
 
-/// Writes the body: sealed blocks, and the digest of all of it.
+/// Encrypts the blocks of a body while computing its digest.
 struct Body<W> {
     inner: W,
     digest: Sha256,
@@ -42,20 +42,20 @@ struct Body<W> {
 }
 
 impl<W: Write> Body<W> {
-    fn put(&mut self, octets: &[u8]) -> io::Result<()> {
-        self.digest.update(octets);
-        self.inner.write_all(octets)
+    fn put(&mut self, bytes: &[u8]) -> io::Result<()> {
+        self.digest.update(bytes);
+        self.inner.write_all(bytes)
     }
 
     fn block(&mut self, mut content: Vec<u8>) -> io::Result<()> {
-        self.blocks.seal(Place::Middle, &mut content)?;
+        self.blocks.seal(BlockPosition::Middle, &mut content)?;
         self.put(&length(content.len())?)?;
         self.put(&content)
     }
 
     fn end(&mut self) -> io::Result<()> {
         let mut tag = Vec::new();
-        self.blocks.seal(Place::End, &mut tag)?;
+        self.blocks.seal(BlockPosition::End, &mut tag)?;
         self.put(&0_u32.to_le_bytes())?;
         self.put(&tag)
     }
@@ -66,7 +66,7 @@ fn length(n: usize) -> io::Result<[u8; 4]> {
     Ok(n.to_le_bytes())
 }
 
-/// Writes a whole snapshot to `path` and makes it durable.
+/// Writes a complete snapshot to `path` and syncs it.
 pub(crate) fn write(
     path: &Path,
     vault: &Vault,
@@ -75,15 +75,15 @@ pub(crate) fn write(
     sections: impl IntoIterator<Item: Borrow<Section>>,
 ) -> io::Result<()> {
     let key = vault.file_key()?;
-    let file = Steady { file: File::create(path)?, unsynced: 0 };
-    let mut inner = BufWriter::with_capacity(BLOCK_OCTETS, file);
+    let file = SyncingFile { file: File::create(path)?, unsynced: 0 };
+    let mut inner = BufWriter::with_capacity(BLOCK_BYTES, file);
     inner.write_all(&prefix(vault, &key)?)?;
     let mut out = Body { inner, digest: Sha256::new(), blocks: Blocks::new(&key) };
     out.block(header(cluster, meta).encode_to_vec())?;
     for section in sections {
         let section: &Section = section.borrow();
         let mut records = section.records.as_slice();
-        // An empty section still gets its block: absent and empty are not the same.
+        // Write a block even for an empty section, to distinguish it from a missing one.
         loop {
             let taken = write_part(&mut out, section.kind, records)?;
             records = &records[taken..];
@@ -99,12 +99,12 @@ pub(crate) fn write(
 }
 
 fn write_part<W: Write>(out: &mut Body<W>, kind: u32, records: &[Vec<u8>]) -> io::Result<usize> {
-    let mut content = Vec::with_capacity(BLOCK_OCTETS);
+    let mut content = Vec::with_capacity(BLOCK_BYTES);
     content.extend_from_slice(&kind.to_le_bytes());
     content.extend_from_slice(&[0; 4]);
     let mut taken = 0;
     for record in records {
-        if taken > 0 && content.len() + record.len() > BLOCK_OCTETS {
+        if taken > 0 && content.len() + record.len() > BLOCK_BYTES {
             break;
         }
         content.extend_from_slice(&length(record.len())?);

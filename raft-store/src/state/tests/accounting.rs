@@ -1,4 +1,4 @@
-//! Each session that is accounted gets one record of its beginning and one of its end, whoever ended it.
+//! Accounting queue: each accounted session gets one Start and one Stop, however it ends.
 
 use super::fixture::*;
 use super::snapshots::read_damaged;
@@ -11,9 +11,9 @@ use crate::{AccountingKey, AccountingRecord, SessionEnd, State};
 use model::{Authorisation, DownReason, Epoch, Session, SessionId, Terms, UnixMs, Usage};
 use std::sync::Arc;
 
-const CARRIED: Usage = Usage { octets_up: 1, packets_up: 2, octets_down: 3, packets_down: 4 };
+const USAGE: Usage = Usage { octets_up: 1, packets_up: 2, octets_down: 3, packets_down: 4 };
 
-/// A state of the level that knows accounting.
+/// Returns a cluster at the level that adds accounting.
 fn cluster() -> Cluster {
     let mut cluster = Cluster::new();
     cluster.done(Command::RaiseLevel { level: LEVEL_ACCESS });
@@ -38,7 +38,7 @@ fn accounted(mut op: SessionOp, terms: Terms) -> SessionOp {
         | SessionOp::Ipv6Link { .. }
         | SessionOp::Ipv6Lease(_)
         | SessionOp::Ipv6Decline { .. }
-        | SessionOp::StaticSeen { .. } => panic!("{op:?} begins nothing"),
+        | SessionOp::StaticSeen { .. } => panic!("{op:?} does not start a session"),
     }
     op
 }
@@ -47,7 +47,7 @@ fn up(cluster: &mut Cluster, n: u8) -> Arc<Session> {
     cluster.up(accounted(pppoe(n, n.into(), "u"), Terms::default()))
 }
 
-/// A record: its session, and of an end its reason and traffic.
+/// A queued record: its session and, for a Stop, the cause and counters.
 type Queued = (SessionId, Option<(DownReason, Option<Usage>)>);
 
 fn queue(state: &State) -> Vec<Queued> {
@@ -100,34 +100,34 @@ fn every_way_to_end_a_session_leaves_one_record() {
 }
 
 #[test]
-fn an_end_is_told_when_its_traffic_is_known_and_its_beginning_was_told() {
+fn a_stop_is_sent_after_its_counters_arrive_and_its_start_is_delivered() {
     let mut cluster = cluster();
     let session = up(&mut cluster, 1);
     cluster.done(Command::Disconnect { session: session.id, reason: DownReason::AdminReset });
-    let may = |cluster: &Cluster| -> Vec<bool> {
-        cluster.state.accounting().map(|r| cluster.state.may_tell(r)).collect()
+    let ready = |cluster: &Cluster| -> Vec<bool> {
+        cluster.state.accounting().map(|r| cluster.state.is_ready_to_send(r)).collect()
     };
-    assert_eq!(may(&cluster), [true, false]);
+    assert_eq!(ready(&cluster), [true, false]);
     let [start, stop] = keys(&cluster.state)[..] else { panic!("two records") };
     let counted =
         |usage| AccountingUpdate { counted: vec![(stop, usage)], ..AccountingUpdate::default() };
-    account(&mut cluster, counted(CARRIED));
-    assert_eq!(may(&cluster), [true, false], "the beginning is told first");
+    account(&mut cluster, counted(USAGE));
+    assert_eq!(ready(&cluster), [true, false], "the Start is sent first");
     account(&mut cluster, counted(Usage::default()));
     let reason = DownReason::AdminReset;
-    let want = [(session.id, None), (session.id, Some((reason, Some(CARRIED))))];
-    assert_eq!(queue(&cluster.state), want, "the first word counts");
-    let told = AccountingUpdate { delivered: vec![start], ..AccountingUpdate::default() };
-    account(&mut cluster, told.clone());
-    assert_eq!(may(&cluster), [true]);
-    account(&mut cluster, told);
+    let want = [(session.id, None), (session.id, Some((reason, Some(USAGE))))];
+    assert_eq!(queue(&cluster.state), want, "the first report wins");
+    let acknowledged = AccountingUpdate { delivered: vec![start], ..AccountingUpdate::default() };
+    account(&mut cluster, acknowledged.clone());
+    assert_eq!(ready(&cluster), [true]);
+    account(&mut cluster, acknowledged);
     let delivered = vec![stop; AccountingUpdate::KEYS_MAX + 1];
     let update = AccountingUpdate { delivered, ..AccountingUpdate::default() };
     assert!(matches!(cluster.refused(Command::Account(update)), Refusal::Invalid(_)));
 }
 
 #[test]
-fn a_takeover_begins_and_ends_nothing() {
+fn a_takeover_creates_no_records() {
     let mut cluster = cluster();
     up(&mut cluster, 1);
     let before = queue(&cluster.state);
@@ -137,11 +137,11 @@ fn a_takeover_begins_and_ends_nothing() {
     let op = SessionOp::Down { session: id, reason: DownReason::LostCarrier };
     assert_eq!(cluster.ops_as(B, 2, vec![op]), [OpReply::Done]);
     let end = cluster.state.accounting().last().and_then(|record| record.end).unwrap();
-    assert_eq!(end.counted_by, Some(B), "who forwarded last");
+    assert_eq!(end.counted_by, Some(B), "the last owner");
 }
 
 #[test]
-fn sessions_that_nobody_accounts_leave_no_record() {
+fn sessions_without_accounting_leave_no_record() {
     let mut cluster = cluster();
     let id = cluster.up(pppoe(1, 1, "u")).id;
     cluster.down(id);
@@ -149,7 +149,7 @@ fn sessions_that_nobody_accounts_leave_no_record() {
 }
 
 #[test]
-fn a_level_below_takes_no_login_along() {
+fn authorisation_is_refused_below_its_level() {
     let mut cluster = Cluster::new();
     let op = accounted(pppoe(1, 1, "u"), Terms::default());
     let batch = crate::SessionBatch { group: EAST, node: A, epoch: Epoch(1), ops: vec![op] };
@@ -157,7 +157,7 @@ fn a_level_below_takes_no_login_along() {
 }
 
 #[test]
-fn terms_change_while_the_session_goes_on() {
+fn a_coa_changes_a_running_session() {
     let mut cluster = cluster();
     let class = vec![vec![7]];
     let begun = cluster.up(accounted(pppoe(1, 1, "u"), Terms { class, ..Terms::default() }));
@@ -184,7 +184,7 @@ fn terms_change_while_the_session_goes_on() {
 }
 
 #[test]
-fn records_come_back_from_a_snapshot() {
+fn records_are_restored_from_a_snapshot() {
     let mut cluster = cluster();
     let first = up(&mut cluster, 1).id;
     up(&mut cluster, 2);
@@ -204,11 +204,11 @@ fn records_come_back_from_a_snapshot() {
 }
 
 #[test]
-fn beyond_the_bound_beginnings_give_way_before_ends_and_the_oldest_first() {
+fn a_full_queue_drops_the_oldest_starts_before_stops() {
     let session = up(&mut cluster(), 1);
     let (reason, usage, counted_by) = (DownReason::UserRequest, None, None);
     let end = Some(SessionEnd { reason, usage, counted_by });
-    // The times of the oldest records that are left: a build below the level keeps nothing apart.
+    // Timestamps of the oldest remaining records. Below `LEVEL_ENDS_LAST`, eviction is by age only.
     for (level, left) in [(LEVEL_ACCESS, [4, 5, 6]), (LEVEL_ENDS_LAST, [0, 2, 4])] {
         let mut accounting = Accounting::default();
         let total = u64::try_from(AccountingRecord::KEPT).unwrap() + 4;

@@ -28,7 +28,7 @@ fn the_gateway_is_never_handed_out() {
 }
 
 #[test]
-fn an_offer_is_the_wanted_address_if_free_else_what_a_grant_would_give() {
+fn an_offer_prefers_the_requested_address() {
     let mut cluster = Cluster::new();
     cluster.up(lease(1, b"", None));
     let offer = |wanted: Option<&str>, skip: &[&str]| {
@@ -56,40 +56,41 @@ fn a_nearly_full_pool_is_not_searched() {
         let address = Ipv4Addr::from(u32::from(ip("10.1.0.2")) + n);
         first.subscribers.push(subscriber(&format!("u{n}"), Some(&address.to_string())));
     }
-    // Not through `run`, whose checks would take minutes on a pool of this size.
+    // Bypass `run`, whose checks would take minutes on a pool of this size.
     let at = model::UnixMs(0);
     let command = Command::Bootstrap(Box::new(first));
     let entry = crate::Entry { at, client: None, trace: None, command };
     cluster.state.apply(model::Revision(1), &entry);
+    assert_eq!(cluster.state.check_invariants(), Ok(()));
     assert_eq!(cluster.state.pool_usage("wide").unwrap().free, 2);
-    let asked = Cell::new(0);
+    let calls = Cell::new(0);
     let found = cluster.state.free_address("wide", None, &|_| {
-        asked.set(asked.get() + 1);
-        asked.get() < 2
+        calls.set(calls.get() + 1);
+        calls.get() < 2
     });
-    assert_eq!((found, asked.get()), (Some(ip("10.1.253.234")), 2));
+    assert_eq!((found, calls.get()), (Some(ip("10.1.253.234")), 2));
 }
 
 #[test]
-fn session_ids_go_round_and_skip_what_is_taken() {
+fn session_ids_wrap_around_and_skip_used_ones() {
     let mut cluster = Cluster::new();
     for (n, sid) in [(1, 1), (2, 2), (3, 4), (4, 0xfffe)] {
         cluster.up(pppoe(n, sid, "u"));
     }
     let next =
-        |after, told: &[u16]| cluster.state.next_sid(EAST, after, &|sid| told.contains(&sid));
+        |after, skipped: &[u16]| cluster.state.next_sid(EAST, after, &|sid| skipped.contains(&sid));
     let table: &[(u16, &[u16], u16)] = &[
         (0, &[], 3),
         (2, &[], 3),
         (3, &[], 5),
         (2, &[3, 5, 6], 7),
         (0xfffc, &[], 0xfffd),
-        (0xfffd, &[], 3), // past the last, and 0xfffe is taken
+        (0xfffd, &[], 3), // wraps around, since 0xfffe is taken
         (0xffff, &[], 3),
         (0xfffd, &[3], 5),
     ];
-    for &(after, told, want) in table {
-        assert_eq!(next(after, told), Some(want), "after {after}, told {told:?}");
+    for &(after, skipped, want) in table {
+        assert_eq!(next(after, skipped), Some(want), "after {after}, skipping {skipped:?}");
     }
     assert_eq!(cluster.state.next_sid(EAST, 9, &|_| true), None);
     assert_eq!(cluster.state.next_sid(model::GroupId(9), 9, &|_| false), None);
@@ -98,7 +99,7 @@ fn session_ids_go_round_and_skip_what_is_taken() {
 }
 
 #[test]
-fn who_had_this_public_address_and_port() {
+fn a_public_address_and_port_resolve_to_their_session() {
     let mut cluster = Cluster::new();
     let sessions: Vec<_> = (1..=4).map(|n| cluster.up(pppoe(n, n.into(), "u"))).collect();
     let table = [

@@ -5,10 +5,10 @@ use crate::{NatUsage, PoolUsage};
 use model::{Epoch, Group, GroupId, GroupService, NatPool, NodeId, Pool};
 
 #[test]
-fn a_group_must_make_sense_and_keeps_its_ownership() {
+fn a_group_is_validated_and_keeps_its_owner_on_update() {
     let mut cluster = Cluster::new();
-    type Spoil = fn(&mut Group);
-    let spoils: &[(&str, Spoil)] = &[
+    type Mutation = fn(&mut Group);
+    let mutations: &[(&str, Mutation)] = &[
         ("no name", |g| g.name.clear()),
         ("a name with a newline", |g| g.name = "a\nb".to_owned()),
         ("another's name", |g| g.name = "group-1".to_owned()),
@@ -19,9 +19,9 @@ fn a_group_must_make_sense_and_keeps_its_ownership() {
         ("a core address of subscribers", |g| g.core_address = ip("10.0.0.12")),
         ("a long list", |g| g.preferred = vec![NodeId(1); 65]),
     ];
-    for (what, spoil) in spoils {
+    for (what, mutate) in mutations {
         let mut bad = group(2);
-        spoil(&mut bad);
+        mutate(&mut bad);
         let refusal = cluster.refused(Command::PutGroup(bad));
         assert!(matches!(refusal, Refusal::Invalid(_)), "{what}: {refusal:?}");
     }
@@ -34,7 +34,7 @@ fn a_group_must_make_sense_and_keeps_its_ownership() {
 }
 
 #[test]
-fn a_group_goes_without_pools_and_comes_back_with_its_epoch() {
+fn only_an_empty_group_is_removed_and_its_epoch_survives() {
     let mut cluster = Cluster::new();
     assert!(matches!(cluster.refused(Command::RemoveGroup(EAST)), Refusal::InUse(_)));
     for name in ["ppp", "dhcp"] {
@@ -49,13 +49,13 @@ fn a_group_goes_without_pools_and_comes_back_with_its_epoch() {
 }
 
 #[test]
-fn a_pool_must_make_sense() {
+fn a_pool_is_validated() {
     let mut cluster = Cluster::new();
     let nat = |public: &str, ports_per_block| {
         Some(NatPool { public: public.parse().unwrap(), ports_per_block })
     };
-    type Spoil<'a> = Box<dyn Fn(&mut Pool) + 'a>;
-    let spoils: Vec<(&str, Spoil<'_>)> = vec![
+    type Mutation<'a> = Box<dyn Fn(&mut Pool) + 'a>;
+    let mutations: Vec<(&str, Mutation<'_>)> = vec![
         ("no name", Box::new(|p| p.name.clear())),
         ("multicast", Box::new(|p| p.range = "223.0.0.0-224.0.0.0".parse().unwrap())),
         ("this network", Box::new(|p| p.range = "0.0.0.1-0.0.0.9".parse().unwrap())),
@@ -80,15 +80,15 @@ fn a_pool_must_make_sense() {
             }),
         ),
         (
-            "public addresses cut otherwise",
+            "a different block size",
             Box::new(|p| {
                 p.nat = nat("198.51.100.1-198.51.100.2", 8192);
             }),
         ),
     ];
-    for (what, spoil) in spoils {
+    for (what, mutate) in mutations {
         let mut bad = pool("new", GroupService::Dhcp, "10.0.2.2-10.0.2.9", "10.0.2.1");
-        spoil(&mut bad);
+        mutate(&mut bad);
         let refusal = cluster.refused(Command::PutPool(bad));
         assert!(matches!(refusal, Refusal::Invalid(_)), "{what}: {refusal:?}");
     }
@@ -110,7 +110,7 @@ fn a_pool_must_make_sense() {
 }
 
 #[test]
-fn a_change_of_a_pool_leaves_no_session_behind() {
+fn a_pool_change_must_fit_existing_sessions() {
     let mut cluster = Cluster::new();
     cluster.done(Command::PutGroup(group(2)));
     let session = cluster.up(pppoe(1, 1, "u"));
@@ -133,7 +133,7 @@ fn a_change_of_a_pool_leaves_no_session_behind() {
             p.nat.as_mut().unwrap().public = "198.51.100.1-198.51.100.9".parse().unwrap();
         }),
         ("more addresses", true, |p| p.range = "10.0.0.10-10.0.0.200".parse().unwrap()),
-        // The address becomes one outside the range, but in the network, as a fixed one is.
+        // The address is then outside the range but inside the subnet, like a fixed address.
         ("fewer addresses", true, |p| p.range = "10.0.0.11-10.0.0.13".parse().unwrap()),
         ("another rate", true, |p| p.rate.down_bps = 5),
         ("another gateway", true, |p| p.gateway = ip("10.0.0.13")),
@@ -183,7 +183,7 @@ fn pools_of_a_group_may_share_public_addresses() {
 }
 
 #[test]
-fn a_subscriber_keeps_a_fixed_address_from_others() {
+fn a_fixed_address_is_withheld_from_others() {
     let mut cluster = Cluster::new();
     let free = |cluster: &Cluster| cluster.state.pool_usage("ppp").unwrap().free;
     cluster.done(Command::PutSubscriber(subscriber("u", Some("10.0.0.10"))));

@@ -2,7 +2,9 @@
 
 use super::fixture::*;
 use crate::change::Change;
-use crate::command::{Command, DocKey, DocumentBatch, DocumentOp, Expect, Refusal, Reply};
+use crate::command::{
+    Command, DocKey, DocumentBatch, DocumentOp, Expect, Refusal, Reply, RequestId,
+};
 use crate::{Section, State};
 use model::{ApiRole, Collection, DownReason, Rate, Revision, SessionId};
 use std::sync::Arc;
@@ -38,7 +40,7 @@ fn batch(ops: Vec<DocumentOp>) -> Command {
     Command::Documents(ops.into())
 }
 
-/// Runs a batch that must go through.
+/// Runs a batch that must succeed.
 #[track_caller]
 fn run(cluster: &mut Cluster, ops: Vec<DocumentOp>) -> Vec<String> {
     let reply = cluster.run(batch(ops));
@@ -50,7 +52,7 @@ fn changed(collection: Collection, key: &str) -> Change {
     Change::DocumentPut { collection, key: Arc::from(key) }
 }
 
-fn gone(collection: Collection, key: &str) -> Change {
+fn deleted(collection: Collection, key: &str) -> Change {
     Change::DocumentDeleted { collection, key: Arc::from(key) }
 }
 
@@ -68,7 +70,7 @@ fn documents_are_refused_below_their_level() {
 }
 
 #[test]
-fn a_document_remembers_when_it_came_and_when_it_changed() {
+fn a_document_records_its_creation_and_last_write() {
     let mut cluster = cluster();
     let keys = run(&mut cluster, vec![put(Collection::Setting, "dns", b"one", Expect::Any)]);
     assert_eq!(keys, ["dns"]);
@@ -81,15 +83,15 @@ fn a_document_remembers_when_it_came_and_when_it_changed() {
     assert_eq!((document.created, document.modified), (created, Revision(cluster.index)));
     assert_eq!(document.at.as_secs(), cluster.now_s);
     assert_eq!(cluster.state.document(Collection::Role, "dns"), None);
-    assert_eq!(cluster.state.document_octets(Collection::Setting), 4);
+    assert_eq!(cluster.state.document_bytes(Collection::Setting), 4);
     run(&mut cluster, vec![delete(Collection::Setting, "dns", Expect::Any)]);
-    assert_eq!(cluster.changes, [gone(Collection::Setting, "dns")]);
+    assert_eq!(cluster.changes, [deleted(Collection::Setting, "dns")]);
     assert_eq!(cluster.state.document_count(Collection::Setting), 0);
-    assert_eq!(cluster.state.document_octets(Collection::Setting), 0);
+    assert_eq!(cluster.state.document_bytes(Collection::Setting), 0);
 }
 
 #[test]
-fn every_condition_holds_or_says_what_is_there() {
+fn a_failed_precondition_reports_the_current_revision() {
     let collection = Collection::Config;
     let mut cluster = cluster();
     run(&mut cluster, vec![put(collection, "here", b"1", Expect::Absent)]);
@@ -148,7 +150,7 @@ fn a_batch_is_applied_whole_and_in_order_or_not_at_all() {
     let want = [
         changed(collection, "a"),
         changed(cursor, "a"),
-        gone(collection, "old"),
+        deleted(collection, "old"),
         changed(collection, "a"),
     ];
     assert_eq!(cluster.changes, want);
@@ -156,11 +158,11 @@ fn a_batch_is_applied_whole_and_in_order_or_not_at_all() {
 }
 
 #[test]
-fn a_repeated_batch_is_answered_and_not_applied_twice() {
+fn a_retried_batch_is_not_applied_twice() {
     let mut cluster = cluster();
     let audit = || batch(vec![log(Collection::Audit, b"login")]);
-    let first = cluster.run_as(Some((9, 1)), audit());
-    assert_eq!(cluster.run_as(Some((9, 1)), audit()), first);
+    let first = cluster.run_as(Some(RequestId::new(9, 1)), audit());
+    assert_eq!(cluster.run_as(Some(RequestId::new(9, 1)), audit()), first);
     assert_eq!(cluster.changes, []);
     assert_eq!(cluster.state.document_count(Collection::Audit), 1);
 }
@@ -208,7 +210,7 @@ fn pages_go_forwards_and_backwards_without_a_gap() {
 }
 
 #[test]
-fn a_full_collection_drops_what_was_not_written_for_longest() {
+fn a_full_collection_evicts_the_least_recently_written() {
     let mut cluster = cluster();
     let collection = Collection::ConfigArchive;
     let max = collection.limits().documents_max;
@@ -218,14 +220,14 @@ fn a_full_collection_drops_what_was_not_written_for_longest() {
     run(&mut cluster, vec![put(collection, "000", b"written again", Expect::Any)]);
     assert_eq!(cluster.changes, [changed(collection, "000")]);
     run(&mut cluster, vec![put(collection, "new", b"c", Expect::Any)]);
-    assert_eq!(cluster.changes, [changed(collection, "new"), gone(collection, "001")]);
+    assert_eq!(cluster.changes, [changed(collection, "new"), deleted(collection, "001")]);
     assert_eq!(cluster.state.document_count(collection), max);
     assert!(cluster.state.document(collection, "000").is_some());
     let restored = State::from_sections(cluster.state.sections()).unwrap();
     let mut restored = Cluster { state: restored, ..cluster.clone() };
     for cluster in [&mut cluster, &mut restored] {
         run(cluster, vec![log(collection, b"c"), log(collection, b"c")]);
-        assert!(cluster.changes.contains(&gone(collection, "003")), "{:?}", cluster.changes);
+        assert!(cluster.changes.contains(&deleted(collection, "003")), "{:?}", cluster.changes);
     }
     assert_eq!(cluster.state.digest(), restored.state.digest());
     let too_many = (0..=max).map(|_| log(collection, b"c")).collect();
@@ -233,7 +235,7 @@ fn a_full_collection_drops_what_was_not_written_for_longest() {
 }
 
 #[test]
-fn a_collection_that_must_not_lose_anything_refuses_what_does_not_fit() {
+fn a_full_collection_without_eviction_refuses_writes() {
     let mut cluster = cluster();
     let collection = Collection::Role;
     let limits = collection.limits();
@@ -247,7 +249,7 @@ fn a_collection_that_must_not_lose_anything_refuses_what_does_not_fit() {
     assert_eq!(cluster.refused(batch(vec![one_more()])), full);
     run(&mut cluster, vec![put(collection, "role-7", b"[]", Expect::Any)]);
     run(&mut cluster, vec![delete(collection, "role-7", Expect::Any), one_more()]);
-    // The octets count as well.
+    // The total size is limited too.
     let large = vec![b'x'; limits.value_octets_max];
     let fit = usize::try_from(limits.total_octets_max).unwrap() / limits.value_octets_max;
     for name in &names[8..8 + fit - 1] {
@@ -257,12 +259,12 @@ fn a_collection_that_must_not_lose_anything_refuses_what_does_not_fit() {
 }
 
 #[test]
-fn values_keys_and_batches_have_their_bounds() {
+fn values_keys_and_batches_have_size_limits() {
     let mut cluster = cluster();
     let collection = Collection::WebhookCursor;
     let max = collection.limits().value_octets_max;
     run(&mut cluster, vec![put(collection, &"k".repeat(255), &vec![1; max], Expect::Any)]);
-    let large = vec![0; DocumentBatch::OCTETS_MAX / 2];
+    let large = vec![0; DocumentBatch::BYTES_MAX / 2];
     let check = || check_op(collection, "none", Expect::Any);
     let rows = [
         ("a long value", vec![put(collection, "k", &vec![1; max + 1], Expect::Any)]),
@@ -270,10 +272,7 @@ fn values_keys_and_batches_have_their_bounds() {
         ("no key", vec![put(collection, "", b"", Expect::Any)]),
         ("a control character", vec![put(collection, "a\nb", b"", Expect::Any)]),
         ("many operations", (0..=DocumentBatch::OPS_MAX).map(|_| check()).collect()),
-        (
-            "many octets",
-            (0..3).map(|_| put(Collection::Config, "c", &large, Expect::Any)).collect(),
-        ),
+        ("many bytes", (0..3).map(|_| put(Collection::Config, "c", &large, Expect::Any)).collect()),
     ];
     for (what, ops) in rows {
         let refusal = cluster.refused(batch(ops));
@@ -282,7 +281,7 @@ fn values_keys_and_batches_have_their_bounds() {
 }
 
 #[test]
-fn a_command_beside_the_documents_shares_their_fate() {
+fn commands_in_a_batch_are_atomic_with_its_documents() {
     let mut cluster = cluster();
     let user = |name| Command::PutApiUser(api_user(name, ApiRole::operator()));
     let audit = || log(Collection::Audit, b"user added");
@@ -312,7 +311,7 @@ fn a_command_beside_the_documents_shares_their_fate() {
     let pool = Command::PutPool(model::Pool { lease_s: 7, ..dhcp_pool() });
     cluster.run(with(pool, audit()));
     let touched = cluster.state.group(EAST).unwrap().revision;
-    assert_eq!(touched, Revision(cluster.index), "the data plane of the group must look");
+    assert_eq!(touched, Revision(cluster.index), "the group's revision advances");
 
     for also in [
         batch(vec![audit()]),
@@ -323,7 +322,7 @@ fn a_command_beside_the_documents_shares_their_fate() {
     }
 }
 
-/// Documents of a plain, an append-only and a large kind.
+/// Returns a cluster with a rewritten named document and two appended ones.
 fn filled() -> Cluster {
     let mut cluster = cluster();
     run(&mut cluster, vec![put(Collection::Config, "running", b"{\"v\":1}", Expect::Any)]);
@@ -334,7 +333,7 @@ fn filled() -> Cluster {
 }
 
 #[test]
-fn documents_come_back_from_a_snapshot_in_frozen_bytes() {
+fn document_snapshot_records_are_frozen_and_restored() {
     let cluster = filled();
     let sections = cluster.state.write_sections();
     let of_documents = sections.iter().filter(|section| section.kind == 13);
@@ -346,7 +345,7 @@ fn documents_come_back_from_a_snapshot_in_frozen_bytes() {
     let back = State::from_sections(sections.clone()).unwrap();
     assert_eq!(back.digest(), cluster.state.digest());
     check(&back);
-    assert_eq!(back.document_octets(Collection::Config), 7);
+    assert_eq!(back.document_bytes(Collection::Config), 7);
     let mut twice = sections;
     let section = twice.iter_mut().find(|section| section.kind == 13).unwrap();
     section.records.push(section.records[0].clone());
@@ -354,7 +353,7 @@ fn documents_come_back_from_a_snapshot_in_frozen_bytes() {
 }
 
 #[test]
-fn damaged_document_records_are_errors_or_states_but_never_a_panic() {
+fn corrupt_document_records_never_panic() {
     let sections = filled().state.write_sections();
     let place = sections.iter().position(|section| section.kind == 13).unwrap();
     for (r, record) in sections[place].records.iter().enumerate() {

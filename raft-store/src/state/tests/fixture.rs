@@ -1,10 +1,10 @@
-//! A small cluster, and the checks that hold in every state.
+//! Test fixture: a small cluster whose invariants are checked after every entry.
 
 use super::super::{ClientKey, PastSession, State};
 use crate::change::Change;
 use crate::command::{
-    Bootstrap, Command, Entry, LeaseGrant, OpReply, PppoeUp, Refusal, Reply, SessionBatch,
-    SessionOp,
+    Bootstrap, Command, Entry, LeaseGrant, OpReply, PppoeUp, Refusal, Reply, RequestId,
+    SessionBatch, SessionOp,
 };
 use model::{
     ApiRole, ApiUser, Attachment, ClusterId, Collection, Epoch, Group, GroupId, GroupService,
@@ -70,14 +70,14 @@ pub(super) fn pool(name: &str, service: GroupService, range: &str, gateway: &str
     }
 }
 
-/// PPPoE: four addresses with NAT, six port blocks.
+/// Returns a PPPoE pool with four addresses and six CGNAT port blocks.
 pub(super) fn ppp_pool() -> Pool {
     let nat =
         NatPool { public: "198.51.100.1-198.51.100.2".parse().unwrap(), ports_per_block: 16_384 };
     Pool { nat: Some(nat), ..pool("ppp", GroupService::Pppoe, "10.0.0.10-10.0.0.13", "10.0.0.1") }
 }
 
-/// DHCP: eight addresses around the gateway.
+/// Returns a DHCP pool with eight addresses and its gateway inside the range.
 pub(super) fn dhcp_pool() -> Pool {
     pool("dhcp", GroupService::Dhcp, "10.0.1.1-10.0.1.9", "10.0.1.5")
 }
@@ -138,7 +138,7 @@ pub(super) fn lease(n: u8, client_id: &[u8], wanted: Option<&str>) -> SessionOp 
     })
 }
 
-/// A state with the log that made it.
+/// A state with its log index, its clock and the changes of the last entry.
 #[derive(Clone)]
 pub(super) struct Cluster {
     pub(super) state: State,
@@ -152,7 +152,7 @@ impl Cluster {
         Self { state: State::new(), index: 0, now_s: 1000, changes: vec![] }
     }
 
-    /// Bootstrapped, with the group owned by node A at epoch 1.
+    /// Returns a bootstrapped cluster in which node A owns the group at epoch 1.
     pub(super) fn new() -> Self {
         let mut cluster = Self::empty();
         let reply = cluster.run(Command::Bootstrap(Box::new(bootstrap())));
@@ -162,7 +162,7 @@ impl Cluster {
         cluster
     }
 
-    pub(super) fn run_as(&mut self, client: Option<(u64, u64)>, command: Command) -> Reply {
+    pub(super) fn run_as(&mut self, client: Option<RequestId>, command: Command) -> Reply {
         self.index += 1;
         let at = UnixMs(self.now_s * 1000);
         let entry = Entry { at, client, trace: None, command };
@@ -182,8 +182,7 @@ impl Cluster {
         assert_eq!(self.run(command), Reply::Done, "{text}");
     }
 
-    /// Runs a command that must be refused, and makes sure that nothing but the log position
-    /// changed.
+    /// Runs a command that must be refused, and checks that only the log position and time changed.
     #[track_caller]
     pub(super) fn refused(&mut self, command: Command) -> Refusal {
         let text = format!("{command:?}");
@@ -237,9 +236,10 @@ impl Cluster {
     }
 }
 
-/// Checks everything that must hold between the parts of any state.
+/// Checks [`State::check_invariants`], and that the query methods agree with the sessions.
 #[track_caller]
 pub(super) fn check(state: &State) {
+    assert_eq!(state.check_invariants(), Ok(()));
     let sessions: Vec<_> = state.sessions().collect();
     let count = sessions.len();
     let (mut sids, mut leases, mut statics, mut ends) = (0, 0, 0, 0);
@@ -259,7 +259,7 @@ pub(super) fn check(state: &State) {
                 leases += 1;
                 let key = ClientKey::new(group, &lease.client_id, &attachment);
                 assert!(state.by_client.contains(&(key, id)), "client index");
-                assert_eq!(state.shut_out(attachment.mac).contains(&id), lease.disallowed);
+                assert_eq!(state.blocked_sessions(attachment.mac).contains(&id), lease.disallowed);
             }
             SessionKind::Static(fixed) => {
                 statics += 1;
@@ -275,7 +275,7 @@ pub(super) fn check(state: &State) {
         assert!(!state.gateways.contains_key(&address), "{address} is a gateway");
         assert_eq!(session.nat.is_some(), pool.nat.is_some(), "{id}");
         if let Some(block) = session.nat {
-            assert!(state.nat_space(&pool.name).unwrap().has_taken(block), "block of {id}");
+            assert!(state.nat_space(&pool.name).unwrap().is_allocated(block), "block of {id}");
             blocks.push((block.public, block.first_port, block.last_port));
             let by_nat = |port| state.session_by_nat(block.public, port).map(|s| s.id);
             assert_eq!(by_nat(block.first_port), Some(id));
@@ -290,7 +290,7 @@ pub(super) fn check(state: &State) {
     }
     assert_eq!((state.by_group.len(), state.by_attachment.len()), (count, count));
     assert_eq!((state.by_sid.len(), state.by_user.len()), (sids, sids));
-    assert_eq!(state.by_name.len(), sids);
+    assert_eq!(state.by_account.len(), sids);
     assert_eq!(state.statics().count(), statics);
     assert_eq!((state.by_client.len(), state.by_end.len()), (leases, ends));
     assert_eq!(state.declined.len(), state.declined_by_end.len());
@@ -320,11 +320,14 @@ fn check_accounting(state: &State) {
     for record in state.accounting() {
         assert!(state.has_accounting(&record.key()));
         let ended = record.end.is_some();
-        assert!(!ended || state.session(record.session.id).is_none(), "an end of what goes on");
+        assert!(
+            !ended || state.session(record.session.id).is_none(),
+            "a running session has a Stop"
+        );
     }
 }
 
-/// A prefix has one holder, is free or held, and lies in the networks that its pool has now.
+/// Checks that each prefix has one holder, is either free or held, and lies in its pool's current networks.
 #[track_caller]
 fn check_ipv6(state: &State) {
     let mut held = 0;
@@ -334,7 +337,7 @@ fn check_ipv6(state: &State) {
             held += 1;
             assert_eq!(state.by_ipv6.get(&net.address()), Some(&session.id), "{net}");
         }
-        // One that has nothing of it keeps no pool from losing its IPv6.
+        // A session without prefixes does not prevent its pool from dropping IPv6.
         if ipv6.held().next().is_none() {
             continue;
         }
@@ -350,16 +353,16 @@ fn check_ipv6(state: &State) {
     assert_eq!(state.by_ipv6.len(), held, "a prefix has one holder");
     let usages = state.pools().flat_map(|pool| state.ipv6_usage(&pool.name));
     let used: u64 = usages.map(|usage| usage.total - usage.free).sum();
-    assert_eq!(used, held as u64, "what is not free is held");
+    assert_eq!(used, held as u64, "every used prefix has a holder");
 }
 
 #[track_caller]
 fn check_documents(state: &State) {
     for collection in Collection::ALL {
         let limits = collection.limits();
-        let octets: usize = state.documents(collection).map(|(_, doc)| doc.value.len()).sum();
-        assert_eq!(state.document_octets(collection), octets as u64, "{collection}");
-        assert!(octets as u64 <= limits.total_octets_max, "{collection} has {octets} octets");
+        let size: usize = state.documents(collection).map(|(_, doc)| doc.value.len()).sum();
+        assert_eq!(state.document_bytes(collection), size as u64, "{collection}");
+        assert!(size as u64 <= limits.total_octets_max, "{collection} has {size} octets");
         assert!(state.document_count(collection) <= limits.documents_max, "{collection}");
     }
 }
@@ -368,7 +371,7 @@ fn check_documents(state: &State) {
 fn check_pools(state: &State) {
     let reserved = |name: &String| state.pool(name).map(|pool| pool.reservations.len());
     let all = state.pools.keys().filter_map(reserved).sum::<usize>();
-    assert_eq!(state.set_aside.len(), all, "an address is reserved once");
+    assert_eq!(state.reservations_by_address.len(), all, "an address is reserved once");
     for pool in state.pools.values() {
         let name = &pool.pool.name;
         let of_pool = state.sessions().filter(|session| session.pool == *name).count() as u64;
@@ -396,7 +399,7 @@ fn check_pools(state: &State) {
             of_kind(|k| matches!(k, SessionKind::Dhcp(_))),
             of_kind(|k| matches!(k, SessionKind::Static(_))),
         );
-        assert_eq!(state.census(group.id), [used as u64, dhcp, statics]);
+        assert_eq!(state.session_counts(group.id), [used as u64, dhcp, statics]);
         assert_eq!(state.pppoe_after(group.id, 0).count(), used);
         let lines: BTreeSet<_> = state.sessions_of(group.id).map(|s| s.attachment.line()).collect();
         assert!(state.lines_of(group.id).eq(lines), "lines of {}", group.name);

@@ -1,4 +1,4 @@
-//! IPv6: who gets which prefix, and for how long it is theirs.
+//! IPv6 prefix allocation and lifetime.
 
 use super::fixture::*;
 use crate::change::Change;
@@ -14,7 +14,7 @@ fn net(text: &str) -> Ipv6Net {
     text.parse().unwrap()
 }
 
-/// Three links, fourteen addresses, seven prefixes to delegate; other networks for an odd `m`.
+/// Returns three link prefixes, fourteen addresses and seven delegated prefixes. An odd `m` selects other networks.
 fn networks(m: u8) -> Option<Box<PoolIpv6>> {
     let m = m % 2;
     Some(Box::new(PoolIpv6 {
@@ -44,21 +44,21 @@ fn leased(session: SessionId, address: Option<&str>, prefix: Option<&str>) -> Se
     })
 }
 
-/// An operation for any session, whether it has IPv6 or not.
+/// Returns an IPv6 operation for any session, with or without IPv6.
 pub(super) fn ipv6_op(session: SessionId, m: u8) -> SessionOp {
-    let place = m / 8;
-    let address = format!("2001:db8:{}:70::{:x}", m % 2, place % 16);
-    let prefix = format!("2001:db8:7{}00:{:x}00::/56", m % 2, place % 8);
+    let slot = m / 8;
+    let address = format!("2001:db8:{}:70::{:x}", m % 2, slot % 16);
+    let prefix = format!("2001:db8:7{}00:{:x}00::/56", m % 2, slot % 8);
     match m % 8 {
         0 => SessionOp::Ipv6Decline { session },
-        1 => SessionOp::Ipv6Link { session, interface_id: (place > 4).then_some(place.into()) },
+        1 => SessionOp::Ipv6Link { session, interface_id: (slot > 4).then_some(slot.into()) },
         2 => leased(session, None, None),
         3 | 4 => leased(session, Some(&address), None),
         _ => leased(session, Some(&address), Some(&prefix)),
     }
 }
 
-/// A host that has come by IPv6.
+/// Returns the operation that starts an IPv6-only host.
 pub(super) fn host(n: u8) -> SessionOp {
     SessionOp::HostUp(HostUp {
         attachment: at(n),
@@ -72,7 +72,7 @@ pub(super) fn host(n: u8) -> SessionOp {
     })
 }
 
-/// A cluster with IPv6 for PPPoE.
+/// Returns a cluster with IPv6 for PPPoE.
 fn cluster() -> Cluster {
     let mut cluster = Cluster::new();
     cluster.done(Command::RaiseLevel { level: LEVEL_ACCESS });
@@ -84,7 +84,7 @@ fn ipv6(session: &Session) -> &SessionIpv6 {
     session.ipv6.as_deref().expect("a session with IPv6")
 }
 
-fn wishing(mut op: SessionOp, wish: Ipv6Wish) -> SessionOp {
+fn requesting(mut op: SessionOp, wish: Ipv6Wish) -> SessionOp {
     if let SessionOp::PppoeUp(PppoeUp { ipv6, .. })
     | SessionOp::LeaseGrant(LeaseGrant { ipv6, .. }) = &mut op
     {
@@ -94,7 +94,7 @@ fn wishing(mut op: SessionOp, wish: Ipv6Wish) -> SessionOp {
 }
 
 #[test]
-fn a_subscriber_who_dials_in_again_finds_the_prefix_of_its_link() {
+fn a_reconnecting_subscriber_gets_the_same_link_prefix() {
     let mut cluster = cluster();
     let first = cluster.up(pppoe(1, 1, "u"));
     let link = ipv6(&first).link.unwrap();
@@ -109,11 +109,11 @@ fn a_subscriber_who_dials_in_again_finds_the_prefix_of_its_link() {
     assert!(others[0] != link && others[1] != link && others[0] != others[1]);
 
     let without = cluster.up(pppoe(10, 10, "x"));
-    assert_eq!(ipv6(&without).link, None, "IPv4 goes on when the pool has no link left");
+    assert_eq!(ipv6(&without).link, None, "IPv4 works when the pool has no link left");
 }
 
 #[test]
-fn what_dhcpv6_gave_stays_with_the_session_until_it_ends() {
+fn dhcpv6_prefixes_stay_with_the_session_until_it_ends() {
     let mut cluster = cluster();
     let session = cluster.up(pppoe(1, 1, "u"));
     let (address, prefix) = ("2001:db8:0:70::5", "2001:db8:7000:300::/56");
@@ -136,7 +136,7 @@ fn what_dhcpv6_gave_stays_with_the_session_until_it_ends() {
     let shorter = leased(other.id, None, Some("2001:db8:7000::/55"));
     assert_eq!(cluster.op_refused(shorter), Refusal::AddressOutsidePool);
 
-    // Given back in part, then whole: the names go, the prefixes stay.
+    // Release one binding, then both. The IAIDs are cleared, but the session keeps its prefixes.
     let part = cluster.up(leased(session.id, None, Some(prefix)));
     assert_eq!(ipv6(&part).lease.as_ref().map(|l| l.address_iaid), Some(None));
     let released = cluster.up(leased(session.id, None, None));
@@ -144,14 +144,14 @@ fn what_dhcpv6_gave_stays_with_the_session_until_it_ends() {
     assert_eq!(
         cluster.state.free_ipv6("ppp", Ipv6Use::Delegated, net(prefix)).unwrap().to_string(),
         "2001:db8:7000:400::/56",
-        "the next one behind it"
+        "the next free prefix"
     );
     cluster.down(session.id);
     cluster.up(leased(other.id, Some(address), Some(prefix)));
 }
 
 #[test]
-fn a_declined_address_is_nobodys_while_the_session_lasts() {
+fn a_declined_address_is_blocked_until_the_session_ends() {
     let mut cluster = cluster();
     let session = cluster.up(pppoe(1, 1, "u"));
     assert_eq!(
@@ -174,7 +174,7 @@ fn a_declined_address_is_nobodys_while_the_session_lasts() {
 }
 
 #[test]
-fn a_wish_is_fulfilled_exactly_or_refused() {
+fn requested_prefixes_are_assigned_exactly_or_refused() {
     let mut cluster = cluster();
     let second = Pool {
         name: "zz".to_owned(),
@@ -188,7 +188,7 @@ fn a_wish_is_fulfilled_exactly_or_refused() {
         address: "2001:db8:1:70::9".parse().ok(),
         delegated: Some(net("2001:db8:7100:500::/56")),
     };
-    let session = cluster.up(wishing(pppoe(1, 1, "u"), wish.clone()));
+    let session = cluster.up(requesting(pppoe(1, 1, "u"), wish.clone()));
     assert_eq!(session.pool, "ppp", "the IPv4 address comes from its own pool");
     let got = ipv6(&session);
     assert_eq!((got.link, got.address, got.delegated), (wish.link, wish.address, wish.delegated));
@@ -201,15 +201,15 @@ fn a_wish_is_fulfilled_exactly_or_refused() {
     ];
     for (wish, why) in rows {
         let what = format!("{wish:?}");
-        assert_eq!(cluster.op_refused(wishing(pppoe(2, 2, "v"), wish)), why, "{what}");
+        assert_eq!(cluster.op_refused(requesting(pppoe(2, 2, "v"), wish)), why, "{what}");
     }
-    // The same subscriber dials in again before its former session is over.
-    let again = cluster.up(wishing(pppoe(1, 3, "u"), wish));
+    // The same subscriber reconnects while its old session is still up.
+    let again = cluster.up(requesting(pppoe(1, 3, "u"), wish));
     assert_eq!(ipv6(&again).delegated, ipv6(&session).delegated);
 }
 
 #[test]
-fn a_successor_at_the_same_place_inherits_the_prefixes_but_not_the_names() {
+fn a_replacing_session_inherits_the_prefixes_but_not_the_bindings() {
     let mut cluster = cluster();
     let session = cluster.up(pppoe(1, 1, "u"));
     cluster.up(SessionOp::Ipv6Link { session: session.id, interface_id: Some(7) });
@@ -217,7 +217,7 @@ fn a_successor_at_the_same_place_inherits_the_prefixes_but_not_the_names() {
     let again = cluster.up(pppoe(1, 2, "u"));
     let (old, new) = (ipv6(&bound), ipv6(&again));
     assert_eq!((new.link, new.delegated), (old.link, old.delegated));
-    assert_eq!((new.interface_id, &new.lease), (None, &None), "it has said neither yet");
+    assert_eq!((new.interface_id, &new.lease), (None, &None), "neither is negotiated yet");
 }
 
 #[test]
@@ -228,7 +228,7 @@ fn an_ipoe_session_lasts_as_long_as_the_longer_of_its_leases() {
     let prefix = Some("2001:db8:7100:300::/56");
     assert_eq!(cluster.op_refused(leased(session.id, None, prefix)), Refusal::UnknownPool);
 
-    // A pool may get IPv6 later: then its clients have it from their next renewal on.
+    // If a pool gains IPv6 later, its clients get it at their next renewal.
     cluster.done(Command::PutPool(Pool { ipv6: networks(1), ..dhcp_pool() }));
     let renewed = cluster.up(SessionOp::LeaseRenew { session: session.id, lease_s: 600 });
     assert!(ipv6(&renewed).link.is_some());
@@ -246,7 +246,7 @@ fn an_ipoe_session_lasts_as_long_as_the_longer_of_its_leases() {
     assert_eq!(cluster.state.session(session.id), None);
 }
 
-/// A cluster with IPv6 for both services.
+/// Returns a cluster with IPv6 for both PPPoE and IPoE.
 fn cluster_of_hosts() -> Cluster {
     let mut cluster = cluster();
     cluster.done(Command::RaiseLevel { level: LEVEL_HOSTS });
@@ -255,31 +255,31 @@ fn cluster_of_hosts() -> Cluster {
 }
 
 #[test]
-fn a_host_that_came_by_ipv6_keeps_its_session_when_it_asks_by_dhcpv4() {
+fn an_ipv6_only_host_keeps_its_session_when_it_starts_dhcpv4() {
     for client_id in [&b""[..], b"id"] {
         let mut cluster = cluster_of_hosts();
         let session = cluster.up(host(1));
         assert!(session.waits_for_dhcp() && ipv6(&session).link.is_some());
-        assert_eq!(cluster.up(host(1)), session, "one that it has is left alone");
+        assert_eq!(cluster.up(host(1)), session, "an existing session is unchanged");
         let bound = cluster.up(leased(session.id, None, Some("2001:db8:7100:300::/56")));
         let renewed = cluster.up(SessionOp::LeaseRenew { session: session.id, lease_s: 900 });
-        assert!(renewed.waits_for_dhcp(), "also when it has answered that it is still there");
+        assert!(renewed.waits_for_dhcp(), "a liveness renewal keeps it IPv6-only");
         let waiting = cluster.state.lease_by_client(EAST, client_id, &at(1)).map(|s| s.id);
         assert_eq!(waiting, Some(session.id));
 
         let address = session.address.to_string();
-        let told = cluster.up(lease(1, client_id, Some(&address)));
-        assert_eq!((told.id, told.address), (session.id, session.address));
+        let granted = cluster.up(lease(1, client_id, Some(&address)));
+        assert_eq!((granted.id, granted.address), (session.id, session.address));
         let want = SessionIpv6 { interface_id: None, ..ipv6(&bound).clone() };
-        assert_eq!(ipv6(&told), &want, "with the client's names");
-        assert!(!told.waits_for_dhcp());
+        assert_eq!(ipv6(&granted), &want, "the DHCPv6 bindings are kept");
+        assert!(!granted.waits_for_dhcp());
         assert_eq!(cluster.up(lease(1, client_id, None)).id, session.id);
         assert_eq!(cluster.up(host(1)).id, session.id);
     }
 }
 
 #[test]
-fn a_host_that_was_offered_another_address_before_takes_it_with_its_prefixes() {
+fn an_ipv6_only_host_keeps_its_prefixes_when_it_requests_another_address() {
     let mut cluster = cluster_of_hosts();
     let waiting = cluster.up(host(1));
     let other = cluster.up(lease(1, b"id", Some("10.0.1.8")));
@@ -288,16 +288,16 @@ fn a_host_that_was_offered_another_address_before_takes_it_with_its_prefixes() {
 }
 
 #[test]
-fn a_host_that_dials_in_has_its_ipv6_inside_ppp_alone() {
+fn a_pppoe_session_replaces_the_hosts_ipv6_only_session() {
     let mut cluster = cluster_of_hosts();
-    let beside = cluster.up(host(1));
-    let dialled = cluster.up(pppoe(1, 1, "u"));
+    let ipv6_only = cluster.up(host(1));
+    let ppp = cluster.up(pppoe(1, 1, "u"));
     let reason = DownReason::Replaced;
-    assert_eq!(cluster.changes[0], Change::SessionDown { session: beside, reason });
-    assert_eq!(cluster.up(host(1)).id, dialled.id, "it has a session");
+    assert_eq!(cluster.changes[0], Change::SessionDown { session: ipv6_only, reason });
+    assert_eq!(cluster.up(host(1)).id, ppp.id, "it has a session");
     let lease = cluster.up(lease(1, b"", None));
     cluster.up(pppoe(1, 2, "u"));
-    assert!(cluster.state.session(lease.id).is_some(), "what it asked for by DHCPv4 stays");
+    assert!(cluster.state.session(lease.id).is_some(), "a DHCPv4 lease is kept");
 }
 
 #[test]
@@ -308,7 +308,7 @@ fn a_host_gets_no_session_from_a_pool_without_ipv6() {
 }
 
 #[test]
-fn a_pool_keeps_the_networks_that_sessions_have() {
+fn a_pool_cannot_drop_networks_in_use() {
     let mut cluster = cluster();
     let session = cluster.up(pppoe(1, 1, "u"));
     cluster.up(leased(session.id, None, Some("2001:db8:7000:300::/56")));
@@ -327,7 +327,7 @@ fn a_pool_keeps_the_networks_that_sessions_have() {
 }
 
 #[test]
-fn a_snapshot_keeps_who_has_what() {
+fn a_snapshot_keeps_prefix_assignments() {
     let mut cluster = cluster();
     let session = cluster.up(pppoe(1, 1, "u"));
     cluster.up(leased(session.id, Some("2001:db8:0:70::5"), Some("2001:db8:7000:300::/56")));
@@ -341,7 +341,7 @@ fn a_snapshot_keeps_who_has_what() {
 }
 
 #[test]
-fn below_its_level_no_ipv6_gets_into_the_log() {
+fn ipv6_is_refused_below_its_level() {
     let mut cluster = Cluster::new();
     let command = Command::PutPool(ipv6_pool(0));
     assert_eq!(command.level(), LEVEL_ACCESS);

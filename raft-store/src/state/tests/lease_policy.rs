@@ -1,4 +1,4 @@
-//! What operators say of DHCP subscribers: for whom it holds, and for how long.
+//! Scope and lifetime of DHCP subscriber policies.
 
 use super::fixture::*;
 use super::reservations::{by_mac, reserved};
@@ -18,54 +18,54 @@ fn allow(address: Ipv4Addr, allowed: bool) -> Command {
     Command::EditLease { address, edit: LeaseEdit::Allow(allowed) }
 }
 
-/// Whether the packets of the session on that address pass.
+/// Returns whether the session on `address` is allowed.
 #[track_caller]
-fn passes(cluster: &Cluster, address: Ipv4Addr) -> bool {
-    cluster.state.session_by_address(address).expect("somebody has it").kind.is_allowed()
+fn is_allowed_on(cluster: &Cluster, address: Ipv4Addr) -> bool {
+    cluster.state.session_by_address(address).expect("the address is leased").kind.is_allowed()
 }
 
 #[test]
-fn a_disallowed_client_stays_out_over_renewals_and_new_leases_until_it_is_allowed() {
+fn a_blocked_client_stays_blocked_across_leases_until_allowed() {
     let mut cluster = cluster();
     let (first, other) = (cluster.up(lease(1, b"", None)), cluster.up(lease(2, b"", None)));
     cluster.done(allow(first.address, false));
-    assert!(matches!(cluster.changes[..], [Change::SessionChanged(_)]), "the kernels hear of it");
+    assert!(matches!(cluster.changes[..], [Change::SessionChanged(_)]), "the change is published");
     cluster.done(allow(first.address, false));
-    assert_eq!(cluster.changes, [], "a repetition costs nothing");
-    assert!(!passes(&cluster, first.address) && passes(&cluster, other.address));
+    assert_eq!(cluster.changes, [], "a retry changes nothing");
+    assert!(!is_allowed_on(&cluster, first.address) && is_allowed_on(&cluster, other.address));
 
     cluster.up(SessionOp::LeaseRenew { session: first.id, lease_s: 600 });
     cluster.up(lease(1, b"", None));
-    assert!(!passes(&cluster, first.address), "renewed, and asked for again");
+    assert!(!is_allowed_on(&cluster, first.address), "after a renewal and a new request");
     let session = cluster.up(lease(1, b"another system", None)).id;
-    assert!(!passes(&cluster, first.address), "with another client identifier");
+    assert!(!is_allowed_on(&cluster, first.address), "with another client identifier");
     cluster.done(Command::Disconnect { session, reason: DownReason::AdminReset });
     let again = cluster.up(lease(1, b"", Some("10.0.1.9")));
-    assert!(!passes(&cluster, again.address), "on another address");
+    assert!(!is_allowed_on(&cluster, again.address), "on another address");
 
     cluster.done(allow(first.address, true));
-    assert!(passes(&cluster, again.address), "at once, by the address that was named");
+    assert!(is_allowed_on(&cluster, again.address), "at once, by the address that was named");
     assert_eq!(cluster.state.lease_policies().count(), 0);
 }
 
 #[test]
-fn who_gets_the_address_of_a_disallowed_client_is_not_concerned() {
+fn the_next_holder_of_a_blocked_clients_address_is_not_blocked() {
     let mut cluster = cluster();
     let gone = cluster.up(lease(1, b"", None));
     cluster.done(allow(gone.address, false));
     cluster.down(gone.id);
     cluster.done(allow(gone.address, false));
     let next = cluster.up(lease(2, b"", Some(&gone.address.to_string())));
-    assert!(passes(&cluster, next.address));
+    assert!(is_allowed_on(&cluster, next.address));
     let back = cluster.up(lease(1, b"", None));
-    assert!(!passes(&cluster, back.address));
+    assert!(!is_allowed_on(&cluster, back.address));
     cluster.done(allow(back.address, true));
-    assert!(passes(&cluster, back.address), "by the address that it has now");
+    assert!(is_allowed_on(&cluster, back.address), "by the address that it has now");
     assert_eq!(cluster.state.lease_policies().count(), 0);
 }
 
 #[test]
-fn what_is_said_of_a_reserved_address_holds_for_whoever_gets_it() {
+fn a_policy_on_a_reserved_address_applies_to_any_holder() {
     let mut cluster = cluster();
     let address = ip("10.0.1.7");
     let rate = Rate { down_bps: 7, up_bps: 7 };
@@ -73,25 +73,28 @@ fn what_is_said_of_a_reserved_address_holds_for_whoever_gets_it() {
     cluster.done(allow(address, false));
     cluster.done(Command::EditLease { address, edit: LeaseEdit::Rate(rate) });
     let first = cluster.up(lease(1, b"", None));
-    assert_eq!((first.address, first.rate, passes(&cluster, address)), (address, rate, false));
+    assert_eq!(
+        (first.address, first.rate, is_allowed_on(&cluster, address)),
+        (address, rate, false)
+    );
     cluster.op(SessionOp::Decline { address, pool: "dhcp".to_owned() });
     assert_eq!(cluster.up(lease(1, b"", None)).address, address, "declining it does not help");
 
-    // The subscriber has a new router.
+    // The subscriber replaces its router.
     cluster.done(Command::PutPool(reserved(&[("10.0.1.7", by_mac(3))])));
     let former = cluster.up(lease(1, b"", None));
     assert!(former.kind.is_allowed() && former.rate != rate);
     assert_eq!(cluster.up(lease(3, b"", None)).rate, rate);
-    assert!(!passes(&cluster, address));
+    assert!(!is_allowed_on(&cluster, address));
     cluster.done(allow(address, true));
-    assert!(passes(&cluster, address));
+    assert!(is_allowed_on(&cluster, address));
     let faster = Rate { down_bps: 9, up_bps: 9 };
     cluster.done(Command::EditLease { address, edit: LeaseEdit::Rate(faster) });
     assert_eq!(cluster.state.session_by_address(address).unwrap().rate, faster);
 }
 
 #[test]
-fn a_rate_of_any_other_lease_ends_with_it() {
+fn a_rate_on_a_dynamic_address_ends_with_the_lease() {
     let mut cluster = cluster();
     let session = cluster.up(lease(1, b"", None));
     let (address, rate) = (session.address, Rate { down_bps: 7, up_bps: 7 });
@@ -104,14 +107,14 @@ fn a_rate_of_any_other_lease_ends_with_it() {
 }
 
 #[test]
-fn only_addresses_of_dhcp_clients_have_such_a_policy() {
+fn only_dhcp_addresses_accept_a_policy() {
     let mut cluster = Cluster::new();
     let leased = cluster.up(lease(1, b"", None)).address;
-    let dialled = cluster.up(pppoe(2, 2, "u")).address;
+    let ppp = cluster.up(pppoe(2, 2, "u")).address;
     cluster.done(Command::RaiseLevel { level: LEVEL_ACCESS });
     assert_eq!(cluster.refused(allow(leased, false)), Refusal::LevelTooLow);
     cluster.done(Command::RaiseLevel { level: LEVEL_LEASE_POLICY });
-    for address in [dialled, ip("10.0.1.9"), ip("192.0.2.1")] {
+    for address in [ppp, ip("10.0.1.9"), ip("192.0.2.1")] {
         for edit in
             [LeaseEdit::Allow(true), LeaseEdit::Allow(false), LeaseEdit::Rate(Rate::default())]
         {
@@ -124,7 +127,7 @@ fn only_addresses_of_dhcp_clients_have_such_a_policy() {
 }
 
 #[test]
-fn it_comes_back_from_a_snapshot_whose_bytes_are_frozen() {
+fn policy_snapshot_records_are_frozen_and_restored() {
     let mut cluster = cluster();
     cluster.done(Command::PutPool(reserved(&[("10.0.1.7", by_mac(1))])));
     let leased = cluster.up(lease(2, b"", None));

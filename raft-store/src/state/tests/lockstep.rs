@@ -1,17 +1,17 @@
-//! Random logs: what must hold in every state, and that replicas never differ.
+//! Property test on random logs: the invariants hold in every state, and replicas never diverge.
 
 use super::accounting::login;
 use super::documents::{delete, log, put};
 use super::fixture::*;
 use super::ipv6::{host, ipv6_op, ipv6_pool};
-use super::patches::twice;
+use super::patches::self_patch;
 use super::reservations::{by_mac, reserved};
 use super::routed::{routed, through};
 use crate::State;
 use crate::command::{
     AccountingUpdate, ChangeTerms, Command, DocumentBatch, Entry, Expect, GapNote, HostUp,
-    LEVEL_CUSTOMERS, LEVEL_SUPPORTED, LeaseEdit, LeaseGrant, PppoeUp, PutStatic, SessionBatch,
-    SessionOp, StaticEdit,
+    LEVEL_CUSTOMERS, LEVEL_SUPPORTED, LeaseEdit, LeaseGrant, PppoeUp, PutStatic, RequestId,
+    SessionBatch, SessionOp, StaticEdit,
 };
 use model::{
     ApiRole, ApiUser, BanScope, Collection, DownReason, Epoch, FenceGap, GroupService, MoveReason,
@@ -19,24 +19,24 @@ use model::{
 };
 use proptest::prelude::*;
 
-/// A step whose numbers find their meaning in the state at hand, so that most commands hit
-/// something.
+/// A random step. Its numbers are interpreted against the current state, so that most commands hit an existing object.
 #[derive(Clone, Debug)]
 struct Step {
     what: u8,
     n: u8,
     m: u8,
-    client: Option<(u64, u64)>,
-    pass_ms: u64,
+    client: Option<RequestId>,
+    elapsed_ms: u64,
 }
 
 fn step() -> impl Strategy<Value = Step> {
-    let client = prop::option::weighted(0.3, (0..3_u64, 0..12_u64));
+    let request = (0..3_u64, 0..12_u64).prop_map(|(client, n)| RequestId::new(client, n));
+    let client = prop::option::weighted(0.3, request);
     (0..66_u8, any::<u8>(), any::<u8>(), client, 0..200_000_u64)
-        .prop_map(|(what, n, m, client, pass_ms)| Step { what, n, m, client, pass_ms })
+        .prop_map(|(what, n, m, client, elapsed_ms)| Step { what, n, m, client, elapsed_ms })
 }
 
-/// Some session, by a number.
+/// Picks an existing session by number.
 fn some_session(state: &State, n: u8) -> SessionId {
     let count = state.sessions().len().max(1);
     state.sessions().nth(usize::from(n) % count).map_or(SessionId(n.into()), |session| session.id)
@@ -46,7 +46,7 @@ fn wanted(m: u8, net: u8) -> Option<String> {
     m.is_multiple_of(3).then(|| format!("10.0.{net}.{}", m % 16))
 }
 
-/// Half of the sessions are accounted, some of them for a time only.
+/// Returns a session operation. Half of the sessions use accounting, and some have a session timeout.
 fn op(state: &State, what: u8, n: u8, m: u8) -> SessionOp {
     let mut op = plain_op(state, what, n, m);
     if let SessionOp::PppoeUp(PppoeUp { authorisation, .. })
@@ -63,7 +63,7 @@ fn terms(m: u8) -> Terms {
     Terms { session_timeout_s: m.is_multiple_of(5).then_some(m.into()), ..Terms::default() }
 }
 
-/// Some records are delivered, some counted, the same ones again and again.
+/// Acknowledges some records and reports counters for some, including duplicates.
 fn accounting(state: &State, n: u8, m: u8) -> AccountingUpdate {
     let some = |n: u8| state.accounting().step_by(usize::from(n % 3) + 1).take(usize::from(n % 8));
     let usage = Usage { octets_up: m.into(), ..Usage::default() };
@@ -97,14 +97,14 @@ fn plain_op(state: &State, what: u8, n: u8, m: u8) -> SessionOp {
     }
 }
 
-/// Inside and around the range of the IPoE pool, its gateway and the network's own address included.
+/// Returns an address in or near the IPoE pool's range, including its gateway and network address.
 fn static_address(n: u8) -> std::net::Ipv4Addr {
     ip(&format!("10.0.1.{}", n % 12))
 }
 
 fn policy(what: u8, n: u8, m: u8) -> Command {
     let address = static_address(n);
-    let place = at(m % 4);
+    let attachment = at(m % 4);
     let network = ["10.0.0.0/8", "198.51.100.0/24", "127.0.0.1/32"][usize::from(n % 3)];
     let network = network.parse().unwrap();
     let scope = if m.is_multiple_of(2) { BanScope::All } else { BanScope::Icmp };
@@ -118,8 +118,8 @@ fn policy(what: u8, n: u8, m: u8) -> Command {
             group: EAST,
             address,
             fixed: StaticSession {
-                mac: (m & 4 == 0).then_some(place.mac),
-                line: (m & 8 == 0).then_some(place.line()),
+                mac: (m & 4 == 0).then_some(attachment.mac),
+                line: (m & 8 == 0).then_some(attachment.line()),
                 allowed: m & 16 == 0,
             },
             rate: None,
@@ -130,8 +130,8 @@ fn policy(what: u8, n: u8, m: u8) -> Command {
             let edit = match m % 5 {
                 0 => StaticEdit::Allow(n & 16 == 0),
                 1 => StaticEdit::Rate(Rate { down_bps: n.into(), up_bps: 0 }),
-                2 => StaticEdit::Bind(place.mac),
-                3 => StaticEdit::Line((n & 32 == 0).then(|| place.line())),
+                2 => StaticEdit::Bind(attachment.mac),
+                3 => StaticEdit::Line((n & 32 == 0).then(|| attachment.line())),
                 _ => StaticEdit::Unbind,
             };
             Command::EditStatic { address, edit }
@@ -157,11 +157,11 @@ fn changed_pool(n: u8, m: u8) -> Pool {
     }
 }
 
-/// Large values, so that the bound on a collection's octets is reached as well.
+/// Returns a document batch. Some values are large enough to reach a collection's size limit.
 fn documents(state: &State, n: u8, m: u8) -> Command {
     let collection = [Collection::ConfigArchive, Collection::Webhook][usize::from(n % 2)];
     let key = format!("k{}", n % 7);
-    let octets = if m < 8 { collection.limits().value_octets_max } else { m.into() };
+    let size = if m < 8 { collection.limits().value_octets_max } else { m.into() };
     let modified = state.document(collection, &key).map_or(Revision(0), |doc| doc.modified);
     let expect = match m % 5 {
         0 => Expect::Absent,
@@ -171,11 +171,14 @@ fn documents(state: &State, n: u8, m: u8) -> Command {
     };
     let mut ops = vec![match m % 4 {
         0 => delete(collection, &key, expect),
-        1 => log(collection, &vec![m; octets]),
-        2 => {
-            twice(collection, &key, Revision(modified.0.saturating_sub(u64::from(m == 2))), expect)
-        }
-        _ => put(collection, &key, &vec![m; octets], expect),
+        1 => log(collection, &vec![m; size]),
+        2 => self_patch(
+            collection,
+            &key,
+            Revision(modified.0.saturating_sub(u64::from(m == 2))),
+            expect,
+        ),
+        _ => put(collection, &key, &vec![m; size], expect),
     }];
     ops.extend((0..n % 16).map(|_| log(Collection::ConfigArchive, &[m])));
     let users = if m.is_multiple_of(6) { n % 3 } else { 0 };
@@ -185,7 +188,7 @@ fn documents(state: &State, n: u8, m: u8) -> Command {
     Command::Documents(DocumentBatch { ops, also })
 }
 
-/// The only administrator is among them.
+/// Returns a change to an API user, which may be the only administrator.
 fn changed_user(state: &State, n: u8, m: u8) -> Command {
     let name = ["admin", "a1", "a2"][usize::from(n % 3)];
     let modified = state.api_user(name).map_or(Revision(0), |user| user.modified);
@@ -238,8 +241,8 @@ fn command(state: &State, step: &Step) -> Command {
         }
         32 => Command::PutPool(changed_pool(n, m)),
         33 => {
-            let gone = (0..n % 4).map(|n| static_address(n.wrapping_add(m))).collect();
-            Command::EditPool { pool: Box::new(changed_pool(n, m)), gone }
+            let removed = (0..n % 4).map(|n| static_address(n.wrapping_add(m))).collect();
+            Command::EditPool { pool: Box::new(changed_pool(n, m)), removed }
         }
         34 => Command::RemovePool(["ppp", "dhcp", "zz"][usize::from(n % 3)].to_owned()),
         35 | 36 => {
@@ -271,7 +274,7 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 64, ..ProptestConfig::default() })]
 
     #[test]
-    fn replicas_never_differ_and_every_state_is_sound(
+    fn replicas_never_diverge_and_invariants_always_hold(
         steps in prop::collection::vec(step(), 1..120),
         cut in 0..120_usize,
     ) {
@@ -283,9 +286,9 @@ proptest! {
         for (at, step) in steps.iter().enumerate() {
             if at == cut {
                 let restored = State::from_sections(one.state.sections());
-                three = Some(restored.expect("what was written can be read"));
+                three = Some(restored.expect("the encoding round-trips"));
             }
-            now_ms += step.pass_ms;
+            now_ms += step.elapsed_ms;
             one.index += 1;
             let revision = Revision(one.index);
             let entry = Entry {
@@ -295,15 +298,15 @@ proptest! {
                 command: command(&one.state, step),
             };
             let bytes = entry.encode();
-            let decoded = Entry::decode(&bytes).expect("what was written can be read");
+            let decoded = Entry::decode(&bytes).expect("the encoding round-trips");
             prop_assert_eq!(&decoded, &entry);
             let before = one.state.group(EAST).map(|group| group.epoch);
             let (reply, changes) = one.state.apply(revision, &entry);
             check(&one.state);
             let after = one.state.group(EAST).map(|group| group.epoch);
-            prop_assert!(after >= before, "an epoch fell");
+            prop_assert!(after >= before, "an epoch decreased");
             let administers = |user: &ApiUser| user.role.is_admin() && user.enabled;
-            prop_assert!(one.state.api_users().any(administers), "nobody can administer it");
+            prop_assert!(one.state.api_users().any(administers), "no administrator is left");
             prop_assert_eq!(two.state.apply(revision, &decoded), (reply.clone(), changes.clone()));
             if let Some(three) = &mut three {
                 prop_assert_eq!(three.apply(revision, &decoded), (reply, changes));

@@ -1,4 +1,4 @@
-//! Who is the same subscriber: one row for each pair of answers.
+//! Subscriber matching rules.
 
 use super::fixture::*;
 use crate::command::{
@@ -6,7 +6,7 @@ use crate::command::{
 };
 use model::{AgentIds, Authorisation, ClientMark, Reservation};
 
-/// The relay agent information that names a line.
+/// Returns an option 82 with the given circuit ID.
 fn line(name: &str) -> Vec<u8> {
     [&[1, u8::try_from(name.len()).unwrap()], name.as_bytes()].concat()
 }
@@ -25,8 +25,8 @@ fn lease_on(n: u8, client_id: &[u8], circuit_id: &str) -> SessionOp {
     op
 }
 
-/// Host `n` dials as `user` on a line; a server calls the user `name`.
-fn dial(n: u8, sid: u16, user: &str, circuit_id: &str, name: &str) -> SessionOp {
+/// Returns a PPPoE session request from host `n` for `user`, with accounting user name `name`.
+fn connect(n: u8, sid: u16, user: &str, circuit_id: &str, name: &str) -> SessionOp {
     let mut op = pppoe(n, sid, user);
     if let SessionOp::PppoeUp(PppoeUp { agent, limits, authorisation, .. }) = &mut op {
         *agent = AgentIds::new(circuit_id.as_bytes(), b"");
@@ -38,16 +38,18 @@ fn dial(n: u8, sid: u16, user: &str, circuit_id: &str, name: &str) -> SessionOp 
 }
 
 #[test]
-fn a_dhcp_client_is_its_hardware_address_on_its_line() {
-    // MAC and identifier of the second client; how many leases there are, since when and before
+fn a_dhcp_client_is_identified_by_mac_address_and_line() {
+    // second client's MAC and identifier; number of leases at the level and below it
     let rows: [(u8, &[u8], usize, usize); 4] = [
         (2, b"id", 2, 1),  // cloned machines
-        (1, b"id2", 1, 1), // another system on the same machine
+        (1, b"id2", 1, 1), // another operating system on the same machine
         (1, b"", 1, 1),
         (2, b"id2", 2, 2),
     ];
-    for (mac, client_id, since, before) in rows {
-        for (level, left) in [(LEVEL_HOSTS_AND_LINES, since), (LEVEL_HOSTS_AND_LINES - 1, before)] {
+    for (mac, client_id, at_level, below_level) in rows {
+        for (level, left) in
+            [(LEVEL_HOSTS_AND_LINES, at_level), (LEVEL_HOSTS_AND_LINES - 1, below_level)]
+        {
             let mut cluster = cluster(level);
             let first = cluster.up(lease(1, b"id", None));
             let second = cluster.up(lease(mac, client_id, None));
@@ -63,10 +65,10 @@ fn a_dhcp_client_is_its_hardware_address_on_its_line() {
 }
 
 #[test]
-fn the_address_of_a_line_is_that_of_its_newest_device() {
+fn a_circuit_id_reservation_moves_to_the_newest_device() {
     let client = ClientMark::CircuitId(b"olt1 a".to_vec());
     let reserved = Reservation { client, hostname: String::new(), description: String::new() };
-    for (level, goes_over) in [(LEVEL_HOSTS_AND_LINES, true), (LEVEL_HOSTS_AND_LINES - 1, false)] {
+    for (level, moves) in [(LEVEL_HOSTS_AND_LINES, true), (LEVEL_HOSTS_AND_LINES - 1, false)] {
         let mut cluster = cluster(level);
         let mut pool = dhcp_pool();
         pool.reservations.insert(ip("10.0.1.4"), reserved.clone());
@@ -75,43 +77,43 @@ fn the_address_of_a_line_is_that_of_its_newest_device() {
         assert_eq!(old.address, ip("10.0.1.4"));
         assert_ne!(cluster.up(lease_on(2, b"", "olt1 b")).address, old.address, "another line");
         let new = cluster.up(lease_on(3, b"", "olt1 a"));
-        assert_eq!(new.address == old.address, goes_over, "{level}");
-        assert_eq!(cluster.state.session(old.id).is_none(), goes_over, "{level}");
+        assert_eq!(new.address == old.address, moves, "{level}");
+        assert_eq!(cluster.state.session(old.id).is_none(), moves, "{level}");
     }
 }
 
 #[test]
-fn a_pppoe_user_is_the_same_on_another_router_and_an_access_node_dials_for_many() {
-    // First and second call: MAC, user, line, what the server calls the user; whether the first session goes
-    type Call<'a> = (u8, &'a str, &'a str, &'a str);
-    let rows: [(&str, Call<'_>, Call<'_>, bool); 6] = [
-        ("dials anew", (1, "ann", "a", "ann"), (1, "ann", "a", "ann"), true),
+fn pppoe_sessions_are_matched_by_account_and_circuit_id() {
+    // first and second login (MAC, user, circuit ID, accounting name); whether the first is replaced
+    type Login<'a> = (u8, &'a str, &'a str, &'a str);
+    let rows: [(&str, Login<'_>, Login<'_>, bool); 6] = [
+        ("reconnects", (1, "ann", "a", "ann"), (1, "ann", "a", "ann"), true),
         ("lines behind one MAC", (1, "ann", "a", "ann"), (1, "bob", "b", "bob"), false),
         ("another user on the line", (1, "ann", "a", "ann"), (1, "bob", "a", "bob"), true),
-        ("a line without a name", (1, "ann", "a", "ann"), (1, "bob", "", "bob"), true),
+        ("no circuit ID", (1, "ann", "a", "ann"), (1, "bob", "", "bob"), true),
         ("another router", (1, "ann", "a", "ann"), (2, "ann", "a", "ann"), true),
-        ("other letters", (1, "ann", "a", "ann"), (2, "ANN", "b", "ann"), true),
+        ("different case", (1, "ann", "a", "ann"), (2, "ANN", "b", "ann"), true),
     ];
-    for (what, first, second, goes) in rows {
+    for (what, first, second, is_replaced) in rows {
         let mut cluster = cluster(LEVEL_HOSTS_AND_LINES);
-        let mut up = |sid, (mac, user, line, name): Call<'_>| {
-            cluster.up(dial(mac, sid, user, line, name)).id
+        let mut up = |sid, (mac, user, line, name): Login<'_>| {
+            cluster.up(connect(mac, sid, user, line, name)).id
         };
         let (first, second) = (up(1, first), up(2, second));
-        assert_eq!(cluster.state.session(first).is_none(), goes, "{what}");
+        assert_eq!(cluster.state.session(first).is_none(), is_replaced, "{what}");
         assert!(cluster.state.session(second).is_some(), "{what}");
     }
 }
 
 #[test]
-fn the_address_of_a_user_goes_to_the_router_that_dials_now() {
+fn a_fixed_address_moves_to_the_users_newest_session() {
     for level in [LEVEL_HOSTS_AND_LINES, LEVEL_HOSTS_AND_LINES - 1] {
         let mut cluster = cluster(level);
         cluster.done(Command::PutSubscriber(subscriber("ann", Some("10.0.0.12"))));
         let old = cluster.up(pppoe(1, 1, "ann"));
         let by_server = cluster.up(pppoe_at(3, 3, "bob", "10.0.0.13"));
         let stolen = cluster.op_refused(pppoe_at(4, 4, "eve", "10.0.0.13"));
-        assert_eq!(stolen.label(), "address_taken", "somebody else's");
+        assert_eq!(stolen.label(), "address_taken", "held by another user");
         if level < LEVEL_HOSTS_AND_LINES {
             assert_eq!(cluster.op_refused(pppoe(2, 2, "ann")).label(), "address_taken");
             continue;

@@ -16,7 +16,7 @@ fn use_token(hash: u8, role: NodeRole) -> Command {
 }
 
 #[test]
-fn nothing_is_taken_before_bootstrap_and_no_second_bootstrap_after() {
+fn bootstrap_must_come_first_and_only_once() {
     let mut cluster = Cluster::empty();
     assert_eq!(cluster.refused(Command::Expire), Refusal::NotBootstrapped);
     assert_eq!(cluster.refused(acquire(A, 1)), Refusal::NotBootstrapped);
@@ -27,16 +27,16 @@ fn nothing_is_taken_before_bootstrap_and_no_second_bootstrap_after() {
     assert_eq!(cluster.state.cookie_key(), Some(&[1; 32]));
     assert_eq!(cluster.state.level(), 1);
     let group = cluster.state.group(EAST).unwrap();
-    assert_eq!((group.owner, group.epoch), (None, Epoch(0)), "not what the command said");
+    assert_eq!((group.owner, group.epoch), (None, Epoch(0)), "the command's values are ignored");
     assert_eq!(group.revision, cluster.state.applied());
     let again = Command::Bootstrap(Box::new(bootstrap()));
     assert_eq!(cluster.refused(again), Refusal::AlreadyBootstrapped);
 }
 
 #[test]
-fn a_bootstrap_with_one_bad_object_makes_nothing() {
-    type Spoil = fn(&mut Bootstrap);
-    let spoils: &[(&str, Spoil)] = &[
+fn a_bootstrap_with_one_invalid_object_changes_nothing() {
+    type Mutation = fn(&mut Bootstrap);
+    let mutations: &[(&str, Mutation)] = &[
         ("no name", |b| b.cluster_id.0.clear()),
         ("no nodes", |b| b.nodes.clear()),
         ("no secret", |b| b.jwt_secret = Secret::new("")),
@@ -48,9 +48,9 @@ fn a_bootstrap_with_one_bad_object_makes_nothing() {
             b.subscribers.push(user);
         }),
     ];
-    for (what, spoil) in spoils {
+    for (what, mutate) in mutations {
         let mut bad = bootstrap();
-        spoil(&mut bad);
+        mutate(&mut bad);
         let mut cluster = Cluster::empty();
         cluster.refused(Command::Bootstrap(Box::new(bad)));
         assert_eq!(cluster.state.nodes().count(), 0, "{what}");
@@ -111,7 +111,7 @@ fn a_node_that_owns_a_group_stays_a_data_node() {
 }
 
 #[test]
-fn a_group_whose_owner_is_taken_out_has_none_and_takes_no_changes_of_its_sessions() {
+fn removing_an_owner_leaves_its_group_unowned_and_fenced() {
     let mut cluster = Cluster::new();
     let session = cluster.up(pppoe(1, 1, "u")).id;
     cluster.done(Command::RaiseLevel { level: LEVEL_LOST_OWNERS });
@@ -127,7 +127,7 @@ fn a_group_whose_owner_is_taken_out_has_none_and_takes_no_changes_of_its_session
 }
 
 #[test]
-fn a_join_token_lets_one_node_in_before_its_end() {
+fn a_join_token_admits_one_node_before_it_expires() {
     let mut cluster = Cluster::new();
     cluster.done(token(1, NodeRole::Data, 1060));
     cluster.done(token(2, NodeRole::Witness, 1060));
@@ -150,7 +150,7 @@ fn a_join_token_lets_one_node_in_before_its_end() {
 }
 
 #[test]
-fn live_join_tokens_are_bounded_and_dead_ones_make_room() {
+fn only_unexpired_join_tokens_count_towards_the_limit() {
     let mut cluster = Cluster::new();
     for n in 0..64 {
         cluster.done(token(n, NodeRole::Data, 1060));
@@ -179,7 +179,7 @@ fn a_joined_node_never_gets_an_id_that_an_operator_chose() {
 }
 
 #[test]
-fn the_last_administrator_stays() {
+fn the_last_administrator_cannot_be_removed() {
     let mut cluster = Cluster::new();
     let demoted = || Command::PutApiUser(api_user("admin", ApiRole::operator()));
     let removed = || Command::RemoveApiUser("admin".to_owned());
@@ -196,7 +196,7 @@ fn the_last_administrator_stays() {
 }
 
 #[test]
-fn an_api_user_changes_only_when_it_is_as_expected() {
+fn an_api_user_changes_only_if_the_precondition_holds() {
     let mut cluster = Cluster::new();
     let change = |user: ApiUser, expect| Command::ChangeApiUser {
         username: user.username.clone(),
@@ -206,7 +206,11 @@ fn an_api_user_changes_only_when_it_is_as_expected() {
     let eve = || api_user("eve", ApiRole::new("noc"));
     let early = [change(eve(), Expect::Absent), Command::PutApiUser(eve())];
     for command in early {
-        assert_eq!(cluster.refused(command), Refusal::LevelTooLow, "others cannot read it yet");
+        assert_eq!(
+            cluster.refused(command),
+            Refusal::LevelTooLow,
+            "older members cannot decode it"
+        );
     }
     cluster.done(Command::RaiseLevel { level: crate::LEVEL_API_USERS });
     assert_eq!(cluster.refused(change(eve(), Expect::Present)), Refusal::UnknownApiUser);
@@ -238,13 +242,13 @@ fn an_api_user_changes_only_when_it_is_as_expected() {
     assert!(matches!(cluster.refused(other_name), Refusal::Invalid(_)));
     let large = ApiUser { password_hash: Secret::new("x".repeat(5000)), ..eve() };
     assert!(matches!(cluster.refused(change(large, Expect::Any)), Refusal::Invalid(_)));
-    // A disabled administrator is none.
+    // Disabling the last administrator is refused too.
     let admin = ApiUser { enabled: false, ..api_user("admin", ApiRole::admin()) };
     assert!(matches!(cluster.refused(change(admin, Expect::Any)), Refusal::Invalid(_)));
 }
 
 #[test]
-fn a_level_never_falls() {
+fn the_level_never_decreases() {
     let mut cluster = Cluster::new();
     for (level, want) in [(3, 3), (2, 3), (4, 4)] {
         cluster.done(Command::RaiseLevel { level });

@@ -1,4 +1,4 @@
-//! Maintenance, replacement of members, and former holders of port blocks.
+//! Draining, member replacement, the CGNAT log and recovery.
 
 use super::fixture::*;
 use crate::command::{
@@ -18,7 +18,7 @@ fn drain(node: NodeId, drained: bool) -> Command {
 }
 
 #[test]
-fn a_drained_node_stays_drained_until_told_and_a_removed_one_is_forgotten() {
+fn a_node_stays_drained_until_it_is_undrained_or_removed() {
     let mut cluster = Cluster::new();
     assert_eq!(cluster.refused(drain(B, true)), Refusal::LevelTooLow);
     cluster.done(Command::RaiseLevel { level: LEVEL_OPERATIONS });
@@ -26,7 +26,7 @@ fn a_drained_node_stays_drained_until_told_and_a_removed_one_is_forgotten() {
     cluster.done(drain(B, true));
     assert_eq!(cluster.changes.len(), 1);
     cluster.done(drain(B, true));
-    assert_eq!(cluster.changes, [], "a repetition is none");
+    assert_eq!(cluster.changes, [], "a retry changes nothing");
     let restored = State::from_sections(cluster.state.sections()).unwrap();
     assert!(restored.is_drained(B) && !restored.is_drained(A));
     cluster.done(drain(B, false));
@@ -57,11 +57,11 @@ fn a_member_is_replaced_in_one_entry_with_its_record_or_not_at_all() {
     assert_eq!(cluster.refused(replace(2)), Refusal::InvalidToken, "and node 2 stays");
     cluster.done(drain(B, true));
     let Reply::Documents { .. } = cluster.run(replace(1)) else { panic!("it is replaced") };
-    let heir = cluster.state.node(NodeId(cluster.index)).expect("its id is the revision");
-    assert_eq!(heir.name, "node-2");
-    assert!(cluster.state.is_retired(B) && !cluster.state.is_drained(heir.id));
+    let successor = cluster.state.node(NodeId(cluster.index)).expect("its id is the revision");
+    assert_eq!(successor.name, "node-2");
+    assert!(cluster.state.is_retired(B) && !cluster.state.is_drained(successor.id));
 
-    // A second member of one name could not be told from the first.
+    // Member names must be unique.
     cluster.done(Command::PutJoinToken { hash: vec![3; 32], role: NodeRole::Data, expires_at });
     let same = model::Node { name: "node-2".to_owned(), ..node(0, NodeRole::Data) };
     let refused = cluster.refused(Command::UseJoinToken { hash: vec![3; 32], node: same });
@@ -69,14 +69,14 @@ fn a_member_is_replaced_in_one_entry_with_its_record_or_not_at_all() {
 }
 
 #[test]
-fn who_had_a_port_is_known_after_the_session_and_only_for_its_time() {
+fn the_cgnat_log_finds_ended_sessions_by_port_and_time() {
     let mut cluster = cluster();
     let first = cluster.up(pppoe(1, 1, "first"));
     let block = first.nat.unwrap();
     cluster.now_s += 100;
     cluster.down(first.id);
     cluster.now_s += 100;
-    // The block goes round, so that its next holder comes after all others.
+    // Reconnect until the same block is allocated again.
     let mut n = 2;
     let second = loop {
         let session = cluster.up(pppoe(n, n.into(), "second"));
@@ -88,36 +88,37 @@ fn who_had_a_port_is_known_after_the_session_and_only_for_its_time() {
     };
     cluster.now_s += 100;
     cluster.down(second.id);
-    let who = |port: Option<u16>, at_s: Option<u64>| -> Vec<String> {
+    let holders = |port: Option<u16>, at_s: Option<u64>| -> Vec<String> {
         let at = at_s.map(|s| UnixMs(s * 1000));
-        let found = cluster.state.former_nat(block.public, port, at);
+        let found = cluster.state.nat_history(block.public, port, at);
         let held = |record: &&NatRecord| record.block == block;
         found.filter(held).map(|record| record.username.clone()).collect()
     };
-    assert_eq!(who(Some(block.last_port), None), ["second", "first"]);
-    assert_eq!(who(Some(block.first_port), Some(1000)), ["first"]);
-    assert_eq!(who(None, Some(1099)), ["first"]);
-    assert_eq!(who(None, Some(1100)), [] as [&str; 0], "its end is not its any more");
-    assert_eq!(who(None, Some(1250)), ["second"]);
+    assert_eq!(holders(Some(block.last_port), None), ["second", "first"]);
+    assert_eq!(holders(Some(block.first_port), Some(1000)), ["first"]);
+    assert_eq!(holders(None, Some(1099)), ["first"]);
+    assert_eq!(holders(None, Some(1100)), [] as [&str; 0], "the end time is exclusive");
+    assert_eq!(holders(None, Some(1250)), ["second"]);
     let restored = State::from_sections(cluster.state.sections()).unwrap();
     assert_eq!(restored.digest(), cluster.state.digest());
-    assert_eq!(restored.nat_known_since(), Some(UnixMs(1_100_000)));
+    assert_eq!(restored.nat_history_since(), Some(UnixMs(1_100_000)));
 }
 
 #[test]
-fn a_state_that_begins_anew_gives_no_number_twice() {
+fn a_recovered_state_never_reuses_revisions_or_epochs() {
     let mut cluster = cluster();
     let kept = cluster.up(pppoe(1, 1, "u"));
-    let heir = model::Node { id: NodeId(77), ..node(1, NodeRole::Data) };
-    let anew = cluster.state.clone().begin_anew(ClusterId("second".to_owned()), &heir);
-    check(&anew);
-    assert_eq!(anew.cluster_id().unwrap().0, "second");
-    assert_eq!(anew.session(kept.id), Some(&kept));
-    assert!([A, B, WITNESS].into_iter().all(|id| anew.is_retired(id)));
-    assert_eq!(anew.nodes().map(|n| n.id).collect::<Vec<_>>(), [heir.id]);
-    let group = anew.group(EAST).unwrap();
-    assert_eq!((group.owner, group.epoch), (None, Epoch(1 + State::STEP_ANEW)));
-    assert_eq!(anew.applied().0, cluster.index + State::STEP_ANEW);
-    let restored = State::from_sections(anew.sections()).unwrap();
-    assert_eq!(restored.digest(), anew.digest());
+    let successor = model::Node { id: NodeId(77), ..node(1, NodeRole::Data) };
+    let recovered =
+        cluster.state.clone().into_recovered(ClusterId("second".to_owned()), &successor);
+    check(&recovered);
+    assert_eq!(recovered.cluster_id().unwrap().0, "second");
+    assert_eq!(recovered.session(kept.id), Some(&kept));
+    assert!([A, B, WITNESS].into_iter().all(|id| recovered.is_retired(id)));
+    assert_eq!(recovered.nodes().map(|n| n.id).collect::<Vec<_>>(), [successor.id]);
+    let group = recovered.group(EAST).unwrap();
+    assert_eq!((group.owner, group.epoch), (None, Epoch(1 + State::RECOVERY_OFFSET)));
+    assert_eq!(recovered.applied().0, cluster.index + State::RECOVERY_OFFSET);
+    let restored = State::from_sections(recovered.sections()).unwrap();
+    assert_eq!(restored.digest(), recovered.digest());
 }

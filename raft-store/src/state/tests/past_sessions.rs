@@ -1,4 +1,4 @@
-//! What is remembered of sessions that have ended.
+//! Session history.
 
 use super::fixture::*;
 use super::snapshots::read_damaged;
@@ -6,14 +6,14 @@ use crate::command::{AccountingUpdate, Command, LEVEL_HISTORY, OpReply, PppoeUp,
 use crate::{PastSession, State};
 use model::{AgentIds, Authorisation, DownReason, Epoch, SessionId, Usage};
 
-/// A state of the level that remembers them.
+/// Returns a cluster at the level that adds the history.
 fn cluster() -> Cluster {
     let mut cluster = Cluster::new();
     cluster.done(Command::RaiseLevel { level: LEVEL_HISTORY });
     cluster
 }
 
-/// Tells what all sessions had carried of which nobody has told it.
+/// Reports final counters for every session that lacks them.
 fn count(cluster: &mut Cluster, octets_up: u64, octets_down: u64) {
     let usage = Usage { octets_up, octets_down, ..Usage::default() };
     let counted = cluster.state.uncounted().map(|record| (record.key(), usage)).collect();
@@ -24,8 +24,8 @@ fn ids(cluster: &Cluster, username: &str) -> Vec<SessionId> {
     cluster.state.past_sessions_of(username).map(|past| past.id).collect()
 }
 
-/// Comes up on a line with a name, and hangs up after a minute.
-fn call(cluster: &mut Cluster, username: &str) -> SessionId {
+/// Starts a session with a circuit ID and ends it a minute later.
+fn run_session(cluster: &mut Cluster, username: &str) -> SessionId {
     let mut op = pppoe(1, 1, username);
     if let SessionOp::PppoeUp(PppoeUp { agent, .. }) = &mut op {
         *agent = AgentIds { circuit_id: "olt1 0/3/7".to_owned(), ..AgentIds::default() };
@@ -37,9 +37,9 @@ fn call(cluster: &mut Cluster, username: &str) -> SessionId {
 }
 
 #[test]
-fn the_end_of_a_session_is_remembered_whoever_forwarded_and_counted_later() {
+fn an_ended_session_is_recorded_and_gets_its_counters_later() {
     let mut cluster = cluster();
-    let first = call(&mut cluster, "ann");
+    let first = run_session(&mut cluster, "ann");
     let session = cluster.up(pppoe(1, 2, "ann"));
     cluster.run(Command::Acquire { group: EAST, node: B, epoch: Epoch(2) });
     cluster.now_s += 5;
@@ -68,7 +68,7 @@ fn the_end_of_a_session_is_remembered_whoever_forwarded_and_counted_later() {
 }
 
 #[test]
-fn a_customer_is_called_as_in_accounting_and_a_host_by_its_hardware_address() {
+fn history_is_keyed_by_accounting_name_or_mac_address() {
     let mut cluster = cluster();
     let mut op = pppoe(1, 1, "ANN");
     if let SessionOp::PppoeUp(PppoeUp { authorisation, .. }) = &mut op {
@@ -87,23 +87,23 @@ fn a_customer_is_called_as_in_accounting_and_a_host_by_its_hardware_address() {
 }
 
 #[test]
-fn the_oldest_give_way_of_each_customer_and_of_all() {
+fn the_oldest_sessions_are_evicted_per_customer_and_overall() {
     let mut cluster = cluster();
-    let other = call(&mut cluster, "bob");
-    let calls: Vec<_> =
-        (0..PastSession::KEPT_EACH + 2).map(|_| call(&mut cluster, "ann")).collect();
-    let kept: Vec<_> = calls[2..].iter().rev().copied().collect();
+    let other = run_session(&mut cluster, "bob");
+    let sessions: Vec<_> =
+        (0..PastSession::KEPT_EACH + 2).map(|_| run_session(&mut cluster, "ann")).collect();
+    let kept: Vec<_> = sessions[2..].iter().rev().copied().collect();
     assert_eq!((ids(&cluster, "ann"), ids(&cluster, "bob")), (kept.clone(), vec![other]));
-    cluster.state.past_sessions.make_room(3);
+    cluster.state.past_sessions.evict(3);
     check(&cluster.state);
     assert_eq!((ids(&cluster, "ann"), ids(&cluster, "bob")), (kept[..3].to_vec(), vec![]));
 }
 
 #[test]
-fn ended_sessions_come_back_from_a_snapshot() {
+fn ended_sessions_are_restored_from_a_snapshot() {
     let mut cluster = cluster();
     for name in ["ann", "bob", "ann"] {
-        call(&mut cluster, name);
+        run_session(&mut cluster, name);
     }
     count(&mut cluster, 1, 2);
     let mut sections = cluster.state.write_sections();
@@ -119,15 +119,15 @@ fn ended_sessions_come_back_from_a_snapshot() {
 }
 
 #[test]
-fn members_of_a_lower_level_remember_nothing() {
+fn no_history_is_kept_below_its_level() {
     let mut cluster = Cluster::new();
     cluster.done(Command::RaiseLevel { level: LEVEL_HISTORY - 1 });
-    call(&mut cluster, "ann");
+    run_session(&mut cluster, "ann");
     cluster.run(Command::Acquire { group: EAST, node: B, epoch: Epoch(2) });
     assert_eq!(cluster.state.past_sessions(None).count(), 0);
     assert_eq!(cluster.state.takeovers().count(), 0);
     assert!(
         cluster.state.sections().all(|section| section.kind < 152),
-        "which they could not read"
+        "older builds could not read such sections"
     );
 }

@@ -1,4 +1,4 @@
-//! Documents that are made of others, and pools that change in a few reservations.
+//! Document patches and incremental pool edits.
 
 use super::documents::put;
 use super::fixture::*;
@@ -9,15 +9,15 @@ use model::{Collection, Pool, Reservation, Revision};
 use proptest::prelude::*;
 use std::collections::BTreeMap;
 
-/// A document that repeats itself.
-pub(super) fn twice(
+/// Returns a patch that keeps a document's first byte and appends one.
+pub(super) fn self_patch(
     collection: Collection,
     key: &str,
     revision: Revision,
     expect: Expect,
 ) -> DocumentOp {
     let base = DocumentBase { collection, key: key.to_owned(), revision };
-    let parts = vec![Part::Keep { from: 0, octets: 1 }, Part::Insert(b"x".to_vec())];
+    let parts = vec![Part::Keep { from: 0, len: 1 }, Part::Insert(b"x".to_vec())];
     DocumentOp::Patch { collection, key: DocKey::Named(key.to_owned()), base, parts, expect }
 }
 
@@ -31,7 +31,7 @@ fn run(cluster: &mut Cluster, ops: Vec<DocumentOp>) -> Reply {
     cluster.run(Command::Documents(ops.into()))
 }
 
-/// `to` made of `from`, as it was at a revision.
+/// Returns a patch that writes `to` from the document `from` at `revision`.
 fn patch(from: &str, revision: u64, to: DocKey, parts: Vec<Part>) -> DocumentOp {
     let (collection, revision) = (Collection::Config, Revision(revision));
     let base = DocumentBase { collection, key: from.to_owned(), revision };
@@ -43,16 +43,16 @@ fn named(key: &str) -> DocKey {
 }
 
 #[test]
-fn a_document_is_made_of_another_as_it_was_read() {
+fn a_patch_applies_only_to_its_base_revision() {
     let mut cluster = cluster();
     run(&mut cluster, vec![put(Collection::Config, "running", b"one,two,three", Expect::Any)]);
     let at = cluster.index;
     let parts = || Part::between(b"one,two,three", b"one,2,three");
-    let there = |cluster: &Cluster, key: &str| {
+    let value_of = |cluster: &Cluster, key: &str| {
         let document = cluster.state.document(Collection::Config, key);
         document.map(|document| String::from_utf8(document.value.to_vec()).unwrap())
     };
-    // Each operation sees what those before it did: the second finds another document than was read.
+    // The second operation sees the first one's write, so its base is out of date.
     let both = vec![
         patch("running", at, named("running"), parts()),
         patch("running", at, named("candidate"), parts()),
@@ -63,11 +63,11 @@ fn a_document_is_made_of_another_as_it_was_read() {
         revision: Some(Revision(at + 1)),
     };
     assert_eq!(run(&mut cluster, both.clone()), Reply::Refused(conflict));
-    assert_eq!(there(&cluster, "candidate"), None, "all or nothing");
+    assert_eq!(value_of(&cluster, "candidate"), None, "all or nothing");
     let reply = run(&mut cluster, both.into_iter().rev().collect());
     assert_eq!(reply, Reply::Documents { keys: vec!["candidate".into(), "running".into()] });
     for key in ["candidate", "running"] {
-        assert_eq!(there(&cluster, key).as_deref(), Some("one,2,three"), "{key}");
+        assert_eq!(value_of(&cluster, key).as_deref(), Some("one,2,three"), "{key}");
     }
     let late = vec![patch("running", at, named("late"), parts())];
     assert!(matches!(run(&mut cluster, late), Reply::Refused(Refusal::DocumentConflict { .. })));
@@ -76,13 +76,13 @@ fn a_document_is_made_of_another_as_it_was_read() {
 }
 
 #[test]
-fn short_parts_make_no_document_beyond_the_bounds() {
+fn a_patch_cannot_exceed_the_size_limits() {
     let mut cluster = cluster();
     run(&mut cluster, vec![put(Collection::Config, "running", &[b'a'; 1 << 20], Expect::Any)]);
     let at = cluster.index;
-    let whole = Part::Keep { from: 0, octets: 1 << 20 };
+    let whole = Part::Keep { from: 0, len: 1 << 20 };
     let times = |n: usize| patch("running", at, DocKey::FromRevision, vec![whole.clone(); n]);
-    let outside = Part::Keep { from: 1 << 20, octets: 1 };
+    let outside = Part::Keep { from: 1 << 20, len: 1 };
     for (what, ops) in [
         ("one is too long", vec![times(5)]),
         ("all together are", vec![times(4), times(4), times(1)]),
@@ -95,16 +95,16 @@ fn short_parts_make_no_document_beyond_the_bounds() {
 }
 
 #[test]
-fn parts_are_refused_below_their_level() {
+fn patches_are_refused_below_their_level() {
     let mut cluster = Cluster::new();
     cluster.done(Command::RaiseLevel { level: LEVEL_PARTS - 1 });
-    let edit = Command::EditPool { pool: Box::new(dhcp_pool()), gone: vec![] };
+    let edit = Command::EditPool { pool: Box::new(dhcp_pool()), removed: vec![] };
     assert_eq!(cluster.refused(edit), Refusal::LevelTooLow);
     let op = patch("running", 1, DocKey::FromRevision, vec![]);
     assert_eq!(cluster.refused(Command::Documents(vec![op].into())), Refusal::LevelTooLow);
 }
 
-/// Reservations by the last octet of their address, each for one of few clients.
+/// Reservations to add (last address byte to client), addresses to remove, and whether the lease time changes.
 type Edit = (BTreeMap<u8, u8>, Vec<u8>, bool);
 
 fn edit() -> impl Strategy<Value = Edit> {
@@ -123,7 +123,7 @@ fn reservations(all: &BTreeMap<u8, u8>) -> imbl::OrdMap<std::net::Ipv4Addr, Rese
 
 proptest! {
     #[test]
-    fn a_pool_that_is_edited_is_as_if_it_had_been_put_whole(edits in prop::collection::vec(edit(), 1..30)) {
+    fn editing_a_pool_equals_replacing_it(edits in prop::collection::vec(edit(), 1..30)) {
         let mut cluster = cluster();
         let other = pool("zz", model::GroupService::Dhcp, "10.0.1.20-10.0.1.22", "10.0.1.5");
         cluster.done(Command::PutPool(other));
@@ -131,19 +131,19 @@ proptest! {
         for n in 0..3 {
             cluster.up(lease(n, b"", None));
         }
-        for (new, gone, other_lease) in edits {
+        for (new, removed, other_lease) in edits {
             let old = cluster.state.pool("dhcp").unwrap().clone();
-            let gone: Vec<_> = gone.iter().map(|n| ip(&format!("10.0.1.{n}"))).collect();
+            let removed: Vec<_> = removed.iter().map(|n| ip(&format!("10.0.1.{n}"))).collect();
             let lease_s = old.lease_s + u32::from(other_lease);
             let edit = Pool { reservations: reservations(&new), lease_s, ..old.clone() };
             let mut whole = Pool { lease_s, ..old };
-            gone.iter().for_each(|address| drop(whole.reservations.remove(address)));
+            removed.iter().for_each(|address| drop(whole.reservations.remove(address)));
             whole.reservations.extend(edit.reservations.clone());
-            let mut by_hand = cluster.clone();
-            let want = by_hand.run(Command::PutPool(whole));
-            let got = cluster.run(Command::EditPool { pool: Box::new(edit), gone });
+            let mut reference = cluster.clone();
+            let want = reference.run(Command::PutPool(whole));
+            let got = cluster.run(Command::EditPool { pool: Box::new(edit), removed });
             prop_assert_eq!(got == Reply::Done, want == Reply::Done, "{:?} {:?}", got, want);
-            prop_assert_eq!(cluster.state.pool("dhcp"), by_hand.state.pool("dhcp"));
+            prop_assert_eq!(cluster.state.pool("dhcp"), reference.state.pool("dhcp"));
             check(&cluster.state);
             let restored = State::from_sections(cluster.state.sections());
             prop_assert_eq!(restored.map(|state| state.digest()), Ok(cluster.state.digest()));

@@ -1,10 +1,10 @@
-//! How groups come to their owners, and to nodes that join after them.
+//! Group placement: how a group got its owner, and preferred nodes that join later.
 
 use super::fixture::*;
 use crate::command::{Command, LEVEL_PREFERRED, Reply};
 use model::{Arrival, Epoch, MoveReason, Node, NodeId, NodeRole, Placement};
 
-fn founded(level: u32, awaited: &[&str]) -> Cluster {
+fn bootstrapped(level: u32, awaited: &[&str]) -> Cluster {
     let mut first = bootstrap();
     first.level = level;
     for group in &mut first.groups {
@@ -16,7 +16,7 @@ fn founded(level: u32, awaited: &[&str]) -> Cluster {
 }
 
 #[test]
-fn a_group_knows_whether_its_owner_is_the_first_one_or_an_operators_choice() {
+fn a_group_records_how_it_got_its_owner() {
     let acquire = |node, epoch| Command::Acquire { group: EAST, node, epoch: Epoch(epoch) };
     let place =
         |node, epoch, reason| Command::Place { group: EAST, node, epoch: Epoch(epoch), reason };
@@ -24,26 +24,26 @@ fn a_group_knows_whether_its_owner_is_the_first_one_or_an_operators_choice() {
         (acquire(A, 1), Arrival::First),
         (acquire(B, 2), Arrival::Moved),
         (place(A, 3, MoveReason::Operator), Arrival::ByHand),
-        // Settings change, and the owner does not.
+        // Changing the settings keeps the arrival.
         (Command::PutGroup(group(EAST.0)), Arrival::ByHand),
         (place(B, 4, MoveReason::OwnerLost), Arrival::Moved),
     ];
-    let mut cluster = founded(LEVEL_PREFERRED, &[]);
+    let mut cluster = bootstrapped(LEVEL_PREFERRED, &[]);
     for (step, want) in steps {
         let reply = cluster.run(step.clone());
         assert!(matches!(reply, Reply::Acquired { .. } | Reply::Done), "{step:?}: {reply:?}");
         assert_eq!(cluster.state.group(EAST).unwrap().placement.arrival, want, "{step:?}");
     }
-    let mut before = founded(LEVEL_PREFERRED - 1, &[]);
+    let mut before = bootstrapped(LEVEL_PREFERRED - 1, &[]);
     before.run(acquire(A, 1));
     let group = before.state.group(EAST).unwrap();
-    assert_eq!(group.placement, Placement::default(), "members of that level do not know more");
+    assert_eq!(group.placement, Placement::default(), "lower levels do not track it");
 }
 
 #[test]
-fn preferred_nodes_count_from_when_they_join_in_the_order_that_was_wished() {
+fn preferred_nodes_take_effect_in_configured_order_as_they_join() {
     let here = node(A.0, NodeRole::Data).name;
-    let mut cluster = founded(LEVEL_PREFERRED, &["late", &here, "later"]);
+    let mut cluster = bootstrapped(LEVEL_PREFERRED, &["late", &here, "later"]);
     let steps = [(70, "later", &[1, 70][..]), (71, "other", &[1, 70]), (72, "late", &[72, 1, 70])];
     for (id, name, want) in steps {
         cluster.done(Command::PutNode(Node { name: name.into(), ..node(id, NodeRole::Data) }));
@@ -51,5 +51,5 @@ fn preferred_nodes_count_from_when_they_join_in_the_order_that_was_wished() {
         assert_eq!(cluster.state.group(EAST).unwrap().preferred, want, "{name} has joined");
     }
     let group = cluster.state.group(EAST).unwrap();
-    assert!(group.placement.awaited.is_empty(), "nobody is missing");
+    assert!(group.placement.awaited.is_empty(), "all preferred nodes have joined");
 }

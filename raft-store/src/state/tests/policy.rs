@@ -12,7 +12,7 @@ use model::{
 };
 use std::sync::Arc;
 
-/// `kind hex`, one record a line, of a state with statics and bans. Lines are added, never changed.
+/// One `kind hex` record per line, from a state with static subscribers and bans. Only add lines.
 const FROZEN: &str = include_str!("frozen_policy.txt");
 
 const FREE: StaticSession = StaticSession { mac: None, line: None, allowed: true };
@@ -38,14 +38,14 @@ fn unban(network: &str, scope: BanScope) -> Command {
     Command::RemoveBan { network: network.parse().unwrap(), scope }
 }
 
-/// A cluster whose members all know policy.
+/// Returns a cluster at the level that adds static subscribers and bans.
 fn cluster() -> Cluster {
     let mut cluster = Cluster::new();
     cluster.done(Command::RaiseLevel { level: LEVEL_POLICY });
     cluster
 }
 
-/// Runs a command that answers with the subscriber.
+/// Runs a command and returns the static subscriber in its reply.
 #[track_caller]
 fn subscriber_of(cluster: &mut Cluster, command: Command) -> Arc<Session> {
     let reply = cluster.run(command);
@@ -55,11 +55,11 @@ fn subscriber_of(cluster: &mut Cluster, command: Command) -> Arc<Session> {
 }
 
 #[test]
-fn policy_is_refused_below_its_level_and_touches_no_session_there() {
+fn policy_commands_are_refused_below_their_level() {
     let mut cluster = Cluster::new();
     cluster.done(Command::RaiseLevel { level: LEVEL_DOCUMENTS });
     let network = "198.51.100.0/24";
-    let heard = SessionOp::StaticSeen { address: ip("10.0.1.2"), attachment: at(1) };
+    let observed = SessionOp::StaticSeen { address: ip("10.0.1.2"), attachment: at(1) };
     let batch =
         |ops| Command::Sessions(SessionBatch { group: EAST, node: A, epoch: Epoch(1), ops });
     for command in [
@@ -68,31 +68,31 @@ fn policy_is_refused_below_its_level_and_touches_no_session_there() {
         Command::RemoveStatic(ip("10.0.1.2")),
         ban(network, BanScope::All),
         unban(network, BanScope::All),
-        batch(vec![lease(1, b"", None), heard]),
+        batch(vec![lease(1, b"", None), observed]),
     ] {
         assert_eq!(command.level(), LEVEL_POLICY, "{command:?}");
         assert_eq!(cluster.refused(command), Refusal::LevelTooLow);
     }
     assert_eq!(cluster.state.sessions().len(), 0);
-    assert_eq!(batch(vec![lease(1, b"", None)]).level(), 0, "sessions wait for nothing");
+    assert_eq!(batch(vec![lease(1, b"", None)]).level(), 0, "plain leases need no level");
     cluster.done(Command::RaiseLevel { level: LEVEL_POLICY });
     cluster.done(ban(network, BanScope::All));
     subscriber_of(&mut cluster, put("10.0.1.2", FREE, None));
 }
 
 #[test]
-fn a_static_subscriber_lives_in_an_ipoe_network_and_nowhere_else() {
+fn a_static_subscriber_must_be_in_an_ipoe_subnet() {
     let mut cluster = cluster();
     cluster.up(lease(1, b"", Some("10.0.1.3")));
     cluster.done(Command::PutSubscriber(subscriber("fixed", Some("10.0.1.4"))));
     for (address, want) in [
         ("10.0.1.3", Refusal::AddressTaken),         // leased
-        ("10.0.1.4", Refusal::AddressTaken),         // set aside
+        ("10.0.1.4", Refusal::AddressTaken),         // fixed address
         ("10.0.1.5", Refusal::AddressOutsidePool),   // the gateway
         ("10.0.1.0", Refusal::AddressOutsidePool),   // the network itself
         ("10.0.1.255", Refusal::AddressOutsidePool), // broadcast
         ("10.0.0.11", Refusal::AddressOutsidePool),  // PPPoE
-        ("10.0.2.1", Refusal::AddressOutsidePool),   // nobody's
+        ("10.0.2.1", Refusal::AddressOutsidePool),   // in no pool
     ] {
         assert_eq!(cluster.refused(put(address, FREE, None)), want, "{address}");
     }
@@ -112,7 +112,7 @@ fn a_static_subscriber_lives_in_an_ipoe_network_and_nowhere_else() {
         assert!(matches!(cluster.changes[..], [Change::SessionUp(_)]));
     }
     assert_eq!(cluster.state.statics().count(), 2);
-    // Inside the range it is leased to nobody else.
+    // An address inside the range is withheld from DHCP.
     let taken = cluster.op_refused(lease(2, b"", Some("10.0.1.2")));
     assert_eq!(taken, Refusal::AddressTaken);
     assert!(matches!(cluster.refused(Command::RemovePool("dhcp".into())), Refusal::InUse(_)));
@@ -123,7 +123,7 @@ fn a_static_subscriber_lives_in_an_ipoe_network_and_nowhere_else() {
 }
 
 #[test]
-fn the_waiting_address_outside_an_ipoe_network_is_nobodys() {
+fn only_host_addresses_in_ipoe_subnets_have_a_pool() {
     let cluster = cluster();
     let pool = |address| cluster.state.ipoe_pool_of(ip(address)).map(|pool| pool.name.as_str());
     for (address, want) in [
@@ -139,53 +139,53 @@ fn the_waiting_address_outside_an_ipoe_network_is_nobodys() {
 }
 
 #[test]
-fn a_subscriber_is_where_it_was_heard_last_unless_it_is_bound() {
+fn the_attachment_is_learned_within_the_bindings() {
     let mut cluster = cluster();
     subscriber_of(&mut cluster, put("10.0.1.2", FREE, None));
-    let place =
+    let attachment_of =
         |cluster: &Cluster| cluster.state.static_by_address(ip("10.0.1.2")).unwrap().attachment;
     for n in [1, 2] {
         assert_eq!(cluster.up(seen("10.0.1.2", at(n))).attachment, at(n));
         assert!(matches!(cluster.changes[..], [Change::SessionChanged(_)]));
     }
-    // Told again, nothing changes: no standby has to catch up with it.
+    // A repeated report changes nothing, so the standby has no work.
     let revision = cluster.state.group(EAST).unwrap().revision;
     cluster.up(seen("10.0.1.2", at(2)));
     assert_eq!(cluster.changes, []);
     assert_eq!(cluster.state.group(EAST).unwrap().revision, revision);
 
     subscriber_of(&mut cluster, edit("10.0.1.2", StaticEdit::Bind(at(2).mac)));
-    assert_eq!(place(&cluster), at(2), "it is at its place already");
+    assert_eq!(attachment_of(&cluster), at(2), "the attachment already matches");
     assert_eq!(cluster.op_refused(seen("10.0.1.2", at(3))), Refusal::BoundElsewhere);
     let moved = Attachment { port: PortId(2), vlans: Vlans::NONE, ..at(2) };
     cluster.up(seen("10.0.1.2", moved));
     subscriber_of(&mut cluster, edit("10.0.1.2", StaticEdit::Bind(at(3).mac)));
-    assert!(!place(&cluster).is_known(), "the other station is no longer there");
+    assert!(!attachment_of(&cluster).is_known(), "the other station is no longer there");
     subscriber_of(&mut cluster, edit("10.0.1.2", StaticEdit::Unbind));
     cluster.up(seen("10.0.1.2", at(1)));
 
     let line = StaticSession { line: Some(moved.line()), ..FREE };
     subscriber_of(&mut cluster, put("10.0.1.2", line, None));
-    assert!(!place(&cluster).is_known());
+    assert!(!attachment_of(&cluster).is_known());
     assert_eq!(cluster.op_refused(seen("10.0.1.2", at(1))), Refusal::BoundElsewhere);
     let both = StaticSession { mac: Some(moved.mac), ..line };
     subscriber_of(&mut cluster, put("10.0.1.2", both, None));
-    assert_eq!(place(&cluster), moved, "all of it is fixed, so nothing has to be heard");
+    assert_eq!(attachment_of(&cluster), moved, "a full binding needs no learning");
 }
 
 #[test]
-fn a_source_that_waited_is_let_in_where_it_was_heard() {
+fn a_pending_host_is_admitted_where_it_was_seen() {
     let mut cluster = cluster();
     let session = subscriber_of(&mut cluster, put("10.0.1.2", FREE, Some(at(7))));
     assert_eq!(session.attachment, at(7));
-    // A binding to another station outweighs it.
+    // A binding to another MAC address takes precedence.
     let bound = StaticSession { mac: Some(at(8).mac), ..FREE };
     let session = subscriber_of(&mut cluster, put("10.0.1.3", bound, Some(at(7))));
     assert!(!session.attachment.is_known());
 }
 
 #[test]
-fn edits_change_one_thing_and_a_repetition_nothing() {
+fn edits_change_one_setting_and_are_idempotent() {
     let mut cluster = cluster();
     let first = subscriber_of(&mut cluster, put("10.0.1.2", FREE, Some(at(1))));
     let rate = Rate { down_bps: 7, up_bps: 8 };
@@ -202,10 +202,10 @@ fn edits_change_one_thing_and_a_repetition_nothing() {
         subscriber_of(&mut cluster, edit("10.0.1.2", what));
         assert_eq!(cluster.changes, [], "{what:?} again");
     }
-    // Put again without a rate, it keeps the one it has.
+    // An update without a rate keeps the current one.
     assert_eq!(subscriber_of(&mut cluster, put("10.0.1.2", FREE, None)).rate, rate);
-    let nobody = edit("10.0.1.9", StaticEdit::Unbind);
-    assert_eq!(cluster.refused(nobody), Refusal::UnknownStatic);
+    let unknown = edit("10.0.1.9", StaticEdit::Unbind);
+    assert_eq!(cluster.refused(unknown), Refusal::UnknownStatic);
     cluster.up(lease(2, b"", Some("10.0.1.9")));
     let leased = edit("10.0.1.9", StaticEdit::Allow(false));
     assert_eq!(cluster.refused(leased), Refusal::UnknownStatic);
@@ -223,7 +223,7 @@ fn no_frame_and_no_disconnect_ends_a_static_subscriber() {
     assert_eq!(cluster.op_refused(decline), Refusal::UnknownSession);
     cluster.now_s += 1_000_000;
     cluster.done(Command::Expire);
-    // A disconnect makes the owner look for it anew.
+    // A disconnect resets the learned attachment.
     let disconnect = Command::Disconnect { session: session.id, reason: DownReason::AdminReset };
     cluster.done(disconnect.clone());
     assert!(!cluster.state.session(session.id).unwrap().attachment.is_known());
@@ -232,13 +232,16 @@ fn no_frame_and_no_disconnect_ends_a_static_subscriber() {
 }
 
 #[test]
-fn what_no_frame_can_carry_is_refused() {
+fn invalid_mac_addresses_and_vlans_are_refused() {
     let mut cluster = cluster();
     for mac in [MacAddr::BROADCAST, MacAddr([1, 0, 0x5e, 0, 0, 1]), MacAddr([0; 6])] {
         let bound = StaticSession { mac: Some(mac), ..FREE };
         assert!(matches!(cluster.refused(put("10.0.1.2", bound, None)), Refusal::Invalid(_)));
-        let heard = Attachment { mac, ..at(1) };
-        assert!(matches!(cluster.refused(put("10.0.1.2", FREE, Some(heard))), Refusal::Invalid(_)));
+        let observed = Attachment { mac, ..at(1) };
+        assert!(matches!(
+            cluster.refused(put("10.0.1.2", FREE, Some(observed))),
+            Refusal::Invalid(_)
+        ));
     }
     subscriber_of(&mut cluster, put("10.0.1.2", FREE, None));
     for vlans in [Vlans { outer: 4095, inner: 0 }, Vlans { outer: 0, inner: 5 }] {
@@ -250,7 +253,7 @@ fn what_no_frame_can_carry_is_refused() {
 }
 
 #[test]
-fn a_former_owner_teaches_nothing() {
+fn a_previous_owner_cannot_report_attachments() {
     let mut cluster = cluster();
     subscriber_of(&mut cluster, put("10.0.1.2", FREE, None));
     cluster.run(Command::Acquire { group: EAST, node: B, epoch: Epoch(2) });
@@ -261,7 +264,7 @@ fn a_former_owner_teaches_nothing() {
 }
 
 #[test]
-fn a_ban_is_there_once_and_moves_every_group_on() {
+fn bans_are_idempotent_and_advance_every_group() {
     let mut cluster = cluster();
     let revision = |cluster: &Cluster| cluster.state.group(EAST).unwrap().revision.0;
     cluster.done(ban("198.51.100.0/24", BanScope::All));
@@ -298,7 +301,7 @@ fn the_cluster_does_not_ban_itself() {
     assert!(matches!(cluster.refused(Command::PutNode(joining)), Refusal::Invalid(_)));
 }
 
-/// A state with statics and bans of every form.
+/// Returns a cluster with every form of static subscriber and ban.
 fn full() -> Cluster {
     let mut cluster = cluster();
     subscriber_of(&mut cluster, put("10.0.1.2", FREE, Some(at(1))));
@@ -312,7 +315,7 @@ fn full() -> Cluster {
 }
 
 #[test]
-fn policy_comes_back_from_a_snapshot_whose_bytes_are_frozen() {
+fn policy_snapshot_records_are_frozen_and_restored() {
     let cluster = full();
     let mut lines = String::new();
     for section in cluster.state.sections().filter(|section| [11, 22].contains(&section.kind)) {
@@ -342,7 +345,7 @@ fn damaged_policy_records_never_panic() {
 }
 
 #[test]
-fn a_change_of_policy_goes_with_its_audit_record_or_not_at_all() {
+fn a_policy_change_is_atomic_with_its_audit_record() {
     let mut cluster = cluster();
     let with = |also: Vec<Command>| {
         let record = DocumentOp::Put {
@@ -363,7 +366,7 @@ fn a_change_of_policy_goes_with_its_audit_record_or_not_at_all() {
     assert!(!fixed.allowed);
     assert_eq!(cluster.state.document_count(Collection::Audit), 2);
 
-    // An unknown one, and two whose ids would be the same.
+    // An unknown subscriber, and two new ones whose ids would collide.
     let two = vec![put("10.0.1.200", FREE, None), put("10.0.1.201", FREE, None)];
     for also in [vec![edit("10.0.1.3", StaticEdit::Unbind)], two] {
         let reply = cluster.run(with(also));

@@ -1,4 +1,4 @@
-//! Reservations: who gets an address, and who keeps it.
+//! DHCP reservations.
 
 use super::fixture::*;
 use crate::command::{Command, LeaseGrant, Refusal, SessionOp};
@@ -6,7 +6,7 @@ use crate::{LEVEL_RESERVATIONS, Section, State};
 use model::{ClientMark, DhcpClient, DownReason, Pool, Reservation};
 use std::net::Ipv4Addr;
 
-/// The option 82 of a line.
+/// Returns an option 82 with the given circuit ID.
 fn line(id: &[u8]) -> Vec<u8> {
     [&[1, u8::try_from(id.len()).unwrap()], id].concat()
 }
@@ -23,7 +23,7 @@ pub(super) fn by_mac(n: u8) -> ClientMark {
     ClientMark::Mac(at(n).mac)
 }
 
-/// A request with the option 82 of a line.
+/// Returns a lease request with the given circuit ID.
 fn from_line(n: u8, id: &[u8]) -> SessionOp {
     let mut op = lease(n, b"", None);
     if let SessionOp::LeaseGrant(LeaseGrant { relay_info, .. }) = &mut op {
@@ -32,7 +32,7 @@ fn from_line(n: u8, id: &[u8]) -> SessionOp {
     op
 }
 
-/// A cluster that knows reservations.
+/// Returns a cluster at the level that adds reservations.
 fn cluster() -> Cluster {
     let mut cluster = Cluster::new();
     cluster.done(Command::RaiseLevel { level: LEVEL_RESERVATIONS });
@@ -45,8 +45,8 @@ fn wanted(state: &State, n: u8) -> Option<Ipv4Addr> {
 }
 
 #[test]
-fn only_the_client_of_a_reservation_gets_its_address_however_it_is_known() {
-    // how it is known, its request, another's request for the same
+fn only_the_matching_client_gets_a_reserved_address() {
+    // how the client is matched, its request, another client's request
     let table = [
         (by_mac(1), lease(1, b"", None), lease(2, b"", Some("10.0.1.7"))),
         (ClientMark::ClientId(b"pc".to_vec()), lease(1, b"pc", None), lease(1, b"cp", None)),
@@ -67,29 +67,29 @@ fn only_the_client_of_a_reservation_gets_its_address_however_it_is_known() {
 }
 
 #[test]
-fn the_client_is_granted_no_other_address_and_a_full_pool_does_not_matter() {
+fn the_client_gets_only_its_reserved_address_even_in_a_full_pool() {
     let mut cluster = cluster();
     cluster.done(Command::PutPool(reserved(&[("10.0.1.7", by_mac(1))])));
     for n in 2..9 {
-        cluster.up(lease(n, b"", None)); // the range has nine, one is the gateway
+        cluster.up(lease(n, b"", None)); // the range has nine addresses, one of them the gateway
     }
     let full = Refusal::PoolExhausted { pool: "dhcp".to_owned() };
     assert_eq!(cluster.op_refused(lease(10, b"", None)), full);
     assert_eq!(cluster.op_refused(lease(1, b"", Some("10.0.1.77"))), Refusal::AddressTaken);
     let own = cluster.up(lease(1, b"", Some("10.0.1.7")));
     cluster.down(own.id);
-    assert_eq!(cluster.op_refused(lease(10, b"", None)), full, "it waits for its client");
+    assert_eq!(cluster.op_refused(lease(10, b"", None)), full, "the address stays reserved");
 }
 
 #[test]
-fn a_holder_of_the_time_before_keeps_the_address_until_it_asks_again() {
+fn an_earlier_holder_keeps_the_address_until_its_next_request() {
     let mut cluster = cluster();
     let (holder, own) = (cluster.up(lease(2, b"", None)), cluster.up(lease(1, b"", None)));
     let address = holder.address.to_string();
     cluster.done(Command::PutPool(reserved(&[(&address, by_mac(1))])));
     assert_eq!(cluster.state.session(holder.id), Some(&holder), "it stays");
 
-    // Its client goes on with what it has while the address is held.
+    // The reservation's client keeps its dynamic address while the reserved one is held.
     assert_eq!(wanted(&cluster.state, 1), None);
     let renew = |session| SessionOp::LeaseRenew { session, lease_s: 600 };
     cluster.up(renew(own.id));
@@ -106,20 +106,20 @@ fn a_holder_of_the_time_before_keeps_the_address_until_it_asks_again() {
 }
 
 #[test]
-fn a_line_keeps_its_address_when_its_client_renews_past_the_relay_agent() {
+fn a_circuit_id_reservation_survives_a_unicast_renewal() {
     let mut cluster = cluster();
     let line = ClientMark::CircuitId(b"0/7".to_vec());
     cluster.done(Command::PutPool(reserved(&[("10.0.1.7", line)])));
-    assert_eq!(wanted(&cluster.state, 1), None, "a stranger without a lease");
+    assert_eq!(wanted(&cluster.state, 1), None, "an unknown client without a lease");
     let session = cluster.up(from_line(1, b"0/7"));
     assert_eq!(wanted(&cluster.state, 1), Some(session.address));
     let plain = DhcpClient { attachment: at(1), client_id: b"", relay_info: b"" };
-    assert!(!cluster.state.is_for_another(session.address, Some(&plain)));
+    assert!(!cluster.state.is_reserved_for_other(session.address, Some(&plain)));
     cluster.up(SessionOp::LeaseRenew { session: session.id, lease_s: 600 });
 }
 
 #[test]
-fn an_address_that_its_client_declined_rests_and_comes_back() {
+fn a_declined_reservation_is_quarantined_and_then_reused() {
     let mut cluster = cluster();
     cluster.done(Command::PutPool(reserved(&[("10.0.1.77", by_mac(1))])));
     cluster.up(lease(1, b"", None));
@@ -134,7 +134,7 @@ fn an_address_that_its_client_declined_rests_and_comes_back() {
 }
 
 #[test]
-fn a_reservation_that_cannot_be_kept_is_refused() {
+fn an_invalid_reservation_is_refused() {
     let mut cluster = cluster();
     cluster.done(Command::PutSubscriber(subscriber("fixed", Some("10.0.1.8"))));
     let table = [
@@ -143,8 +143,8 @@ fn a_reservation_that_cannot_be_kept_is_refused() {
         (vec![("10.0.1.255", by_mac(1))], "the broadcast address"),
         (vec![("10.0.1.8", by_mac(1))], "a user's fixed address"),
         (vec![("10.0.1.6", by_mac(1)), ("10.0.1.7", by_mac(1))], "two for one client"),
-        (vec![("10.0.1.6", ClientMark::ClientId(vec![]))], "nobody"),
-        (vec![("10.0.1.6", ClientMark::Mac(model::MacAddr::BROADCAST))], "all"),
+        (vec![("10.0.1.6", ClientMark::ClientId(vec![]))], "an empty client id"),
+        (vec![("10.0.1.6", ClientMark::Mac(model::MacAddr::BROADCAST))], "the broadcast MAC address"),
     ];
     for (all, what) in table {
         let text = cluster.refused(Command::PutPool(reserved(&all))).to_string();
@@ -159,7 +159,7 @@ fn a_reservation_that_cannot_be_kept_is_refused() {
 }
 
 #[test]
-fn below_its_level_no_reservation_gets_into_the_log() {
+fn reservations_are_refused_below_their_level() {
     let mut cluster = Cluster::new();
     let command = Command::PutPool(reserved(&[("10.0.1.7", by_mac(1))]));
     assert_eq!(command.level(), LEVEL_RESERVATIONS);
@@ -168,7 +168,7 @@ fn below_its_level_no_reservation_gets_into_the_log() {
 }
 
 #[test]
-fn a_snapshot_keeps_reservations_and_who_holds_their_addresses() {
+fn a_snapshot_keeps_reservations_and_their_holders() {
     let mut cluster = cluster();
     let holder = cluster.up(lease(2, b"", None));
     let all = [(holder.address.to_string(), by_mac(1)), ("10.0.1.77".to_owned(), by_mac(3))];

@@ -1,11 +1,11 @@
-//! Subscribers behind routers.
+//! Routed subscribers behind DHCP relay agents.
 
 use super::fixture::*;
 use crate::command::{Command, LeaseGrant, OpReply, Refusal, SessionOp};
 use crate::{LEVEL_ACCESS, LEVEL_ROUTED, State};
 use model::{Attachment, Pool, Relay, SessionKind, Vlans};
 
-/// The DHCP pool behind these routers, each with its hardware address.
+/// Returns the DHCP pool with these routers as relay agents, each bound to its MAC address.
 pub(super) fn routed(routers: &[u8]) -> Pool {
     let relay = |n: &u8| {
         let Attachment { mac, .. } = at(*n);
@@ -14,7 +14,7 @@ pub(super) fn routed(routers: &[u8]) -> Pool {
     Pool { relays: routers.iter().map(relay).collect(), ..dhcp_pool() }
 }
 
-/// The same request, through a router.
+/// Marks a lease request as relayed by router `n`.
 pub(super) fn through(mut op: SessionOp, n: u8) -> SessionOp {
     if let SessionOp::LeaseGrant(LeaseGrant { router, .. }) = &mut op {
         *router = Some(at(n).mac);
@@ -30,7 +30,7 @@ fn cluster(routers: &[u8]) -> Cluster {
 }
 
 #[test]
-fn clients_behind_one_router_have_a_lease_each_and_its_place() {
+fn routed_clients_have_their_own_lease_and_the_routers_mac() {
     let mut cluster = cluster(&[40]);
     let one = cluster.up(through(lease(1, b"", None), 40));
     let two = cluster.up(through(lease(2, b"", None), 40));
@@ -42,21 +42,21 @@ fn clients_behind_one_router_have_a_lease_each_and_its_place() {
     assert_eq!(back.session(one.id), Some(&one), "a standby and a new member know it");
 
     let again = cluster.up(through(lease(1, b"", None), 41));
-    assert_eq!((again.id, again.address), (one.id, one.address), "the lease goes on");
+    assert_eq!((again.id, again.address), (one.id, one.address), "the lease continues");
     assert_eq!(again.station(), at(41));
     let renew = SessionOp::LeaseRenew { session: one.id, lease_s: 600 };
     assert_eq!(cluster.up(renew).station(), at(41));
 }
 
 #[test]
-fn packets_move_a_subscriber_to_another_router_of_its_network_and_nowhere_else() {
+fn a_routed_subscriber_moves_only_between_its_pools_routers() {
     let mut cluster = cluster(&[40, 41]);
     let session = cluster.up(through(lease(1, b"", None), 40));
     let direct = cluster.up(lease(2, b"", None));
     let seen = |address, attachment| SessionOp::StaticSeen { address, attachment };
     let other_line = Attachment { vlans: Vlans { outer: 7, inner: 0 }, ..at(41) };
-    for place in [at(42), at(1), other_line] {
-        assert_eq!(cluster.op_refused(seen(session.address, place)), Refusal::BoundElsewhere);
+    for attachment in [at(42), at(1), other_line] {
+        assert_eq!(cluster.op_refused(seen(session.address, attachment)), Refusal::BoundElsewhere);
     }
     assert_eq!(cluster.op_refused(seen(direct.address, at(41))), Refusal::UnknownStatic);
     let moved = cluster.up(seen(session.address, at(41)));
@@ -67,7 +67,7 @@ fn packets_move_a_subscriber_to_another_router_of_its_network_and_nowhere_else()
 }
 
 #[test]
-fn only_a_dhcp_pool_without_ipv6_lies_behind_routers_and_only_from_its_level_on() {
+fn a_routed_pool_needs_its_level_and_dhcp_without_ipv6() {
     let mut cluster = Cluster::new();
     cluster.done(Command::RaiseLevel { level: LEVEL_ACCESS });
     assert_eq!(cluster.refused(Command::PutPool(routed(&[40]))), Refusal::LevelTooLow);
@@ -80,13 +80,13 @@ fn only_a_dhcp_pool_without_ipv6_lies_behind_routers_and_only_from_its_level_on(
     cluster.done(Command::RaiseLevel { level: LEVEL_ROUTED });
     let relays = routed(&[40]).relays;
     let ipv6 = super::ipv6::ipv6_pool(0).ipv6;
-    let group_mac = model::MacAddr([1, 0, 0, 0, 0, 9]);
-    let mut of_a_group = relays.clone();
-    of_a_group.values_mut().for_each(|relay| relay.mac = Some(group_mac));
+    let multicast_mac = model::MacAddr([1, 0, 0, 0, 0, 9]);
+    let mut multicast_relays = relays.clone();
+    multicast_relays.values_mut().for_each(|relay| relay.mac = Some(multicast_mac));
     for bad in [
         Pool { relays: relays.clone(), ..ppp_pool() },
         Pool { relays: relays.clone(), ipv6, ..dhcp_pool() },
-        Pool { relays: of_a_group, ..dhcp_pool() },
+        Pool { relays: multicast_relays, ..dhcp_pool() },
     ] {
         assert!(matches!(cluster.refused(Command::PutPool(bad)), Refusal::Invalid(_)));
     }

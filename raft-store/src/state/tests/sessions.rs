@@ -62,7 +62,7 @@ fn a_pppoe_session_comes_up_with_everything_it_needs() {
 }
 
 #[test]
-fn a_change_that_asks_for_a_version_finds_that_one_or_changes_nothing() {
+fn a_conditional_change_needs_the_expected_revision() {
     let mut cluster = Cluster::new();
     let session = cluster.up(pppoe(1, 7, "alice"));
     let to = |revision: Revision, down_bps| {
@@ -81,30 +81,34 @@ fn a_change_that_asks_for_a_version_finds_that_one_or_changes_nothing() {
         Refusal::SessionConflict { revision: now }
     );
     assert_eq!(cluster.state.session(session.id).unwrap().rate.down_bps, 5);
-    assert_eq!(cluster.state.document_count(Collection::Audit), 1, "neither is the record kept");
+    assert_eq!(
+        cluster.state.document_count(Collection::Audit),
+        1,
+        "the audit record is dropped too"
+    );
     cluster.down(session.id);
     assert_eq!(cluster.refused(to(now, 7)), Refusal::UnknownSession);
 }
 
 #[test]
-fn the_rate_is_the_sessions_then_the_users_then_the_pools() {
+fn the_rate_comes_from_the_request_then_the_subscriber_then_the_pool() {
     let mut cluster = Cluster::new();
     let rate = |down_bps| Some(Rate { down_bps, up_bps: 0 });
     let mut user = subscriber("alice", None);
     user.rate = rate(20);
     cluster.done(Command::PutSubscriber(user));
-    let mut told = pppoe(1, 1, "alice");
-    if let SessionOp::PppoeUp(PppoeUp { rate: wish, .. }) = &mut told {
-        *wish = rate(30);
+    let mut with_rate = pppoe(1, 1, "alice");
+    if let SessionOp::PppoeUp(PppoeUp { rate: requested, .. }) = &mut with_rate {
+        *requested = rate(30);
     }
-    assert_eq!(cluster.up(told).rate.down_bps, 30);
+    assert_eq!(cluster.up(with_rate).rate.down_bps, 30);
     assert_eq!(cluster.up(pppoe(2, 2, "alice")).rate.down_bps, 20);
     assert_eq!(cluster.up(pppoe(3, 3, "bob")).rate.down_bps, 10);
 }
 
 #[test]
-fn a_client_that_dials_in_again_takes_the_place_of_its_old_session() {
-    // user, session id, wanted address; what becomes of the address
+fn a_reconnecting_client_replaces_its_old_session() {
+    // user, session id, requested address; assigned address
     let table: &[(&str, u16, Option<&str>, &str)] = &[
         ("alice", 2, None, "10.0.0.10"), // the same user: kept
         ("alice", 1, None, "10.0.0.10"), // the same session id, too
@@ -126,7 +130,7 @@ fn a_client_that_dials_in_again_takes_the_place_of_its_old_session() {
 }
 
 #[test]
-fn a_full_pool_still_takes_back_its_own_client() {
+fn a_client_can_reconnect_to_a_full_pool() {
     let mut cluster = Cluster::new();
     for n in 1..=4 {
         cluster.up(pppoe(n, n.into(), &format!("u{n}")));
@@ -138,7 +142,7 @@ fn a_full_pool_still_takes_back_its_own_client() {
 }
 
 #[test]
-fn what_is_taken_or_unknown_is_refused() {
+fn conflicting_or_invalid_operations_are_refused() {
     let mut cluster = Cluster::new();
     cluster.done(Command::PutSubscriber(subscriber("fixed", Some("10.0.0.13"))));
     cluster.done(Command::PutSubscriber(subscriber("lost", Some("172.16.0.1"))));
@@ -204,7 +208,11 @@ fn a_fixed_address_is_used_by_its_user_only_inside_or_outside_the_range() {
     assert_eq!((outside.address, outside.pool.as_str()), (ip("10.0.0.99"), "ppp"));
     assert_eq!(cluster.up(lease(9, b"id", None)).address, ip("10.0.1.1"), "by its MAC");
     cluster.down(fixed.id);
-    assert_eq!(cluster.up(pppoe(5, 5, "y")).address, ip("10.0.0.12"), "still set aside");
+    assert_eq!(
+        cluster.up(pppoe(5, 5, "y")).address,
+        ip("10.0.0.12"),
+        "the fixed address stays withheld"
+    );
 }
 
 #[test]
@@ -241,15 +249,15 @@ fn a_known_client_keeps_its_lease_and_address() {
 
 #[test]
 fn one_host_has_one_lease() {
-    // MAC, client id, wanted address; the address it gets, whether the old session goes
+    // MAC, client id, requested address; assigned address, whether the old session is replaced
     type Row<'a> = (u8, &'a [u8], Option<&'a str>, &'a str, bool);
     let table: &[Row<'_>] = &[
         (2, b"id", None, "10.0.1.1", true), // the client at another MAC keeps its address
         (1, b"id2", None, "10.0.1.1", true), // the host under another identifier, too
         (1, b"", None, "10.0.1.1", true),
-        (1, b"id", Some("10.0.1.4"), "10.0.1.4", true), // another address on its own wish
+        (1, b"id", Some("10.0.1.4"), "10.0.1.4", true), // the client requests another address
         (1, b"id2", Some("10.0.1.1"), "10.0.1.1", true),
-        (2, b"id2", None, "10.0.1.2", false), // somebody else
+        (2, b"id2", None, "10.0.1.2", false), // a different client
     ];
     for &(mac, client_id, wanted, want, replaced) in table {
         let mut cluster = Cluster::new();
@@ -264,7 +272,7 @@ fn one_host_has_one_lease() {
 }
 
 #[test]
-fn a_client_at_another_mac_replaces_both_leases_that_stand_in_its_way() {
+fn a_client_with_a_new_mac_replaces_both_conflicting_leases() {
     let mut cluster = Cluster::new();
     let one = cluster.up(lease(1, b"id", None));
     let two = cluster.up(lease(2, b"id2", None));
@@ -288,7 +296,7 @@ fn equal_identifiers_on_other_lines_are_other_clients() {
 }
 
 #[test]
-fn ppp_and_dhcp_live_side_by_side_at_one_place() {
+fn pppoe_and_dhcp_coexist_on_one_attachment() {
     let mut cluster = Cluster::new();
     cluster.up(pppoe(1, 1, "u"));
     cluster.up(lease(1, b"", None));
@@ -299,7 +307,7 @@ fn ppp_and_dhcp_live_side_by_side_at_one_place() {
 }
 
 #[test]
-fn a_lease_ends_by_an_expire_entry_only_and_goes_on_by_a_renewal() {
+fn a_lease_expires_only_through_an_expire_entry_and_can_be_renewed() {
     let mut cluster = Cluster::new();
     let one = cluster.up(lease(1, b"", None));
     let two = cluster.up(lease(2, b"", None));
@@ -355,7 +363,7 @@ fn one_expire_ends_a_bounded_number_of_leases() {
 }
 
 #[test]
-fn a_declined_address_rests_and_comes_back() {
+fn a_declined_address_is_quarantined_and_then_reused() {
     let mut cluster = Cluster::new();
     let decline =
         |address: &str| SessionOp::Decline { address: ip(address), pool: "dhcp".to_owned() };
@@ -363,11 +371,11 @@ fn a_declined_address_rests_and_comes_back() {
     assert_eq!(cluster.op(decline("10.0.1.1")), OpReply::Done);
     assert_eq!(downs(&cluster), [(session.id, DownReason::Declined)]);
     assert_eq!(cluster.op_refused(lease(1, b"", Some("10.0.1.1"))), Refusal::AddressTaken);
-    assert_eq!(cluster.op(decline("10.0.1.2")), OpReply::Done, "nobody holds it");
+    assert_eq!(cluster.op(decline("10.0.1.2")), OpReply::Done, "the address is not leased");
     assert_eq!(
         cluster.op(decline("10.0.1.3")),
         OpReply::Done,
-        "a quarter of the pool rests already"
+        "a quarter of the pool is already quarantined"
     );
     assert_eq!(cluster.state.pool_usage("dhcp").unwrap().free, 6);
     assert_eq!(cluster.state.free_address("dhcp", None, &|_| false), Some(ip("10.0.1.3")));
@@ -398,7 +406,7 @@ fn operators_change_and_end_sessions_without_an_epoch() {
 }
 
 #[test]
-fn a_session_of_another_group_is_out_of_reach() {
+fn an_owner_cannot_change_another_groups_sessions() {
     let mut cluster = Cluster::new();
     let session = cluster.up(lease(1, b"", None)).id;
     cluster.done(Command::PutGroup(group(2)));

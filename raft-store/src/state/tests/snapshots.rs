@@ -1,12 +1,12 @@
 use super::fixture::*;
-use crate::command::Command;
+use crate::command::{Command, RequestId};
 use crate::{Section, SnapshotError, State};
 use model::{NodeRole, Pool, Revision, UnixMs};
 
-/// `kind hex`, one record a line: a snapshot of an older build. Lines are added, never changed.
+/// One `kind hex` record per line, from a snapshot of an older build. Only add lines.
 const FROZEN: &str = include_str!("frozen.txt");
 
-/// A state that has something of everything.
+/// Returns a cluster with records of every level 1 kind.
 fn full() -> Cluster {
     let mut cluster = Cluster::new();
     cluster.done(Command::PutSubscriber(subscriber("fixed", Some("10.0.0.13"))));
@@ -27,17 +27,17 @@ fn full() -> Cluster {
     cluster.done(Command::PutGroup(group(2)));
     cluster.done(Command::RemoveGroup(model::GroupId(2)));
     for sequence in 1..40 {
-        cluster.run_as(Some((5, sequence)), Command::Expire);
+        cluster.run_as(Some(RequestId::new(5, sequence)), Command::Expire);
     }
     cluster
 }
 
 #[test]
-fn a_state_comes_back_from_its_sections() {
+fn a_state_is_restored_from_its_sections() {
     let cluster = full();
     let mut sections = cluster.state.write_sections();
     let kinds: Vec<u32> = sections.iter().map(|section| section.kind).collect();
-    assert_eq!(kinds, (1..=12).collect::<Vec<_>>(), "this state has something of everything");
+    assert_eq!(kinds, (1..=12).collect::<Vec<_>>(), "every level 1 kind is present");
     sections.reverse();
     let back = State::from_sections(sections).unwrap();
     check(&back);
@@ -48,7 +48,7 @@ fn a_state_comes_back_from_its_sections() {
 }
 
 #[test]
-fn a_restored_state_goes_on_like_the_original() {
+fn a_restored_state_behaves_like_the_original() {
     let mut one = full();
     let state = State::from_sections(one.state.sections()).unwrap();
     let mut two = Cluster { state, ..one.clone() };
@@ -62,7 +62,7 @@ fn a_restored_state_goes_on_like_the_original() {
         assert_eq!(one.changes, two.changes);
     }
     let replay = |cluster: &mut Cluster, sequence| {
-        cluster.run_as(Some((5, sequence)), Command::RemovePool("none".to_owned()))
+        cluster.run_as(Some(RequestId::new(5, sequence)), Command::RemovePool("none".to_owned()))
     };
     for sequence in [1, 39] {
         assert_eq!(replay(&mut one, sequence), replay(&mut two, sequence));
@@ -71,7 +71,7 @@ fn a_restored_state_goes_on_like_the_original() {
 }
 
 #[test]
-fn a_clone_is_not_touched_by_what_comes_after() {
+fn a_clone_is_unaffected_by_later_entries() {
     let mut cluster = full();
     let snapshot = cluster.state.clone();
     let digest = snapshot.digest();
@@ -82,7 +82,7 @@ fn a_clone_is_not_touched_by_what_comes_after() {
 }
 
 #[test]
-fn long_kinds_are_cut_into_several_sections() {
+fn many_records_are_split_into_several_sections() {
     let mut cluster = Cluster::new();
     for n in 0..1030 {
         let user = subscriber(&format!("u{n:04}"), None);
@@ -90,6 +90,7 @@ fn long_kinds_are_cut_into_several_sections() {
         let entry =
             crate::Entry { at, client: None, trace: None, command: Command::PutSubscriber(user) };
         cluster.state.apply(Revision(cluster.index + 1 + n), &entry);
+        assert_eq!(cluster.state.check_invariants(), Ok(()));
     }
     let counts: Vec<usize> = cluster
         .state
@@ -130,7 +131,7 @@ fn records_that_contradict_each_other_are_refused() {
     assert_eq!(error, SnapshotError::UnknownSection(99));
 }
 
-/// Reads a snapshot with each octet damaged in turn: an error or a state, but never a panic.
+/// Corrupts each byte of a snapshot in turn and checks that loading never panics.
 pub(super) fn read_damaged(sections: &[Section]) {
     for (s, section) in sections.iter().enumerate() {
         for (r, record) in section.records.iter().enumerate() {
@@ -144,7 +145,7 @@ pub(super) fn read_damaged(sections: &[Section]) {
 }
 
 #[test]
-fn damaged_records_are_errors_or_states_but_never_a_panic() {
+fn corrupt_records_never_panic() {
     read_damaged(&full().state.write_sections());
 }
 

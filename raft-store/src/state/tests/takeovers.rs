@@ -1,4 +1,4 @@
-//! What is remembered of takeovers.
+//! Takeover history.
 
 use super::fixture::*;
 use crate::command::{Command, GapNote, LEVEL_HISTORY, Reply};
@@ -17,14 +17,14 @@ fn note(epoch: u64) -> Command {
 }
 
 #[test]
-fn the_entry_that_moves_a_group_says_from_where_and_why_and_the_gap_comes_later() {
+fn a_takeover_records_its_nodes_and_reason_and_later_its_outage() {
     let mut cluster = Cluster::new();
     cluster.done(Command::RaiseLevel { level: LEVEL_HISTORY });
     place(&mut cluster, B, 2, MoveReason::OwnerLost);
     cluster.now_s += 10;
     place(&mut cluster, A, 3, MoveReason::Operator);
     cluster.done(note(2));
-    cluster.done(note(9)); // of one that nobody remembers
+    cluster.done(note(9)); // an unknown epoch is ignored
     cluster.done(Command::RemoveNode(B));
     let all: Vec<&Takeover> = cluster.state.takeovers().collect();
     let rows = all.iter().map(|t| (t.from.as_deref(), &*t.to, t.reason, t.gap));
@@ -32,7 +32,7 @@ fn the_entry_that_moves_a_group_says_from_where_and_why_and_the_gap_comes_later(
         (Some("node-1"), "node-2", Some(MoveReason::OwnerLost), Some(GAP)),
         (Some("node-2"), "node-1", Some(MoveReason::Operator), None),
     ];
-    assert_eq!(rows.collect::<Vec<_>>(), want, "by the names of that time");
+    assert_eq!(rows.collect::<Vec<_>>(), want, "names survive the removal of a node");
     assert_eq!((all[1].at, all[1].epoch), (cluster.state.time(), Epoch(3)));
 
     let mut sections = cluster.state.write_sections();
@@ -46,7 +46,7 @@ fn the_entry_that_moves_a_group_says_from_where_and_why_and_the_gap_comes_later(
 }
 
 #[test]
-fn the_oldest_takeovers_give_way() {
+fn the_oldest_takeovers_are_evicted() {
     let mut cluster = Cluster::new();
     cluster.done(Command::RaiseLevel { level: LEVEL_HISTORY });
     let last = u64::try_from(Takeover::KEPT).unwrap() + 4;

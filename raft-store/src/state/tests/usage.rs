@@ -1,4 +1,4 @@
-//! What users have carried: each octet on one day, whoever counts.
+//! Daily usage: each byte is booked once, whichever node reports it.
 
 use super::super::{DayUsage, UsageMark};
 use super::fixture::{B, Cluster, EAST, check, ip, lease, pppoe, subscriber};
@@ -17,7 +17,7 @@ fn cluster() -> Cluster {
     cluster
 }
 
-fn carried(octets_up: u64, octets_down: u64) -> Usage {
+fn counters(octets_up: u64, octets_down: u64) -> Usage {
     Usage { octets_up, octets_down, ..Usage::default() }
 }
 
@@ -30,7 +30,7 @@ fn note(day: u32, session: SessionId, usage: Usage) -> Command {
     Command::NoteDay(DayNote { day, totals: vec![(session, usage)] })
 }
 
-/// Tells what the only session that has ended had carried.
+/// Reports the final counters of the only ended session.
 fn count(cluster: &mut Cluster, usage: Usage, day: Option<u32>) {
     let key = cluster.state.uncounted().next().expect("a session has ended").key();
     let counted = vec![(key, usage)];
@@ -42,49 +42,49 @@ fn usage_at_end(cluster: &Cluster, session: SessionId) -> Option<Usage> {
 }
 
 #[test]
-fn each_octet_counts_once_on_the_day_on_which_it_was_carried() {
+fn each_byte_is_booked_once_on_its_day() {
     let mut cluster = cluster();
     let session = cluster.up(pppoe(1, 1, "ann")).id;
     cluster.now_s += 10_000;
-    cluster.done(note(DAY, session, carried(5, 500)));
+    cluster.done(note(DAY, session, counters(5, 500)));
     assert_eq!(days(&cluster, "ann"), [[u64::from(DAY), 5, 500, 10_000]]);
-    // The next owner goes on with the same counters, and may know a little less.
+    // The next owner continues with the same counters, which may be slightly behind.
     cluster.run(Command::Acquire { group: EAST, node: B, epoch: Epoch(2) });
-    cluster.done(note(DAY, session, carried(4, 499)));
+    cluster.done(note(DAY, session, counters(4, 499)));
     cluster.now_s += 100;
     let op = SessionOp::Down { session, reason: DownReason::LostCarrier };
     assert_eq!(cluster.ops_as(B, 2, vec![op]), [OpReply::Done]);
     assert_eq!(usage_at_end(&cluster, session), None);
-    count(&mut cluster, carried(7, 700), Some(DAY + 1));
+    count(&mut cluster, counters(7, 700), Some(DAY + 1));
     let (today, tomorrow) = (u64::from(DAY), u64::from(DAY + 1));
     assert_eq!(days(&cluster, "ann"), [[today, 5, 500, 10_000], [tomorrow, 2, 200, 100]]);
-    assert_eq!(usage_at_end(&cluster, session), Some(carried(7, 700)));
-    assert_eq!(cluster.state.accounting_len(), 0, "no server has to be told");
+    assert_eq!(usage_at_end(&cluster, session), Some(counters(7, 700)));
+    assert_eq!(cluster.state.accounting_len(), 0, "there is no RADIUS accounting");
     assert!(cluster.state.usage.marks.is_empty());
-    // One that ended is counted by its end alone.
-    cluster.done(note(DAY, session, carried(9, 900)));
+    // A daily report for an ended session is ignored.
+    cluster.done(note(DAY, session, counters(9, 900)));
     assert_eq!(days(&cluster, "ann").len(), 2);
 }
 
 #[test]
-fn a_day_that_nobody_names_is_that_of_utc() {
+fn the_day_defaults_to_utc() {
     let mut cluster = cluster();
     let session = cluster.up(lease(1, b"", None)).id;
     cluster.now_s += 60;
     cluster.down(session);
-    count(&mut cluster, carried(1, 2), None);
+    count(&mut cluster, counters(1, 2), None);
     assert_eq!(days(&cluster, "02:00:00:00:00:01"), [[u64::from(DAY), 1, 2, 60]]);
 }
 
 #[test]
-fn only_the_last_days_are_kept_and_all_of_it_comes_back_from_a_snapshot() {
+fn only_recent_days_are_kept_and_restored_from_a_snapshot() {
     let mut cluster = cluster();
     let session = cluster.up(pppoe(1, 1, "ann")).id;
     let kept = u32::try_from(DayUsage::KEPT).unwrap();
     for day in 0..kept + 2 {
-        let octets = u64::from(day + 1) * 10;
+        let total = u64::from(day + 1) * 10;
         cluster.now_s += 86_400;
-        cluster.done(note(DAY + day, session, carried(octets, octets)));
+        cluster.done(note(DAY + day, session, counters(total, total)));
     }
     let all = days(&cluster, "ann");
     assert_eq!((all.len(), all[0][0]), (DayUsage::KEPT, u64::from(DAY + 2)));
@@ -95,9 +95,8 @@ fn only_the_last_days_are_kept_and_all_of_it_comes_back_from_a_snapshot() {
     check(&back);
     assert_eq!(back.digest(), cluster.state.digest());
     let session = back.session(session).unwrap();
-    let octets = u64::from(kept + 2) * 10;
-    let want =
-        UsageMark { octets_up: octets, octets_down: octets, at: UnixMs(cluster.now_s * 1000) };
+    let total = u64::from(kept + 2) * 10;
+    let want = UsageMark { octets_up: total, octets_down: total, at: UnixMs(cluster.now_s * 1000) };
     assert_eq!(back.usage_mark(session), want);
     let days = sections.iter().position(|section| section.kind == 150).unwrap();
     let record = sections[days].records[0].clone();
@@ -106,20 +105,20 @@ fn only_the_last_days_are_kept_and_all_of_it_comes_back_from_a_snapshot() {
 }
 
 #[test]
-fn usage_stands_under_the_name_that_accounting_has() {
+fn usage_is_keyed_by_accounting_name() {
     let mut cluster = cluster();
     let mut op = pppoe(1, 1, "ANN");
     if let SessionOp::PppoeUp(PppoeUp { authorisation, .. }) = &mut op {
-        let given = Authorisation { username: "ann".to_owned(), ..Authorisation::default() };
-        *authorisation = Some(Box::new(given));
+        let auth = Authorisation { username: "ann".to_owned(), ..Authorisation::default() };
+        *authorisation = Some(Box::new(auth));
     }
     let session = cluster.up(op).id;
-    cluster.done(note(DAY, session, carried(5, 500)));
+    cluster.done(note(DAY, session, counters(5, 500)));
     assert_eq!((days(&cluster, "ann").len(), days(&cluster, "ANN").len()), (1, 0));
 }
 
 #[test]
-fn many_users_come_together_or_not_at_all_and_may_change_addresses() {
+fn a_bulk_update_is_atomic_and_can_swap_addresses() {
     let mut cluster = cluster();
     cluster.done(Command::PutSubscribers(vec![
         subscriber("ann", Some("10.0.0.12")),
@@ -137,15 +136,18 @@ fn many_users_come_together_or_not_at_all_and_may_change_addresses() {
 }
 
 #[test]
-fn a_host_is_found_however_its_hardware_address_is_written() {
+fn a_host_is_found_by_any_spelling_of_its_mac_address() {
     for name in ["02:00:00:00:00:01", "020000000001"] {
         let mut cluster = cluster();
         cluster.done(Command::PutSubscriber(subscriber(name, Some("10.0.1.8"))));
         assert_eq!(cluster.up(lease(1, b"", None)).address, ip("10.0.1.8"), "{name}");
         for spelling in ["02-00-00-00-00-01", "0200.0000.0001", "02:00:00:00:00:01"] {
-            assert_eq!(cluster.state.user_called(spelling).map(|user| &*user.username), Some(name));
+            assert_eq!(
+                cluster.state.subscriber_by_login(spelling).map(|user| &*user.username),
+                Some(name)
+            );
         }
-        assert_eq!(cluster.state.user_called("02:00:00:00:00:02"), None);
+        assert_eq!(cluster.state.subscriber_by_login("02:00:00:00:00:02"), None);
     }
 }
 
@@ -153,20 +155,20 @@ fn a_host_is_found_however_its_hardware_address_is_written() {
 fn each_session_has_a_nas_port_of_its_own_and_a_host_keeps_it() {
     let mut cluster = cluster();
     let none = AgentIds::default();
-    let mut dial = |n: u8, sid, gives_way| {
+    let mut connect = |n: u8, sid, replaces| {
         let host = super::fixture::at(n);
-        let port = cluster.state.free_nas_port(EAST, &host, &none, gives_way);
-        let given = Authorisation { nas_port: Some(port), ..Authorisation::default() };
+        let port = cluster.state.free_nas_port(EAST, &host, &none, replaces);
+        let auth = Authorisation { nas_port: Some(port), ..Authorisation::default() };
         let mut op = pppoe(n, sid, "u");
         if let SessionOp::PppoeUp(PppoeUp { authorisation, limits, .. }) = &mut op {
-            *authorisation = Some(Box::new(given));
+            *authorisation = Some(Box::new(auth));
             limits.per_host = 2;
         }
         cluster.up(op);
         port
     };
-    let first = dial(1, 1, true);
-    assert_ne!(dial(2, 2, true), first);
-    assert_eq!(dial(1, 3, true), first, "its former session gives way");
-    assert_eq!(dial(1, 4, false), first.wrapping_add(1), "both go on");
+    let first = connect(1, 1, true);
+    assert_ne!(connect(2, 2, true), first);
+    assert_eq!(connect(1, 3, true), first, "its old session is replaced");
+    assert_eq!(connect(1, 4, false), first.wrapping_add(1), "both sessions stay");
 }
