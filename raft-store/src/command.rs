@@ -459,7 +459,7 @@ impl Command {
             Self::PutPool(pool) if pool.reservations.is_empty() => 0,
             Self::PutPool(_) => LEVEL_RESERVATIONS,
             Self::EditPool { .. } => LEVEL_PARTS,
-            Self::PutApiUser(user) if convert::is_first_level(user) => 0,
+            Self::PutApiUser(user) if convert::is_level_1_api_user(user) => 0,
             Self::PutApiUser(_) | Self::ChangeApiUser { .. } => LEVEL_API_USERS,
             Self::Sessions(batch) => batch.level(),
             Self::Documents(batch) => {
@@ -469,7 +469,7 @@ impl Command {
             Self::DrainNode { .. } | Self::EditStatic { edit: StaticEdit::Line(_), .. } => {
                 LEVEL_OPERATIONS
             }
-            Self::PutSubscriber(user) if convert::is_plain(user) => 0,
+            Self::PutSubscriber(user) if convert::is_level_1_subscriber(user) => 0,
             Self::PutSubscriber(_) | Self::PutSubscribers(_) | Self::NoteDay(_) => LEVEL_CUSTOMERS,
             Self::Account(update) if update.day.is_some() => LEVEL_CUSTOMERS,
             Self::Account(_) | Self::ChangeTerms(_) => LEVEL_ACCESS,

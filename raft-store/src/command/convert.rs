@@ -100,12 +100,12 @@ impl TryFrom<proto::Group> for Group {
 nested_message!(Group = Group);
 
 /// Returns whether the subscriber uses only fields that exist at level 1.
-pub(super) fn is_plain(user: &Subscriber) -> bool {
+pub(super) fn is_level_1_subscriber(user: &Subscriber) -> bool {
     !user.is_suspended && user.plan.is_empty() && user.note.is_empty()
 }
 
 /// Returns whether the API user uses only fields and roles that exist at level 1.
-pub(super) fn is_first_level(user: &ApiUser) -> bool {
+pub(super) fn is_level_1_api_user(user: &ApiUser) -> bool {
     let is_builtin_role = [ApiRole::ADMIN, ApiRole::OPERATOR].contains(&user.role.as_str());
     let first = ApiUser::new(&*user.username, user.password_hash.clone(), user.role.clone());
     is_builtin_role && *user == first

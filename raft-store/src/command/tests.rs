@@ -186,7 +186,7 @@ fn commands() -> Vec<Command> {
         })
     };
     let removed = vec![Ipv4Addr::new(100, 64, 0, 8)];
-let mut commands = vec![
+    let mut commands = vec![
         Command::Bootstrap(Box::new(bootstrap)),
         Command::PutNode(node()),
         Command::RemoveNode(NodeId(7)),

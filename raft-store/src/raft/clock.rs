@@ -55,7 +55,7 @@ impl ReplicatedClock {
     /// Returns the timestamp for the next entry. All entries get their time here.
     pub(crate) fn stamp(&self, wall: UnixMs, now: Instant) -> UnixMs {
         let mut anchor = self.lock();
-        let at = self.reading(anchor.as_ref(), wall, now);
+        let at = self.time_at(anchor.as_ref(), wall, now);
         // Move the anchor at most once per second, or rounding would cancel the slew.
         let settled = anchor.is_some_and(|a| {
             a.live && now.saturating_duration_since(a.seen) < Duration::from_secs(1)
@@ -68,12 +68,12 @@ impl ReplicatedClock {
 
     /// Returns the current cluster time. On the leader, this is the timestamp the next entry would get.
     pub(crate) fn now(&self, wall: UnixMs, now: Instant) -> UnixMs {
-        self.reading(self.lock().as_ref(), wall, now)
+        self.time_at(self.lock().as_ref(), wall, now)
     }
 
     /// Returns the cluster time to report to a peer, or `None` if this node does not know it.
     pub(crate) fn known(&self, wall: UnixMs, now: Instant) -> Option<UnixMs> {
-        self.lock().as_ref().filter(|a| a.live).map(|a| self.reading(Some(a), wall, now))
+        self.lock().as_ref().filter(|a| a.live).map(|a| self.time_at(Some(a), wall, now))
     }
 
     /// Starts or ends a backward correction towards the wall clock.
@@ -84,7 +84,7 @@ impl ReplicatedClock {
         }
         // Account for the time elapsed so far at the old rate.
         if anchor.is_some_and(|a| a.live) {
-            let at = self.reading(anchor.as_ref(), wall, now);
+            let at = self.time_at(anchor.as_ref(), wall, now);
             *anchor = Some(Anchor { at, seen: now, live: true });
         }
         self.held.store(held, Ordering::Relaxed);
@@ -93,7 +93,7 @@ impl ReplicatedClock {
     /// Steps the cluster time forward.
     pub(crate) fn step(&self, by: Duration, wall: UnixMs, now: Instant) {
         let mut anchor = self.lock();
-        let at = self.reading(anchor.as_ref(), wall, now);
+        let at = self.time_at(anchor.as_ref(), wall, now);
         *anchor =
             Some(Anchor { at: UnixMs(at.0.saturating_add(millis(by))), seen: now, live: true });
     }
@@ -127,7 +127,7 @@ impl ReplicatedClock {
         self.anchor.lock().unwrap_or_else(std::sync::PoisonError::into_inner)
     }
 
-    fn reading(&self, anchor: Option<&Anchor>, wall: UnixMs, now: Instant) -> UnixMs {
+    fn time_at(&self, anchor: Option<&Anchor>, wall: UnixMs, now: Instant) -> UnixMs {
         match anchor {
             None => wall,
             Some(a) if !a.live => estimate(a, now).max(wall),

@@ -43,8 +43,8 @@ pub(super) fn check_text(text: &str, what: &str) -> Result<(), Refusal> {
 }
 
 /// Refuses a new object if `max` objects already exist.
-pub(super) fn limit(count: usize, known: bool, max: usize, what: &str) -> Result<(), Refusal> {
-    if !known && count >= max {
+pub(super) fn limit(count: usize, exists: bool, max: usize, what: &str) -> Result<(), Refusal> {
+    if !exists && count >= max {
         return invalid(format!("there are at most {max} {what}"));
     }
     Ok(())

@@ -73,7 +73,7 @@ impl Target<'_> {
     }
 }
 
-/// All collections. A clone is cheap and independent.
+/// All collections. Cloning is cheap.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Documents {
     tables: OrdMap<Collection, Table>,

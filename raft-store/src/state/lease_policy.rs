@@ -144,12 +144,10 @@ impl State {
         let is_reserved = self.reservations_by_address.contains_key(&address);
         let reserved = is_reserved.then_some(LeaseHolder::Reserved(address));
         let client = lease.map(|lease| LeaseHolder::Client(lease.attachment.mac));
-        let mut holders_by_address = self.lease_policies.holders_by_address(address);
+        let mut existing = self.lease_policies.holders_by_address(address);
         match edit {
             // Lift every block set by this address, even if another client holds it now.
-            LeaseEdit::Allow(true) => {
-                reserved.into_iter().chain(client).chain(holders_by_address).collect()
-            }
+            LeaseEdit::Allow(true) => reserved.into_iter().chain(client).chain(existing).collect(),
             LeaseEdit::Allow(false) => {
                 // A reservation may match by circuit ID. Block the MAC address too, so that the client stays blocked
                 // without a lease.
@@ -158,7 +156,7 @@ impl State {
                     !self.is_reserved_for_other(address, dhcp_client.as_ref()) || reserved.is_none()
                 });
                 let all: Vec<_> = reserved.into_iter().chain(own).collect();
-                if all.is_empty() { Vec::from_iter(holders_by_address.next()) } else { all }
+                if all.is_empty() { Vec::from_iter(existing.next()) } else { all }
             }
             LeaseEdit::Rate(_) => Vec::from_iter(reserved.or(client)),
         }
@@ -172,11 +170,11 @@ impl State {
         effects: &mut Effects,
     ) -> Result<(), Refusal> {
         let lease = self.lease_on(address).map(Arc::clone);
-        let edit_subjects = self.edit_subjects(address, lease.as_deref(), edit);
-        if edit_subjects.is_empty() {
+        let subjects = self.edit_subjects(address, lease.as_deref(), edit);
+        if subjects.is_empty() {
             return Err(Refusal::UnknownSession);
         }
-        let adds = edit != LeaseEdit::Allow(true) && self.policy_of(edit_subjects[0]).is_none();
+        let adds = edit != LeaseEdit::Allow(true) && self.policy_of(subjects[0]).is_none();
         limit(
             self.lease_policies.all.len(),
             !adds,
@@ -184,7 +182,7 @@ impl State {
             "DHCP subscribers with a policy",
         )?;
         let mut affected: Vec<SessionId> = lease.iter().map(|lease| lease.id).collect();
-        for holder in edit_subjects {
+        for holder in subjects {
             let new = LeasePolicy { holder, address, disallowed: false, rate: None };
             let mut policy = self.policy_of(holder).copied().unwrap_or(new);
             match (edit, holder) {

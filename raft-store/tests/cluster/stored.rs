@@ -1,11 +1,13 @@
 //! Opens stores written by earlier releases; see `tests/stored/README.md`.
 
 use crate::support::{Cluster, has, put};
-use model::NodeId;
-use raft_store::OpenError;
+use model::{Collection, DownReason, Epoch, GroupId, NodeId, Rate, SessionKind};
+use raft_store::{DayUsage, OpenError, Reply, RequestId, State};
+use sha2::{Digest as _, Sha256};
 use std::fs::Permissions;
+use std::net::Ipv4Addr;
 use std::os::unix::fs::PermissionsExt as _;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 fn copy(from: &Path, to: &Path) {
     std::fs::create_dir_all(to).unwrap();
@@ -19,14 +21,112 @@ fn copy(from: &Path, to: &Path) {
     }
 }
 
+fn fixture(name: &str) -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/stored").join(name)
+}
+
+/// Returns a stopped single-node cluster whose store is a copy of the named fixture.
+fn cluster_from(name: &str) -> Cluster {
+    let cluster = Cluster::planned(1);
+    let (dir, key) = (cluster.data_dir(NodeId(1)), cluster.key_file(NodeId(1)));
+    copy(&fixture(name), &dir);
+    std::fs::rename(dir.join("storage.key"), &key).unwrap();
+    std::fs::set_permissions(&key, Permissions::from_mode(0o600)).unwrap();
+    cluster
+}
+
+/// Hashes all snapshot records except the meta record, whose revision changes with every election.
+fn records_sha256(state: &State) -> String {
+    const META: u32 = 1;
+    let mut hash = Sha256::new();
+    let sections = state.sections().filter(|section| section.kind != META);
+    sections.flat_map(|section| section.records).for_each(|record| hash.update(record));
+    hex::encode(hash.finalize())
+}
+
+/// Checks the groups, pools and running sessions of the `segments` fixture.
+fn assert_sessions(state: &State) {
+    let group = state.group_by_name("east").unwrap();
+    assert_eq!((group.owner, group.epoch), (Some(NodeId(1)), Epoch(1)));
+    let pools: Vec<_> = state.pools().map(|p| format!("{} {}", p.name, p.range)).collect();
+    assert_eq!(pools, ["dhcp 100.64.1.10-100.64.1.99", "ppp 100.64.0.10-100.64.0.99"]);
+    let sessions: Vec<_> = state.sessions().map(|s| (&*s.username, s.address.octets())).collect();
+    let want = [
+        ("alice", [100, 64, 0, 10]),
+        ("02:00:00:00:00:03", [100, 64, 1, 10]),
+        ("carol", [100, 64, 0, 12]),
+        ("02:00:00:00:00:05", [100, 64, 1, 11]),
+    ];
+    assert_eq!(sessions, want);
+    let hostnames = state.sessions().filter_map(|session| match &session.kind {
+        SessionKind::Dhcp(lease) => Some(&*lease.hostname),
+        SessionKind::Pppoe(_) | SessionKind::Static(_) => None,
+    });
+    assert_eq!(hostnames.collect::<Vec<_>>(), ["laptop", "printer"]);
+
+    let alice = state.session_by_pppoe(GroupId(1), 1).unwrap();
+    assert_eq!(alice.username, "alice");
+    assert_eq!(alice.rate, Rate { down_bps: 50_000_000, up_bps: 10_000_000 });
+    assert_eq!(alice.authorisation.as_ref().unwrap().nas_port, Some(7));
+    assert_eq!(state.session_by_nat(Ipv4Addr::new(198, 51, 100, 2), 30_720), Some(alice));
+    assert_eq!(state.nat_usage("ppp").unwrap().used, 2);
+    assert_eq!(state.session_by_ipv6("2001:db8:7000:3ff::1".parse().unwrap()), Some(alice));
+    assert!(alice.ipv6.as_ref().unwrap().link.is_some());
+}
+
+/// Checks the usage, history and documents of the `segments` fixture.
+fn assert_records(state: &State) {
+    let usage = |name| -> Vec<_> {
+        let row = |day: &DayUsage| (day.day, day.octets_up, day.octets_down);
+        state.usage_of(name).iter().map(row).collect()
+    };
+    assert_eq!(usage("alice"), [(20_254, 1_000, 20_000), (20_255, 500, 6_000)]);
+    assert_eq!(usage("bob"), [(20_254, 300, 4_000)]);
+    let ended = state.past_sessions_of("bob").next().unwrap();
+    assert_eq!((ended.reason, ended.octets_down), (DownReason::LostCarrier, 4_000));
+    let mut holders = state.nat_history(Ipv4Addr::new(198, 51, 100, 1), Some(57_344), None);
+    assert_eq!(holders.next().unwrap().username, "bob");
+    assert_eq!(state.accounting_len(), 1, "alice's Start is still queued");
+
+    assert_eq!(state.subscriber("dave").unwrap().password.expose(), "pw");
+    assert_eq!(state.reply_to(RequestId::new(7, 1)).as_deref(), Some(&Reply::Done));
+    for (key, value) in [("before", r#"{"in":"snapshot"}"#), ("after", r#"{"in":"log"}"#)] {
+        assert_eq!(&*state.document(Collection::Setting, key).unwrap().value, value.as_bytes());
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_store_of_release_0_2_opens_with_all_its_data_and_accepts_writes() {
+    let node = NodeId(1);
+    let mut cluster = cluster_from("segments");
+    let written = std::fs::read_to_string(fixture("segments.sha256")).unwrap();
+    for is_restart in [false, true] {
+        cluster.start(node).await;
+        cluster.leader().await;
+        let store = cluster.store(1);
+        store.read_index().await.unwrap();
+        let state = store.state();
+        assert_eq!(state.check_invariants(), Ok(()));
+        assert_sessions(&state);
+        assert_records(&state);
+        assert_eq!(has(store, "new"), is_restart);
+        if !is_restart {
+            assert_eq!(
+                records_sha256(&state),
+                written.trim(),
+                "the state differs from the writer's"
+            );
+        }
+        assert_eq!(store.propose(put("new")).await.unwrap().reply, Reply::Done);
+        cluster.stop(node).await;
+    }
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_sled_store_is_migrated_and_accepts_writes() {
     let node = NodeId(1);
-    let mut cluster = Cluster::planned(1);
-    let (dir, key) = (cluster.data_dir(node), cluster.key_file(node));
-    copy(&Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/stored/sled"), &dir);
-    std::fs::rename(dir.join("storage.key"), &key).unwrap();
-    std::fs::set_permissions(&key, Permissions::from_mode(0o600)).unwrap();
+    let mut cluster = cluster_from("sled");
+    let dir = cluster.data_dir(node);
     let mut names: Vec<_> = (0..12).map(|n| format!("before-{n}")).collect();
     names.extend((0..8).map(|n| format!("after-{n}")));
     for round in 0..2 {

@@ -144,7 +144,10 @@ fn an_invalid_reservation_is_refused() {
         (vec![("10.0.1.8", by_mac(1))], "a user's fixed address"),
         (vec![("10.0.1.6", by_mac(1)), ("10.0.1.7", by_mac(1))], "two for one client"),
         (vec![("10.0.1.6", ClientMark::ClientId(vec![]))], "an empty client id"),
-        (vec![("10.0.1.6", ClientMark::Mac(model::MacAddr::BROADCAST))], "the broadcast MAC address"),
+        (
+            vec![("10.0.1.6", ClientMark::Mac(model::MacAddr::BROADCAST))],
+            "the broadcast MAC address",
+        ),
     ];
     for (all, what) in table {
         let text = cluster.refused(Command::PutPool(reserved(&all))).to_string();
