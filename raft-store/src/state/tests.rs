@@ -1,24 +1,25 @@
-//! The state machine as a whole, driven through its log.
+//! State machine tests, driven by log entries.
 
 mod accounting;
 mod addresses;
 mod config;
 mod documents;
 mod fixture;
+mod invariants;
 mod ipv6;
 mod lease_policy;
 mod limits;
 mod lockstep;
+mod matching;
 mod members;
 mod operations;
-mod parts;
 mod past_sessions;
+mod patches;
 mod placement;
 mod policy;
 mod replays;
-mod reserved;
+mod reservations;
 mod routed;
-mod same;
 mod sessions;
 mod snapshots;
 mod takeovers;

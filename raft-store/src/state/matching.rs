@@ -1,0 +1,188 @@
+//! Subscriber matching: the rules that decide whether a new session continues or replaces an existing one.
+//!
+//! | New client | Existing session | Result |
+//! |---|---|---|
+//! | DHCP | same MAC address, port and VLANs | the lease continues, whatever the client identifier |
+//! | DHCP | other MAC address, same client identifier | kept, because cloned machines share identifiers |
+//! | DHCP, with a reservation by circuit ID | other device on that line, holding the address | replaced |
+//! | PPPoE | same MAC address, port and VLANs | replaced once the per-host limit is reached |
+//! | PPPoE, with a circuit ID | same MAC address, other circuit ID | kept: an access node may use one MAC for all lines |
+//! | PPPoE user with a fixed address | same user holding that address, on any host | replaced |
+//!
+//! Users are compared by accounting user name, because a RADIUS server may accept several spellings. These rules apply
+//! from [`LEVEL_HOSTS_AND_LINES`]. Below it, DHCP clients are matched by client identifier and circuit IDs are ignored.
+
+use super::State;
+use crate::command::LEVEL_HOSTS_AND_LINES;
+use model::{
+    AgentIds, Attachment, Authorisation, ClientMark, DhcpClient, GroupId, PppoeSession, Session,
+    SessionId, SessionKind, Subscriber,
+};
+use std::net::Ipv4Addr;
+use std::sync::Arc;
+
+fn nas_port_of(session: &Session) -> Option<u32> {
+    session.authorisation.as_ref()?.nas_port
+}
+
+/// Normalises a MAC address to twelve lower-case hex digits. This does not use the parser of [`model::MacAddr`],
+/// because the result must be the same in every build.
+fn normalise_mac(name: &str) -> Option<String> {
+    let digits: String = name.chars().filter(|c| !matches!(c, ':' | '-' | '.')).collect();
+    let is_mac = digits.len() == 12 && digits.bytes().all(|octet| octet.is_ascii_hexdigit());
+    is_mac.then(|| digits.to_ascii_lowercase())
+}
+
+/// Derives a NAS-Port from a host's attachment and circuit ID, using 32-bit FNV-1a.
+fn first_nas_port(group: GroupId, host: &Attachment, agent: &AgentIds) -> u32 {
+    let numbers = [host.port.0, host.vlans.outer, host.vlans.inner].map(u16::to_be_bytes);
+    let (group, numbers) = (group.0.to_be_bytes(), numbers.concat());
+    let parts: [&[u8]; 4] = [&group, &numbers, &host.mac.0, agent.circuit_id.as_bytes()];
+    parts
+        .concat()
+        .iter()
+        .fold(0x811c_9dc5, |hash: u32, octet| (hash ^ u32::from(*octet)).wrapping_mul(0x0100_0193))
+}
+
+impl State {
+    /// Returns whether the cluster level enables this module's rules.
+    pub(super) fn matches_by_attachment(&self) -> bool {
+        self.level >= LEVEL_HOSTS_AND_LINES
+    }
+
+    /// Returns whether `session`, which has the same attachment, may belong to the host that is connecting with
+    /// `agent`.
+    pub(super) fn may_be_same_host(&self, session: &Session, agent: &AgentIds) -> bool {
+        match &session.kind {
+            SessionKind::Pppoe(PppoeSession { agent: known, .. }) => {
+                !self.matches_by_attachment() || !known.is_other_line(agent)
+            }
+            SessionKind::Dhcp(_) | SessionKind::Static(_) => true,
+        }
+    }
+
+    /// Like [`State::sessions_of_user`], by accounting user name.
+    pub fn sessions_by_account(&self, name: &str) -> impl Iterator<Item = &Arc<Session>> + '_ {
+        let at = |id| (name.to_owned(), SessionId(id));
+        self.by_account.range(at(0)..=at(u64::MAX)).filter_map(|(_, id)| self.sessions.get(id))
+    }
+
+    /// Returns the same user's PPPoE session that still holds the user's fixed address. The old router may have
+    /// disappeared without disconnecting.
+    pub(super) fn stale_session_of_user(
+        &self,
+        username: &str,
+        auth: Option<&Authorisation>,
+        address: Option<Ipv4Addr>,
+    ) -> Option<&Arc<Session>> {
+        let address = address.or_else(|| self.subscriber_by_login(username)?.address)?;
+        let holder = self.session_by_address(address)?;
+        let is_stale = self.matches_by_attachment()
+            && matches!(holder.kind, SessionKind::Pppoe(_))
+            && holder.account() == Authorisation::account(auth, username);
+        is_stale.then_some(holder)
+    }
+
+    /// Returns the lease of another device that holds the address reserved for the client's circuit ID.
+    pub(super) fn stale_lease_on_line(
+        &self,
+        address: Ipv4Addr,
+        client: &DhcpClient<'_>,
+    ) -> Option<&Arc<Session>> {
+        let pool = &self.pools.get(self.reservations_by_address.get(&address)?)?.pool;
+        let ClientMark::CircuitId(line) = &pool.reservations.get(&address)?.client else {
+            return None;
+        };
+        let holder = self.session_by_address(address)?;
+        let is_on_line = |client: &DhcpClient<'_>| client.circuit_id() == Some(line);
+        let is_stale = self.matches_by_attachment()
+            && holder.group == pool.group
+            && is_on_line(client)
+            && DhcpClient::of(holder).as_ref().is_some_and(is_on_line);
+        is_stale.then_some(holder)
+    }
+
+    /// Returns the leases that a client's new lease replaces, its own first.
+    ///
+    /// A host has only one lease, because the data plane or its router identifies it by MAC address. A network boot
+    /// lease is therefore replaced, although its client identifier differs from that of the operating system.
+    pub(super) fn leases_to_replace(
+        &self,
+        group: GroupId,
+        address: Option<Ipv4Addr>,
+        client: &DhcpClient<'_>,
+    ) -> Vec<Arc<Session>> {
+        let own = self.lease_by_client(group, client.client_id, &client.attachment);
+        let here = self.sessions_by_attachment(group, &client.attachment);
+        let here = here.filter(|session| matches!(session.kind, SessionKind::Dhcp(_)));
+        let of_line = address.and_then(|address| self.stale_lease_on_line(address, client));
+        let mut all: Vec<Arc<Session>> = Vec::new();
+        for session in own.into_iter().chain(here).chain(of_line) {
+            if all.iter().all(|other| other.id != session.id) {
+                all.push(Arc::clone(session));
+            }
+        }
+        all
+    }
+
+    /// Returns the local subscriber for a login name. IPoE logins are MAC addresses, so common spellings are tried too.
+    #[must_use]
+    pub fn subscriber_by_login(&self, name: &str) -> Option<&Subscriber> {
+        self.subscriber(name).or_else(|| {
+            let digits = normalise_mac(name).filter(|_| self.matches_by_attachment())?;
+            let octets: Vec<&str> =
+                (0..6).filter_map(|octet| digits.get(octet * 2..octet * 2 + 2)).collect();
+            let spellings = [octets.join(":"), digits.to_uppercase(), digits];
+            spellings.iter().find_map(|spelling| self.subscriber(spelling))
+        })
+    }
+
+    /// Returns a unique NAS-Port for a new session. A host always gets the same value unless another session holds it.
+    /// With `replaces`, the host's own session does not count as a holder.
+    #[must_use]
+    pub fn free_nas_port(
+        &self,
+        group: GroupId,
+        host: &Attachment,
+        agent: &AgentIds,
+        replaces: bool,
+    ) -> u32 {
+        let is_own = |id: &SessionId| {
+            self.session(*id).is_some_and(|session| {
+                let is_host = session.group == group && session.attachment == *host;
+                replaces && is_host && !session.agent_ids().is_other_line(agent)
+            })
+        };
+        let mut port = first_nas_port(group, host, agent);
+        while port == 0 || self.by_nas_port.get(&port).is_some_and(|holder| !is_own(holder)) {
+            port = port.wrapping_add(1);
+        }
+        port
+    }
+
+    /// Indexes a session by NAS-Port.
+    pub(super) fn index_nas_port(&mut self, session: &Session) {
+        if let Some(port) = nas_port_of(session) {
+            self.by_nas_port.insert(port, session.id);
+        }
+    }
+
+    /// Removes a session from the NAS-Port index, unless another session has taken over its value.
+    pub(super) fn unindex_nas_port(&mut self, session: &Session) {
+        if let Some(port) = nas_port_of(session)
+            && self.by_nas_port.get(&port) == Some(&session.id)
+        {
+            self.by_nas_port.remove(&port);
+        }
+    }
+
+    /// Indexes a PPPoE session by accounting user name.
+    pub(super) fn index_account(&mut self, session: &Session) {
+        self.by_account.insert((session.account().to_owned(), session.id));
+    }
+
+    /// Removes a PPPoE session from the accounting user name index.
+    pub(super) fn unindex_account(&mut self, session: &Session) {
+        self.by_account.remove(&(session.account().to_owned(), session.id));
+    }
+}

@@ -1,0 +1,103 @@
+//! Disk space guard for proposals.
+//!
+//! A failed log write stops the node, so the leader refuses writes early. On a nearly full disk it accepts only the
+//! commands that keep subscribers online.
+
+use super::Store;
+use crate::command::Command;
+use crate::raft::snapshot::SnapshotDir;
+use nix::sys::statvfs::{FsFlags, statvfs};
+use std::fmt;
+
+/// Free space reserved for essential commands.
+const RESERVE_BYTES: u64 = 32 << 20;
+
+/// A problem with the disk that holds the store.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum DiskProblem {
+    /// Only the reserve for essential commands is left.
+    LowSpace,
+    /// The file system is read-only.
+    ReadOnly,
+}
+
+impl fmt::Display for DiskProblem {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::LowSpace => write!(f, "its disk has less than {} MiB left", RESERVE_BYTES >> 20),
+            Self::ReadOnly => f.write_str("its disk is read-only"),
+        }
+    }
+}
+
+impl DiskProblem {
+    fn of(is_read_only: bool, free_bytes: u64) -> Option<Self> {
+        if is_read_only {
+            return Some(Self::ReadOnly);
+        }
+        (free_bytes < RESERVE_BYTES).then_some(Self::LowSpace)
+    }
+
+    /// Returns whether `command` is refused until the problem is fixed.
+    pub(super) fn blocks(self, command: &Command) -> bool {
+        let is_essential = matches!(
+            command,
+            Command::Acquire { .. }
+                | Command::Place { .. }
+                | Command::Sessions(_)
+                | Command::Expire
+                | Command::RaiseLevel { .. }
+        );
+        self == Self::ReadOnly || !is_essential
+    }
+}
+
+impl SnapshotDir {
+    /// Returns the disk's problem, or `None` if it has none or `statvfs` fails.
+    pub(super) fn disk_problem(&self) -> Option<DiskProblem> {
+        let disk = statvfs(self.dir()).ok()?;
+        let free_bytes = disk.blocks_available().saturating_mul(disk.fragment_size());
+        DiskProblem::of(disk.flags().contains(FsFlags::ST_RDONLY), free_bytes)
+    }
+}
+
+impl Store {
+    /// Returns the problem with this node's disk, if it cannot accept all writes.
+    #[must_use]
+    pub fn disk_problem(&self) -> Option<DiskProblem> {
+        self.inner.snapshots.disk_problem()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use model::{Epoch, GroupId, NodeId};
+
+    #[test]
+    fn the_reserve_is_only_used_for_essential_commands() {
+        let essential = Command::Acquire { group: GroupId(1), node: NodeId(1), epoch: Epoch(2) };
+        let ordinary = Command::RemoveSubscriber("somebody".into());
+        // read-only, free bytes, essential command refused, other command refused
+        let rows = [
+            (false, 1 << 40, false, false),
+            (false, RESERVE_BYTES, false, false),
+            (false, RESERVE_BYTES - 1, false, true),
+            (false, 0, false, true),
+            (true, 1 << 40, true, true),
+        ];
+        for row @ (is_read_only, left, essential_blocked, ordinary_blocked) in rows {
+            let problem = DiskProblem::of(is_read_only, left);
+            assert_eq!(
+                problem.is_some_and(|problem| problem.blocks(&essential)),
+                essential_blocked,
+                "{row:?}"
+            );
+            assert_eq!(
+                problem.is_some_and(|problem| problem.blocks(&ordinary)),
+                ordinary_blocked,
+                "{row:?}"
+            );
+        }
+    }
+}
