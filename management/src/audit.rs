@@ -1,5 +1,4 @@
-//! Writes with their audit record: one entry of the log for both, so that neither is there without
-//! the other.
+//! Audited writes. A change and its audit record share one Raft log entry, so neither exists without the other.
 
 use super::version::Subject;
 use crate::caller::{Caller, IfMatch, Origin};
@@ -21,29 +20,29 @@ use std::sync::LazyLock;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-/// How long a write may take, forwarding included.
+/// Timeout of a write, including forwarding to the leader.
 const WRITE_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// The client of the next write that has none of its own. They begin anywhere, so that no two processes meet, and follow each
-/// other, so that the state keeps them side by side.
+/// Client ID for the next write without an idempotency key. IDs start at a random value so that processes do not
+/// collide, and are consecutive so that the state stores them next to each other.
 static NEXT_CLIENT: LazyLock<AtomicU64> = LazyLock::new(|| AtomicU64::new(rand::random()));
 
-/// A client for one write that may have to be repeated.
+/// Returns a new client ID and sequence number, which deduplicate the retries of one write.
 pub(crate) fn new_client() -> (u64, u64) {
     (NEXT_CLIENT.fetch_add(1, Ordering::Relaxed), 1)
 }
 
-/// Octets of what was there before, and as many of what is there now, in one record.
-const SNAPSHOT_OCTETS_MAX: usize = 4 * 1024;
-/// Characters of any other text in a record.
+/// Maximum size of each of a record's `before` and `after` snapshots.
+const SNAPSHOT_BYTES_MAX: usize = 4 * 1024;
+/// Maximum length of any other text in a record.
 const TEXT_CHARS_MAX: usize = 200;
-/// Fields whose content no record holds, wherever they stand.
+/// Field names whose values are redacted at any depth.
 const SECRET_FIELDS: &[&str] =
     &["password", "secret", "hash", "token", "digest", "key", "code", "challenge", "cookie"];
 
-/// Who writes, and how to tell a repetition.
+/// The originator of a write, with its idempotency key and `If-Match` condition.
 #[derive(Clone, Debug)]
-pub struct Who {
+pub struct Actor {
     username: String,
     role: String,
     credential: &'static str,
@@ -53,8 +52,8 @@ pub struct Who {
     if_match: IfMatch,
 }
 
-impl Who {
-    /// The cluster itself.
+impl Actor {
+    /// Returns the actor for writes that the cluster makes on its own.
     pub fn system() -> Self {
         Self {
             username: "system".to_owned(),
@@ -72,18 +71,18 @@ impl Who {
         &self.username
     }
 
-    /// The version that it may write on.
+    /// Returns the `If-Match` condition.
     pub(super) fn if_match(&self) -> IfMatch {
         self.if_match
     }
 
-    /// Whether the same may come again, and is then done once.
-    pub(crate) fn may_repeat(&self) -> bool {
+    /// Returns whether the request has an `Idempotency-Key`, so that a retry is applied only once.
+    pub(crate) fn is_idempotent(&self) -> bool {
         self.idempotency_key.is_some()
     }
 
-    /// Somebody whose password was checked just now, or who gave a name only.
-    pub fn arriving(username: &str, role: &str, origin: &Origin) -> Self {
+    /// Returns the actor of a login request, whether or not the password was correct.
+    pub fn unauthenticated(username: &str, role: &str, origin: &Origin) -> Self {
         Self {
             username: username.to_owned(),
             role: role.to_owned(),
@@ -94,39 +93,44 @@ impl Who {
         }
     }
 
-    /// A node that asks for something by itself; a repetition of the same key is done once.
+    /// Returns the actor for a node's own request. Retries with the same key are applied once.
     pub fn node(name: &str, idempotency_key: Option<String>) -> Self {
         Self { username: format!("node {name}"), idempotency_key, ..Self::system() }
     }
 
-    /// The same for one of several things that an `Idempotency-Key` may stand for, although one document holds all.
-    pub(super) fn doing(&self, what: &str) -> Self {
-        let key = self.idempotency_key.as_ref().map(|key| format!("{key}\0{what}"));
+    /// Scopes the `Idempotency-Key` to `operation`, for different operations that write the same document.
+    pub(super) fn scoped_to(&self, operation: &str) -> Self {
+        let key = self.idempotency_key.as_ref().map(|key| format!("{key}\0{operation}"));
         Self { idempotency_key: key, ..self.clone() }
     }
 
-    /// When this was done in one of `tries` attempts, if it was.
-    pub(super) fn done_before(&self, state: &State, act: &Act, tries: u64) -> Option<Revision> {
-        let replies = (0..tries).filter_map(|attempt| state.reply_to(self.client(act, attempt)?));
-        replies.filter_map(|reply| first_time(&reply)).next()
+    /// Returns the revision of an earlier request with the same key that succeeded within `tries` attempts.
+    pub(super) fn original_revision(
+        &self,
+        state: &State,
+        audit: &AuditEvent,
+        tries: u64,
+    ) -> Option<Revision> {
+        let replies = (0..tries).filter_map(|attempt| state.reply_to(self.client(audit, attempt)?));
+        replies.filter_map(|reply| original_revision(&reply)).next()
     }
 
-    /// The client of a write that is tried for the `attempt`-th time. Also a refusal is remembered:
-    /// another attempt must be another sequence.
-    fn client(&self, act: &Act, attempt: u64) -> Option<(u64, u64)> {
-        let what = format!("{} {}", act.action, act.object);
-        let client = client(&self.username, self.idempotency_key.as_deref(), &what)?;
+    /// Returns the client ID and sequence number for `attempt`. The state also caches rejections, so each attempt needs
+    /// its own sequence number.
+    fn client(&self, audit: &AuditEvent, attempt: u64) -> Option<(u64, u64)> {
+        let operation = format!("{} {}", audit.action, audit.object);
+        let client = client(&self.username, self.idempotency_key.as_deref(), &operation)?;
         Some((client, attempt + 1))
     }
 }
 
-/// A repeated `Idempotency-Key` of the same user for the same thing is the same client.
-pub fn client(username: &str, key: Option<&str>, what: &str) -> Option<u64> {
-    let digest = Sha256::digest(format!("{username}\0{what}\0{}", key?));
+/// Derives a Raft client ID from the user, the `Idempotency-Key` and the operation; `None` without a key.
+pub fn client(username: &str, key: Option<&str>, operation: &str) -> Option<u64> {
+    let digest = Sha256::digest(format!("{username}\0{operation}\0{}", key?));
     Some(u64::from_be_bytes(*digest.first_chunk()?))
 }
 
-impl From<&Caller> for Who {
+impl From<&Caller> for Actor {
     fn from(caller: &Caller) -> Self {
         Self {
             username: caller.username.clone(),
@@ -145,49 +149,52 @@ impl From<&Caller> for Who {
     }
 }
 
-/// What a write does, for the audit trail.
+/// Description of a write for the audit log.
 #[derive(Clone, Debug)]
-pub struct Act {
+pub struct AuditEvent {
     action: &'static str,
     object: String,
     before: Value,
     after: Value,
 }
 
-impl Act {
-    /// An act such as `user.update` on an object such as `user/ann`.
+impl AuditEvent {
+    /// Creates an event for an action such as `user.update` on an object such as `user/ann`.
     pub fn new(action: &'static str, object: impl Into<String>) -> Self {
         Self { action, object: object.into(), before: Value::Null, after: Value::Null }
     }
 
-    /// What was there.
+    /// Sets the object's state before the write.
+    #[must_use]
     pub fn before(mut self, before: Value) -> Self {
         self.before = before;
         self
     }
 
-    /// What is there now.
+    /// Sets the object's state after the write.
+    #[must_use]
     pub fn after(mut self, after: Value) -> Self {
         self.after = after;
         self
     }
 }
 
-/// Changes that go into one entry.
+/// Changes that are committed in one Raft log entry.
 #[derive(Debug, Default)]
 pub struct Write {
-    /// Changes of documents.
+    /// Document operations.
     pub ops: Vec<DocumentOp>,
-    /// Commands beside them.
+    /// Commands applied in the same entry.
     pub also: Vec<Command>,
-    /// How often it was tried before, on another version of what it changes.
+    /// Number of earlier attempts that failed with a version conflict.
     pub attempt: u64,
-    /// What the version in `If-Match` is the version of.
+    /// The resource that `If-Match` refers to.
     pub subject: Subject,
 }
 
 impl Write {
-    /// Tried again.
+    /// Sets the attempt number.
+    #[must_use]
     pub fn attempt(self, attempt: u64) -> Self {
         Self { attempt, ..self }
     }
@@ -205,19 +212,19 @@ impl From<Vec<DocumentOp>> for Write {
     }
 }
 
-/// Why a write was not done.
+/// Failure of a write.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum WriteError {
-    /// The log refused it: nothing was changed.
+    /// The state machine rejected the write; nothing changed.
     #[error(transparent)]
     Refused(Refusal),
-    /// It did not get that far, or nobody knows.
+    /// The write did not reach the state machine, or its outcome is unknown.
     #[error(transparent)]
     Failed(ApiError),
 }
 
 impl WriteError {
-    /// Whether somebody else changed, in between, what the write is about.
+    /// Returns whether the target was modified concurrently.
     pub fn is_conflict(&self) -> bool {
         matches!(
             self,
@@ -229,7 +236,7 @@ impl WriteError {
         )
     }
 
-    /// Whether what the write is about does not exist.
+    /// Returns whether the target does not exist.
     pub fn is_unknown(&self) -> bool {
         matches!(self, Self::Refused(Refusal::DocumentUnknown { .. } | Refusal::UnknownApiUser))
     }
@@ -244,7 +251,7 @@ impl From<WriteError> for ApiError {
     }
 }
 
-/// A record as it is kept; its key is made of the revision.
+/// A stored audit record. Its key is derived from the revision.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 struct AuditDoc {
     actor: String,
@@ -260,7 +267,7 @@ struct AuditDoc {
     outcome: String,
 }
 
-/// Blanks secrets in a value.
+/// Replaces the secrets in `value` with `***`.
 fn redact(value: &mut Value) {
     match value {
         Value::Object(fields) => {
@@ -283,28 +290,28 @@ fn redact(value: &mut Value) {
 
 fn snapshot(mut value: Value) -> Value {
     redact(&mut value);
-    let octets = value.to_string().len();
-    if octets > SNAPSHOT_OCTETS_MAX { json!({ "too_long_octets": octets }) } else { value }
+    let bytes = value.to_string().len();
+    if bytes > SNAPSHOT_BYTES_MAX { json!({ "too_long_octets": bytes }) } else { value }
 }
 
-fn short(text: &str) -> String {
+fn truncate(text: &str) -> String {
     text.chars().take(TEXT_CHARS_MAX).collect()
 }
 
 impl AuditDoc {
-    fn new(who: &Who, node: &str, act: Act, outcome: &str) -> Self {
+    fn new(actor: &Actor, node: &str, audit: AuditEvent, outcome: &str) -> Self {
         Self {
-            actor: short(&who.username),
-            role: short(&who.role),
-            credential: who.credential.to_owned(),
-            address: who.address,
-            request_id: who.request_id.clone(),
+            actor: truncate(&actor.username),
+            role: truncate(&actor.role),
+            credential: actor.credential.to_owned(),
+            address: actor.address,
+            request_id: actor.request_id.clone(),
             node: node.to_owned(),
-            action: act.action.to_owned(),
-            object: short(&act.object),
-            before: snapshot(act.before),
-            after: snapshot(act.after),
-            outcome: short(outcome),
+            action: audit.action.to_owned(),
+            object: truncate(&audit.object),
+            before: snapshot(audit.before),
+            after: snapshot(audit.after),
+            outcome: truncate(outcome),
         }
     }
 
@@ -335,7 +342,7 @@ impl AuditDoc {
     }
 }
 
-/// The log of this node as the API writes to it.
+/// Writes API changes and their audit records to the Raft log.
 #[derive(Clone)]
 pub struct Journal {
     store: Store,
@@ -343,7 +350,7 @@ pub struct Journal {
 }
 
 impl Journal {
-    /// Over the store of this node.
+    /// Creates a journal on this node's store.
     pub fn new(local: &NodeContext) -> Self {
         Self { store: local.store.clone(), me: local.me }
     }
@@ -354,14 +361,14 @@ impl Journal {
         state.node(self.me).map_or_else(|| self.me.to_string(), |node| node.name.clone())
     }
 
-    /// Writes documents that no caller has asked for, and so without a record.
+    /// Writes documents for a background task, without an audit record.
     pub async fn write(&self, ops: Vec<DocumentOp>) -> Result<(), ApiError> {
         self.propose(Command::Documents(DocumentBatch { ops, also: Vec::new() }), None).await?;
         Ok(())
     }
 
-    /// Proposes a command; without a client of its own each is one, and only retries inside the store
-    /// repeat it.
+    /// Proposes a command. Without `client` it gets a new client ID, so only the store's internal retries are
+    /// deduplicated.
     pub async fn propose(
         &self,
         command: Command,
@@ -376,36 +383,45 @@ impl Journal {
         committed.accepted().map_err(WriteError::Refused)
     }
 
-    /// Carries out a write together with its audit record, or neither, and only on the version that the
-    /// caller named, if it did. A write that the log refuses is recorded as refused, unless it only came too late.
+    /// Commits a write and its audit record atomically, subject to the caller's `If-Match`. A rejected write is
+    /// recorded as refused, unless the cause was a version conflict.
     pub async fn commit(
         &self,
-        who: &Who,
+        actor: &Actor,
         write: impl Into<Write> + Send,
-        act: Act,
+        audit: AuditEvent,
     ) -> Result<Committed, WriteError> {
-        let mut write: Write = write.into();
-        write.expect(who, &act.object).map_err(WriteError::Failed)?;
+        self.commit_write(actor, write.into(), audit).await
+    }
+
+    /// Non-generic body of [`Journal::commit`].
+    async fn commit_write(
+        &self,
+        actor: &Actor,
+        mut write: Write,
+        audit: AuditEvent,
+    ) -> Result<Committed, WriteError> {
+        write.expect(actor, &audit.object).map_err(WriteError::Failed)?;
         let Write { mut ops, mut also, attempt, subject } = write;
-        let client = who.client(&act, attempt);
+        let client = actor.client(&audit, attempt);
         if self.store.state().level() < LEVEL_DOCUMENTS && ops.is_empty() && also.len() == 1 {
-            // While some member does not know documents yet, what it does know goes on.
+            // Until all members support documents, apply plain commands without a record.
             if let Some(command) = also.pop() {
                 tracing::warn!(
                     event = "TANDEM-AUDIT-MISSING",
-                    user = who.username,
-                    action = act.action,
-                    object = act.object,
-                    "not recorded: not all members know the audit trail yet"
+                    user = actor.username,
+                    action = audit.action,
+                    object = audit.object,
+                    "write not audited: some members do not support the audit log yet"
                 );
                 return self.propose(command, client).await;
             }
         }
-        let record = AuditDoc::new(who, &self.node(), act.clone(), "done");
+        let record = AuditDoc::new(actor, &self.node(), audit.clone(), "done");
         ops.push(record.op(DocKey::FromRevision, Expect::Any));
         let result = self.propose(Command::Documents(DocumentBatch { ops, also }), client).await;
         if let Err(WriteError::Refused(refusal)) = &result
-            && let Some(error) = who.outdated(&subject, refusal, &act.object)
+            && let Some(error) = actor.outdated(&subject, refusal, &audit.object)
         {
             return Err(WriteError::Failed(error));
         }
@@ -414,31 +430,31 @@ impl Journal {
             && !matches!(refusal, Refusal::LevelTooLow)
         {
             let outcome = format!("refused: {refusal}");
-            let act = Act { after: Value::Null, ..act };
-            let record = AuditDoc::new(who, &self.node(), act, &outcome);
+            let audit = AuditEvent { after: Value::Null, ..audit };
+            let record = AuditDoc::new(actor, &self.node(), audit, &outcome);
             self.record(record.op(DocKey::FromRevision, Expect::Any)).await;
         }
-        result.map(original)
+        result.map(with_original_revision)
     }
 
-    /// Notes that something is about to be done that is no entry of the log.
-    pub async fn begin(&self, who: &Who, act: Act) -> Note {
-        let record = AuditDoc::new(who, &self.node(), act.clone(), "requested");
+    /// Records the start of an action that is not itself a Raft log entry.
+    pub async fn begin(&self, actor: &Actor, audit: AuditEvent) -> PendingRecord {
+        let record = AuditDoc::new(actor, &self.node(), audit.clone(), "requested");
         let committed = self.record(record.op(DocKey::FromRevision, Expect::Any)).await;
-        let key = committed.and_then(|c| written(&c.reply).last().cloned());
-        Note { who: who.clone(), act, key }
+        let key = committed.and_then(|c| written_keys(&c.reply).last().cloned());
+        PendingRecord { actor: actor.clone(), audit, key }
     }
 
-    /// Notes what was done beside the log; returns whether the record is kept.
-    pub async fn note(&self, who: &Who, act: Act) -> bool {
-        let record = AuditDoc::new(who, &self.node(), act, "done");
+    /// Records a completed action that is not a Raft log entry; returns whether the record was stored.
+    pub async fn record_done(&self, actor: &Actor, audit: AuditEvent) -> bool {
+        let record = AuditDoc::new(actor, &self.node(), audit, "done");
         self.record(record.op(DocKey::FromRevision, Expect::Any)).await.is_some()
     }
 
-    /// Completes the note of [`Journal::begin`].
-    pub async fn end(&self, note: Note, outcome: &str, after: Value) {
-        let Note { who, act, key: Some(key) } = note else { return };
-        let record = AuditDoc::new(&who, &self.node(), Act { after, ..act }, outcome);
+    /// Adds the outcome to the record that [`Journal::begin`] wrote.
+    pub async fn end(&self, pending: PendingRecord, outcome: &str, after: Value) {
+        let PendingRecord { actor, audit, key: Some(key) } = pending else { return };
+        let record = AuditDoc::new(&actor, &self.node(), AuditEvent { after, ..audit }, outcome);
         self.record(record.op(DocKey::Named(key), Expect::Present)).await;
     }
 
@@ -449,36 +465,36 @@ impl Journal {
                 tracing::warn!(
                     event = "TANDEM-AUDIT-FAILED",
                     %error,
-                    "an audit record could not be written"
+                    "failed to write an audit record"
                 );
             })
             .ok()
     }
 }
 
-/// Keys of the documents that an entry has put.
-fn written(reply: &Reply) -> &[String] {
+/// Returns the keys of the documents that an entry wrote.
+fn written_keys(reply: &Reply) -> &[String] {
     if let Reply::Documents { keys } = reply { keys } else { &[] }
 }
 
-/// A repetition is told what was done at first, so also when: its record's key says it.
-fn original(committed: Committed) -> Committed {
-    let first = first_time(&committed.reply);
+/// Gives a retried request the revision of the original write, taken from the key of its audit record.
+fn with_original_revision(committed: Committed) -> Committed {
+    let first = original_revision(&committed.reply);
     Committed { revision: first.unwrap_or(committed.revision), ..committed }
 }
 
-fn first_time(reply: &Reply) -> Option<Revision> {
-    written(reply).last().and_then(|key| document::revision_of(key))
+fn original_revision(reply: &Reply) -> Option<Revision> {
+    written_keys(reply).last().and_then(|key| document::revision_of(key))
 }
 
-/// A record of something that is under way.
-pub struct Note {
-    who: Who,
-    act: Act,
+/// The audit record of an action in progress.
+pub struct PendingRecord {
+    actor: Actor,
+    audit: AuditEvent,
     key: Option<String>,
 }
 
-/// The newest records.
+/// Returns a page of audit records, newest first.
 pub fn page(state: &State, query: &AuditQuery) -> Vec<AuditEntry> {
     let limit = usize::try_from(query.limit()).unwrap_or(usize::MAX);
     state
@@ -494,7 +510,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_record_holds_no_secret_and_is_bounded() {
+    fn snapshots_are_redacted_and_bounded() {
         let value = json!({
             "username": "ann", "password": "hunter2", "password_hash": "$argon2id$x",
             "keys": [{ "key": "tdm_1", "id": "1" }], "totp": { "secret": "ABC", "recovery_code": ["x"] },
@@ -510,7 +526,7 @@ mod tests {
     }
 
     #[test]
-    fn an_idempotency_key_belongs_to_its_user_and_to_what_it_does() {
+    fn idempotency_key_is_scoped_to_user_and_operation() {
         assert_eq!(client("a", None, "x"), None);
         assert_eq!(client("a", Some("k"), "x"), client("a", Some("k"), "x"));
         assert_ne!(client("a", Some("k"), "x"), client("b", Some("k"), "x"));
@@ -519,21 +535,25 @@ mod tests {
 
     #[test]
     fn the_largest_record_fits_its_collection() {
-        let text = "\u{1}".repeat(2000); // the longest in JSON
-        let half = json!({ "x": "y".repeat(SNAPSHOT_OCTETS_MAX - 20) });
-        let who = Who {
+        let text = "\u{1}".repeat(2000); // longest JSON escape
+        let half = json!({ "x": "y".repeat(SNAPSHOT_BYTES_MAX - 20) });
+        let actor = Actor {
             username: text.clone(),
             role: text.clone(),
             credential: "password",
             address: None,
             request_id: "r".repeat(64),
-            ..Who::system()
+            ..Actor::system()
         };
-        let act =
-            Act { action: "user.update", object: text.clone(), before: half.clone(), after: half };
-        let record = AuditDoc::new(&who, &"n".repeat(32), act, &text);
-        let octets = serde_json::to_vec(&record).unwrap().len();
-        // A record that is refused would take its write with it.
-        assert!(octets <= Collection::Audit.limits().value_octets_max, "{octets}");
+        let audit = AuditEvent {
+            action: "user.update",
+            object: text.clone(),
+            before: half.clone(),
+            after: half,
+        };
+        let record = AuditDoc::new(&actor, &"n".repeat(32), audit, &text);
+        let bytes = serde_json::to_vec(&record).unwrap().len();
+        // An oversized record would make its write fail.
+        assert!(bytes <= Collection::Audit.limits().value_octets_max, "{bytes}");
     }
 }

@@ -1,4 +1,4 @@
-//! Block lists of the name service: one node fetches them, and the log gives their names to all.
+//! DNS blocklists: the leader downloads them and replicates their domain names through the Raft log.
 
 use crate::audit::Journal;
 use crate::outbound::web_client;
@@ -15,37 +15,38 @@ use sha2::{Digest as _, Sha256};
 use std::time::Duration;
 use tracing::warn;
 
-/// How long a list may take to come.
+/// Timeout of a download.
 const FETCH_TIMEOUT: Duration = Duration::from_secs(20);
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
-/// The largest file that is read, in octets.
-const FILE_OCTETS_MAX: usize = 32 << 20;
-/// The most that the names of one list may take, in octets: some 200,000 names.
-const NAMES_OCTETS_MAX: usize = 4 << 20;
-/// How often the leader looks for lists that are due.
-const LOOK: Duration = Duration::from_secs(5);
-/// A leader that no quorum has confirmed for so long fetches nothing.
+/// Maximum size of a downloaded file.
+const FILE_BYTES_MAX: usize = 32 << 20;
+/// Maximum total size of one list's names: about 200,000 names.
+const NAMES_BYTES_MAX: usize = 4 << 20;
+/// Interval at which the leader checks for lists to refresh.
+const POLL_INTERVAL: Duration = Duration::from_secs(5);
+/// The leader downloads only if a quorum confirmed it within this time.
 const QUORUM_FRESH: Duration = Duration::from_secs(2);
-/// Seconds after which a list is tried again that did not come.
-const AGAIN_S: u64 = 15 * 60;
-/// The longest error that is kept, in characters.
+/// Delay before a failed download is retried.
+const RETRY_S: u64 = 15 * 60;
+/// Maximum length of a stored error message.
 const ERROR_CHARS_MAX: usize = 200;
 
-/// What is known of a list, beside its names.
+/// Download status of a blocklist.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ListState {
-    /// Where it was looked for, and how it was read.
+    /// URL and format of the last attempt.
     from: (String, BlocklistFormat),
-    /// Last look, in seconds since 1970.
+    /// Unix time of the last attempt.
     pub(crate) looked_at: u64,
-    /// When its names changed last.
+    /// Unix time of the last change to its names.
     pub updated_at: u64,
-    /// Digest of its names.
+    /// SHA-256 digest of its names.
     pub sha256: String,
+    /// Number of names.
     pub names: usize,
-    /// Octets of the file.
+    /// File size in bytes.
     pub octets: usize,
-    /// Why the last look failed.
+    /// Error of the last attempt.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub error: Option<String>,
 }
@@ -54,13 +55,13 @@ fn state_key(id: &str) -> String {
     format!("blocklist-state/{id}")
 }
 
-/// What is known of a list; nothing before the first look.
+/// Returns a list's download status; the default before the first attempt.
 pub fn state_of(state: &State, id: &str) -> ListState {
-    let known = state.document(Collection::Config, &state_key(id));
-    known.and_then(document::read).unwrap_or_default()
+    let status = state.document(Collection::Config, &state_key(id));
+    status.and_then(document::read).unwrap_or_default()
 }
 
-/// Runs on every node, fetches on the leader.
+/// Refreshes blocklists while this node is the leader. Runs on every node.
 pub async fn run(local: NodeContext) {
     let mut raft = local.store.status();
     while raft.wait_for(|r| r.leads_within(QUORUM_FRESH)).await.is_ok() {
@@ -68,12 +69,12 @@ pub async fn run(local: NodeContext) {
         let dns = running(&state).config.dns.clone();
         for (id, list) in &dns.blocklists {
             if is_due(&state_of(&state, id), list, &dns, local.store.now().as_secs()) {
-                // What went wrong is in its state.
+                // Download errors are stored in the list's status.
                 let _ = refresh(&local, id, list).await;
             }
         }
-        remove_others(&local, &state, &dns).await;
-        clock::until(Some(clock::now() + LOOK)).await;
+        remove_stale(&local, &state, &dns).await;
+        clock::until(Some(clock::now() + POLL_INTERVAL)).await;
     }
 }
 
@@ -81,14 +82,15 @@ fn source(list: &BlocklistConfig) -> (String, BlocklistFormat) {
     (list.url.clone(), list.format)
 }
 
-fn is_due(known: &ListState, list: &BlocklistConfig, dns: &DnsConfig, now: u64) -> bool {
-    let pause = if known.error.is_some() { AGAIN_S } else { u64::from(dns.refresh_hours) * 3600 };
-    let is_old = now >= known.looked_at.saturating_add(pause);
-    is_used(dns, list) && (is_old || known.from != source(list))
+fn is_due(status: &ListState, list: &BlocklistConfig, dns: &DnsConfig, now: u64) -> bool {
+    let interval_s =
+        if status.error.is_some() { RETRY_S } else { u64::from(dns.refresh_hours) * 3600 };
+    let is_old = now >= status.looked_at.saturating_add(interval_s);
+    is_used(dns, list) && (is_old || status.from != source(list))
 }
 
-/// Removes what is kept of lists that are gone.
-async fn remove_others(local: &NodeContext, state: &State, dns: &DnsConfig) {
+/// Deletes the names and status of lists that are not in the configuration.
+async fn remove_stale(local: &NodeContext, state: &State, dns: &DnsConfig) {
     let is_gone = |key: &&str| {
         let id = key.strip_prefix("blocklist/").or_else(|| key.strip_prefix("blocklist-state/"));
         id.is_some_and(|id| !dns.blocklists.contains_key(id))
@@ -97,27 +99,27 @@ async fn remove_others(local: &NodeContext, state: &State, dns: &DnsConfig) {
     let ops: Vec<_> =
         gone.map(|key| document::delete(Collection::Config, key, Expect::Any)).collect();
     if !ops.is_empty() {
-        // The next look tries again.
+        // Retried at the next poll.
         let _ = Journal::new(local).write(ops).await;
     }
 }
 
-/// Fetches a list and gives its names to all nodes.
+/// Downloads a list and replicates its names.
 ///
 /// # Errors
-/// The log's refusal. What is wrong with the list is in the answer.
+/// Fails if the Raft write fails. Download errors are reported in the returned status.
 pub async fn refresh(
     local: &NodeContext,
     id: &str,
     list: &BlocklistConfig,
 ) -> Result<ListState, ApiError> {
-    let known = ListState { from: source(list), ..state_of(&local.store.state(), id) };
+    let status = ListState { from: source(list), ..state_of(&local.store.state(), id) };
     let now = local.store.now().as_secs();
     let (new, names) = match fetch(list).await {
         Ok((names, octets)) => {
             let sha256 = hex::encode(Sha256::digest(&names));
-            let is_new = sha256 != known.sha256;
-            let updated_at = if is_new { now } else { known.updated_at };
+            let is_new = sha256 != status.sha256;
+            let updated_at = if is_new { now } else { status.updated_at };
             let count = names.lines().count();
             let new = ListState {
                 looked_at: now,
@@ -126,7 +128,7 @@ pub async fn refresh(
                 names: count,
                 octets,
                 error: None,
-                ..known
+                ..status
             };
             (new, Some(names).filter(|_| is_new))
         }
@@ -136,9 +138,9 @@ pub async fn refresh(
                 event = "TANDEM-BLOCKLIST-FAILED",
                 list = id,
                 why,
-                "a block list did not come; its former names stay"
+                "blocklist download failed; keeping the last version"
             );
-            (ListState { looked_at: now, error: Some(why), ..known }, None)
+            (ListState { looked_at: now, error: Some(why), ..status }, None)
         }
     };
     let state = document::put(Collection::Config, &state_key(id), &new, Expect::Any);
@@ -152,19 +154,19 @@ pub async fn refresh(
     Ok(new)
 }
 
-/// The names of a list, one on each line, and the size of its file.
+/// Downloads a list; returns its names, one per line, and the file size.
 async fn fetch(list: &BlocklistConfig) -> Result<(String, usize), String> {
     let client = web_client(FETCH_TIMEOUT, CONNECT_TIMEOUT).map_err(|e| e.to_string())?;
-    let answer = client.get(&list.url).send().await;
-    let mut answer = answer.map_err(|e| e.without_url().to_string())?;
-    if !answer.status().is_success() {
-        return Err(format!("the server answers {}", answer.status()));
+    let response = client.get(&list.url).send().await;
+    let mut response = response.map_err(|e| e.without_url().to_string())?;
+    if !response.status().is_success() {
+        return Err(format!("the server returned {}", response.status()));
     }
     let mut file = Vec::new();
-    while let Some(part) = answer.chunk().await.map_err(|e| e.without_url().to_string())? {
+    while let Some(part) = response.chunk().await.map_err(|e| e.without_url().to_string())? {
         file.extend_from_slice(&part);
-        if file.len() > FILE_OCTETS_MAX {
-            return Err(format!("it has more than {FILE_OCTETS_MAX} octets"));
+        if file.len() > FILE_BYTES_MAX {
+            return Err(format!("the file is larger than {FILE_BYTES_MAX} bytes"));
         }
     }
     let (octets, format) = (file.len(), list.format);
@@ -172,10 +174,10 @@ async fn fetch(list: &BlocklistConfig) -> Result<(String, usize), String> {
     let names = scan(names).await.map_err(|e| e.to_string())?;
     let names = names.into_iter().collect::<Vec<_>>().join("\n");
     if names.is_empty() {
-        return Err("it has no names in this format".to_owned());
+        return Err("the file has no names in this format".to_owned());
     }
-    if names.len() > NAMES_OCTETS_MAX {
-        return Err(format!("its names have more than {NAMES_OCTETS_MAX} octets"));
+    if names.len() > NAMES_BYTES_MAX {
+        return Err(format!("the names exceed {NAMES_BYTES_MAX} bytes"));
     }
     Ok((names, octets))
 }
@@ -187,29 +189,29 @@ mod tests {
     use serde_json::json;
 
     #[test]
-    fn a_list_is_due_when_it_is_used_and_was_not_looked_at_for_long() {
+    fn a_used_list_is_due_after_its_refresh_interval() {
         let list = json!({ "name": "ads", "url": "http://a" });
         let tree = json!({ "dns": { "enabled": true, "blocklists": { "a": list } } });
         let dns = Configuration::check(&tree).unwrap().dns;
         let now = 1_000_000;
-        let looked = |ago: u64, error: Option<&str>| ListState {
+        let checked = |ago: u64, error: Option<&str>| ListState {
             from: ("http://a".to_owned(), BlocklistFormat::Hosts),
             looked_at: now - ago,
             error: error.map(str::to_owned),
             ..ListState::default()
         };
         let used = &dns.blocklists["a"];
-        for (known, want) in [
+        for (status, want) in [
             (ListState::default(), true),
-            (looked(3600, None), false),
-            (looked(24 * 3600, None), true),
-            (looked(60, Some("x")), false),
-            (looked(AGAIN_S, Some("x")), true),
+            (checked(3600, None), false),
+            (checked(24 * 3600, None), true),
+            (checked(60, Some("x")), false),
+            (checked(RETRY_S, Some("x")), true),
         ] {
-            assert_eq!(is_due(&known, used, &dns, now), want, "{known:?}");
+            assert_eq!(is_due(&status, used, &dns, now), want, "{status:?}");
         }
         let moved = BlocklistConfig { url: "http://b".to_owned(), ..used.clone() };
-        assert!(is_due(&looked(1, None), &moved, &dns, now));
+        assert!(is_due(&checked(1, None), &moved, &dns, now));
         let off = BlocklistConfig { enabled: false, ..used.clone() };
         assert!(!is_due(&ListState::default(), &off, &dns, now));
     }

@@ -1,9 +1,9 @@
-//! Who asks, on which version, and what stands beside an answer.
+//! The authenticated caller of a request, its `If-Match` condition, and response metadata.
 
 mod identity;
 pub mod jwt;
 
-pub use identity::{FirstStep, Hold, Identity, Origin, Presented, Refresh, Session};
+pub use identity::{CredentialRef, FirstStep, Identity, Origin, Presented, Refresh, Session};
 pub use jwt::Claims;
 
 use api::types::CredentialKind;
@@ -12,80 +12,81 @@ use model::{ApiRole, Revision};
 use serde::{Deserialize, Serialize};
 use std::net::IpAddr;
 
-/// What stands beside an answer.
+/// Response metadata.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Meta {
-    /// For a read, the revision it shows; for a write, the revision it made.
+    /// Revision that a read reflects or a write created.
     pub revision: Option<Revision>,
-    /// The version of what it shows, if that has one: what a write names in `If-Match`.
+    /// Version of the resource, if it has one. A write passes it in `If-Match`.
     pub version: Option<Revision>,
 }
 
 impl Meta {
-    /// An answer of this revision.
+    /// Creates metadata for `revision`.
     #[must_use]
     pub fn at(revision: Revision) -> Self {
         Self { revision: Some(revision), version: None }
     }
 
-    /// The same, about something of that version.
+    /// Adds the resource's version.
     #[must_use]
     pub fn of(self, version: Revision) -> Self {
         Self { version: Some(version), ..self }
     }
 }
 
-/// The version that a write is allowed on, from `If-Match` (RFC 9110 §13.1.1).
+/// Precondition of a write, from `If-Match` (RFC 9110 §13.1.1).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum IfMatch {
-    /// No such header.
+    /// The header is absent.
     #[default]
     Any,
-    /// `*`: any version, as long as it is there.
+    /// `*`: the resource must exist.
     Present,
-    /// This version; 0 is that of what nobody has changed yet.
+    /// The resource must have this version; 0 means that it was never modified.
     Revision(Revision),
 }
 
-/// An answer with its revision.
+/// Result of an operation, with its metadata.
 pub type Reply<T> = Result<(T, Meta), ApiError>;
 
-/// Who asks, as its credential says. Travels with a write that is forwarded to the leader.
+/// The authenticated caller of a request. Sent along when a write is forwarded to the leader.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Caller {
-    /// Login name; of a key, its owner's.
+    /// Login name; for an API key, that of its owner.
     pub username: String,
     /// The user's role.
     pub role: ApiRole,
-    /// What this credential may do.
+    /// Permissions of the credential.
     pub permissions: PermissionSet,
-    /// What it was.
+    /// Type of the credential.
     pub credential: CredentialKind,
     /// Address of the client.
     pub address: Option<IpAddr>,
-    /// Of this request, for logs and audit.
+    /// Request ID, for logs and audit records.
     pub request_id: String,
-    /// From the header `Idempotency-Key`: the same key from the same user is done once.
+    /// The `Idempotency-Key` header: requests from one user with the same key are applied once.
     pub idempotency_key: Option<String>,
-    /// From the header `If-Match`. Whatever is written for this caller is done on that version or not at all; the
-    /// router lets it through only where the document says so.
+    /// The `If-Match` header, which guards every write made for this caller. The router accepts it only on operations
+    /// that declare it in the OpenAPI document.
     pub if_match: IfMatch,
 }
 
-/// Proof that the caller can read this node's data directory; [`Api::check_bootstrap`](crate::service::Api::check_bootstrap) said so.
+/// Proof that the caller can read this node's data directory, verified by
+/// [`Api::check_bootstrap`](crate::service::Api::check_bootstrap).
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct BootstrapAuth {
-    /// Of this request, for logs and audit.
+    /// Request ID, for logs and audit records.
     pub request_id: String,
-    /// From the header `Idempotency-Key`.
+    /// The `Idempotency-Key` header.
     pub idempotency_key: Option<String>,
 }
 
-/// Proof that the caller can read this node's data directory, whether or not the node belongs to a cluster;
-/// [`Api::check_local`](crate::service::Api::check_local) said so.
+/// Like [`BootstrapAuth`], but also valid on a cluster member. Verified by
+/// [`Api::check_local`](crate::service::Api::check_local).
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LocalAuth {
-    /// Of this request, for logs and audit.
+    /// Request ID, for logs and audit records.
     pub request_id: String,
 }

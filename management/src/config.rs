@@ -1,36 +1,36 @@
-//! The configuration of the cluster: a running and a candidate tree, an archive, and commits that
-//! go back unless confirmed.
+//! Cluster configuration: running and candidate trees, version archive, and confirmed commits with automatic rollback.
 //!
-//! Groups and pools live in the replicated state, where `apply` checks and uses them; the tree shows
-//! them from there, and a commit turns its differences into commands of the same log entry. All else
-//! is in the document `running`.
+//! Groups and pools live in the replicated state, where `apply` validates and uses them. The tree reads them from
+//! there, and a commit turns their changes into commands in the same Raft log entry. Everything else is stored in the
+//! document `running`.
 
 mod affected;
 mod amend;
 mod archive;
 mod commit;
-mod companions;
+
 mod compile;
 mod confirm;
+mod delta;
 mod direct;
 mod firewall;
 mod interfaces;
-mod news;
 mod pending;
+mod running;
 mod secrets;
-mod shown;
+mod services;
 mod store;
 mod stored;
 #[cfg(test)]
 mod tests;
 mod tree;
-mod tunnels;
 mod uplinks;
+mod vpn;
 
-pub use amend::Amendment;
+pub use amend::{Amendment, Planner};
 pub use commit::{dry_run_changes, dry_run_here, first};
 pub use confirm::watch;
-pub use direct::Wanted;
+pub use direct::TreeSource;
 pub use store::ConfigStore;
 pub use stored::meta_of_running;
 pub use stored::unchanged;

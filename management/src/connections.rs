@@ -1,7 +1,7 @@
-//! How many connections the API listener has at a time.
+//! Connection limits and idle timeouts of the API listener.
 //!
-//! Each costs a file descriptor, and log, lease and data plane need theirs: whoever opens connections and sends
-//! nothing must not get them all. One address gets a part only, so that others still get in.
+//! Each connection uses a file descriptor, and the Raft log, the quorum lease and the data plane need descriptors too,
+//! so idle clients must not exhaust them. A per-address limit keeps one client from locking out the others.
 
 use axum_server::accept::Accept;
 use axum_server::tls_rustls::{RustlsAcceptor, RustlsConfig};
@@ -18,148 +18,153 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
 use tokio::time::{Instant, Sleep, sleep};
 
-/// Connections at a time.
+/// Maximum number of concurrent connections.
 const CONNECTIONS_MAX: usize = 2048;
-/// Connections of one address at a time. A proxy in front of the API is one address.
+/// Maximum number of concurrent connections per client address. A reverse proxy counts as one address.
 const PER_ADDRESS_MAX: usize = 512;
-/// How long the head of a request may be on its way, and a connection without one be kept.
-const HEAD_WITHIN: Duration = Duration::from_secs(60);
-/// How long a connection may carry nothing at all: longer than any request takes, and than streams are silent.
-const SILENT_MAX: Duration = Duration::from_secs(150);
+/// Timeout for receiving a request's headers, including the wait for the request.
+const HEADER_TIMEOUT: Duration = Duration::from_secs(60);
+/// Timeout of a connection without traffic. Longer than any request and than the keep-alive interval of streams.
+const IDLE_TIMEOUT: Duration = Duration::from_secs(150);
 
-/// The server of the API, which lets callers in through `connections`.
+/// Returns the API's TLS server, limited by `connections`.
 pub fn server(
     address: SocketAddr,
     tls: RustlsConfig,
     connections: Connections,
 ) -> axum_server::Server<SocketAddr, RustlsAcceptor<Connections>> {
-    impatient(axum_server::bind(address).acceptor(RustlsAcceptor::new(tls).acceptor(connections)))
+    with_header_timeout(
+        axum_server::bind(address).acceptor(RustlsAcceptor::new(tls).acceptor(connections)),
+    )
 }
 
-/// The same without TLS, for clients that have none.
+/// Like [`server`], for clients without TLS.
 pub fn plain_server(
     address: SocketAddr,
     connections: Connections,
 ) -> axum_server::Server<SocketAddr, Connections> {
-    impatient(axum_server::bind(address).acceptor(connections))
+    with_header_timeout(axum_server::bind(address).acceptor(connections))
 }
 
-/// A server that does not wait forever for the head of a request.
-fn impatient<A>(
+/// Sets the header read timeout.
+fn with_header_timeout<A>(
     mut server: axum_server::Server<SocketAddr, A>,
 ) -> axum_server::Server<SocketAddr, A> {
     let timer = TokioTimer::new();
-    server.http_builder().http1().timer(timer).header_read_timeout(HEAD_WITHIN);
+    server.http_builder().http1().timer(timer).header_read_timeout(HEADER_TIMEOUT);
     server
 }
 
-/// Who is connected. Clones are the same connections.
+/// Counts and limits open connections. Clones share the counts.
 #[derive(Clone, Debug, Default)]
-pub struct Connections(Arc<Mutex<Inside>>);
+pub struct Connections(Arc<Mutex<Counts>>);
 
 #[derive(Debug, Default)]
-struct Inside {
+struct Counts {
     connections: usize,
     by_address: BTreeMap<IpAddr, usize>,
     refused: u64,
 }
 
 impl Connections {
-    fn inside(&self) -> MutexGuard<'_, Inside> {
+    fn counts(&self) -> MutexGuard<'_, Counts> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Connections that were closed at once because there were too many.
+    /// Returns the number of connections rejected by a limit.
     #[must_use]
     pub fn refused(&self) -> u64 {
-        self.inside().refused
+        self.counts().refused
     }
 
-    fn enter(&self, address: IpAddr) -> Option<Seat> {
+    fn acquire(&self, address: IpAddr) -> Option<Permit> {
         let address = address.to_canonical();
-        let mut inside = self.inside();
-        let of_address = inside.by_address.get(&address).copied().unwrap_or(0);
-        if inside.connections >= CONNECTIONS_MAX || of_address >= PER_ADDRESS_MAX {
-            inside.refused += 1;
+        let mut counts = self.counts();
+        let from_address = counts.by_address.get(&address).copied().unwrap_or(0);
+        if counts.connections >= CONNECTIONS_MAX || from_address >= PER_ADDRESS_MAX {
+            counts.refused += 1;
             return None;
         }
-        inside.connections += 1;
-        inside.by_address.insert(address, of_address + 1);
-        Some(Seat { connections: self.clone(), address })
+        counts.connections += 1;
+        counts.by_address.insert(address, from_address + 1);
+        Some(Permit { connections: self.clone(), address })
     }
 }
 
-/// The place of one connection, given back when dropped.
+/// Permit for one connection, released on drop.
 #[derive(Debug)]
-struct Seat {
+struct Permit {
     connections: Connections,
     address: IpAddr,
 }
 
-impl Drop for Seat {
+impl Drop for Permit {
     fn drop(&mut self) {
-        let mut inside = self.connections.inside();
-        inside.connections -= 1;
-        if let Some(n) = inside.by_address.get_mut(&self.address) {
+        let mut counts = self.connections.counts();
+        counts.connections -= 1;
+        if let Some(n) = counts.by_address.get_mut(&self.address) {
             *n -= 1;
             if *n == 0 {
-                inside.by_address.remove(&self.address);
+                counts.by_address.remove(&self.address);
             }
         }
     }
 }
 
 impl<S> Accept<TcpStream, S> for Connections {
-    type Stream = Seated;
+    type Stream = Connection;
     type Service = S;
-    type Future = Ready<io::Result<(Seated, S)>>;
+    type Future = Ready<io::Result<(Connection, S)>>;
 
     fn accept(&self, stream: TcpStream, service: S) -> Self::Future {
-        let seated = || {
-            // An answer is written in one piece: waiting for more to send only delays it.
+        let accepted = || {
+            // Responses are written in one piece, so Nagle's algorithm would only delay them.
             stream.set_nodelay(true)?;
-            let seat = self.enter(stream.peer_addr()?.ip());
-            let seat = seat.ok_or_else(|| io::Error::other("too many connections"))?;
-            let silence = Box::pin(sleep(SILENT_MAX));
-            Ok((Seated { stream, heard: Instant::now(), silence, _seat: seat }, service))
+            let permit = self.acquire(stream.peer_addr()?.ip());
+            let permit = permit.ok_or_else(|| io::Error::other("too many connections"))?;
+            let idle_timer = Box::pin(sleep(IDLE_TIMEOUT));
+            Ok((
+                Connection { stream, last_active: Instant::now(), idle_timer, _permit: permit },
+                service,
+            ))
         };
-        ready(seated())
+        ready(accepted())
     }
 }
 
-/// A connection that was let in.
+/// An accepted connection with an idle timeout.
 #[derive(Debug)]
-pub struct Seated {
+pub struct Connection {
     stream: TcpStream,
-    /// When it last carried something.
-    heard: Instant,
-    silence: Pin<Box<Sleep>>,
-    _seat: Seat,
+    /// Time of the last read or write.
+    last_active: Instant,
+    idle_timer: Pin<Box<Sleep>>,
+    _permit: Permit,
 }
 
-impl Seated {
-    /// Notes that something was carried, if it was.
-    fn noted<T>(&mut self, carried: Poll<T>) -> Poll<T> {
-        if carried.is_ready() {
-            self.heard = Instant::now();
+impl Connection {
+    /// Restarts the idle timeout if the I/O operation completed.
+    fn track<T>(&mut self, poll: Poll<T>) -> Poll<T> {
+        if poll.is_ready() {
+            self.last_active = Instant::now();
         }
-        carried
+        poll
     }
 
-    /// Ready when nothing was carried for too long.
-    fn poll_silent(&mut self, cx: &mut Context<'_>) -> Poll<()> {
+    /// Completes when the idle timeout expires.
+    fn poll_idle(&mut self, cx: &mut Context<'_>) -> Poll<()> {
         loop {
-            poll_ready!(self.silence.as_mut().poll(cx));
-            let until = self.heard + SILENT_MAX;
+            poll_ready!(self.idle_timer.as_mut().poll(cx));
+            let until = self.last_active + IDLE_TIMEOUT;
             if Instant::now() >= until {
                 return Poll::Ready(());
             }
-            self.silence.as_mut().reset(until);
+            self.idle_timer.as_mut().reset(until);
         }
     }
 }
 
-impl AsyncRead for Seated {
+impl AsyncRead for Connection {
     fn poll_read(
         mut self: Pin<&mut Self>,
         cx: &mut Context<'_>,
@@ -167,21 +172,21 @@ impl AsyncRead for Seated {
     ) -> Poll<io::Result<()>> {
         let read = Pin::new(&mut self.stream).poll_read(cx, buf);
         if read.is_pending() {
-            poll_ready!(self.poll_silent(cx));
+            poll_ready!(self.poll_idle(cx));
             return Poll::Ready(Err(io::ErrorKind::TimedOut.into()));
         }
-        self.noted(read)
+        self.track(read)
     }
 }
 
-impl AsyncWrite for Seated {
+impl AsyncWrite for Connection {
     fn poll_write(
         mut self: Pin<&mut Self>,
         cx: &mut Context<'_>,
         buf: &[u8],
     ) -> Poll<io::Result<usize>> {
         let written = Pin::new(&mut self.stream).poll_write(cx, buf);
-        self.noted(written)
+        self.track(written)
     }
 
     fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
@@ -198,7 +203,7 @@ impl AsyncWrite for Seated {
         bufs: &[io::IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
         let written = Pin::new(&mut self.stream).poll_write_vectored(cx, bufs);
-        self.noted(written)
+        self.track(written)
     }
 
     fn is_write_vectored(&self) -> bool {
@@ -214,60 +219,60 @@ mod tests {
     use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
     #[test]
-    fn one_address_does_not_get_all_places_and_a_place_comes_back() {
+    fn limits_apply_per_address_and_in_total() {
         let connections = Connections::default();
         let from = |n: u8| IpAddr::from([192, 0, 2, n]);
         let mut first: Vec<_> =
-            (0..PER_ADDRESS_MAX).map(|_| connections.enter(from(1)).unwrap()).collect();
-        assert!(connections.enter(from(1)).is_none());
+            (0..PER_ADDRESS_MAX).map(|_| connections.acquire(from(1)).unwrap()).collect();
+        assert!(connections.acquire(from(1)).is_none());
         assert!(
-            connections.enter("::ffff:192.0.2.1".parse().unwrap()).is_none(),
+            connections.acquire("::ffff:192.0.2.1".parse().unwrap()).is_none(),
             "the same address"
         );
         let mut others = Vec::new();
         for n in 2..=4 {
-            others.extend((0..PER_ADDRESS_MAX).map(|_| connections.enter(from(n)).unwrap()));
+            others.extend((0..PER_ADDRESS_MAX).map(|_| connections.acquire(from(n)).unwrap()));
         }
         assert_eq!(first.len() + others.len(), CONNECTIONS_MAX);
-        assert!(connections.enter(from(5)).is_none(), "all places are taken");
+        assert!(connections.acquire(from(5)).is_none(), "the global limit is reached");
         assert_eq!(connections.refused(), 3);
         first.pop();
-        let last = connections.enter(from(5)).unwrap();
+        let last = connections.acquire(from(5)).unwrap();
         drop((first, others, last));
-        let inside = connections.inside();
-        assert_eq!((inside.connections, inside.by_address.len()), (0, 0));
+        let counts = connections.counts();
+        assert_eq!((counts.connections, counts.by_address.len()), (0, 0));
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_connection_that_carries_nothing_is_given_up_and_a_used_one_is_kept() {
+    async fn traffic_restarts_the_idle_timeout() {
         let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
         let mut client = TcpStream::connect(listener.local_addr().unwrap()).await.unwrap();
         let (stream, _) = listener.accept().await.unwrap();
         let connections = Connections::default();
-        let (mut seated, ()) = connections.accept(stream, ()).await.unwrap();
-        let begun = Instant::now();
-        tokio::time::advance(SILENT_MAX / 2).await;
-        seated.write_all(b"still here").await.unwrap();
+        let (mut accepted, ()) = connections.accept(stream, ()).await.unwrap();
+        let start = Instant::now();
+        tokio::time::advance(IDLE_TIMEOUT / 2).await;
+        accepted.write_all(b"still here").await.unwrap();
         let mut answer = [0; 10];
         client.read_exact(&mut answer).await.unwrap();
-        let error = seated.read_u8().await.unwrap_err();
+        let error = accepted.read_u8().await.unwrap_err();
         assert_eq!(error.kind(), io::ErrorKind::TimedOut);
-        assert!(begun.elapsed() >= SILENT_MAX + SILENT_MAX / 2, "{:?}", begun.elapsed());
-        drop(seated);
-        assert_eq!(connections.inside().connections, 0);
+        assert!(start.elapsed() >= IDLE_TIMEOUT + IDLE_TIMEOUT / 2, "{:?}", start.elapsed());
+        drop(accepted);
+        assert_eq!(connections.counts().connections, 0);
     }
 
-    /// How long the server keeps a connection.
-    async fn kept(mut client: impl AsyncRead + Unpin) -> Duration {
-        let begun = Instant::now();
+    /// Returns the time until the server closes the connection.
+    async fn time_to_close(mut client: impl AsyncRead + Unpin) -> Duration {
+        let start = Instant::now();
         let read = client.read(&mut [0; 64]).await;
-        assert!(!matches!(read, Ok(1..)), "closed without an answer: {read:?}");
-        begun.elapsed()
+        assert!(!matches!(read, Ok(1..)), "closed without a response: {read:?}");
+        start.elapsed()
     }
 
     #[tokio::test]
-    async fn whoever_does_not_get_on_with_its_request_loses_its_place() {
-        let _there_already = rustls::crypto::ring::default_provider().install_default();
+    async fn stalled_clients_are_disconnected() {
+        let _already_installed = rustls::crypto::ring::default_provider().install_default();
         let made = rcgen::generate_simple_self_signed(vec!["localhost".to_owned()]).unwrap();
         let (chain, key) = (made.cert.pem(), made.signing_key.serialize_pem());
         let tls = RustlsConfig::from_pem(chain.into(), key.into()).await.unwrap();
@@ -280,28 +285,29 @@ mod tests {
         roots.add(made.cert.der().clone()).unwrap();
         let config = ClientConfig::builder().with_root_certificates(roots).with_no_client_auth();
         let connector = tokio_rustls::TlsConnector::from(Arc::new(config));
-        let greeted = async || {
+        let handshake = async || {
             let name = ServerName::try_from("localhost").unwrap();
             connector.connect(name, TcpStream::connect(at).await.unwrap()).await.unwrap()
         };
-        let (silent, idle) = (TcpStream::connect(at).await.unwrap(), greeted().await);
-        let (slow, mut words) = tokio::io::split(greeted().await);
-        words.write_all(b"GET / HTTP/1.1\r\nx-long: ").await.unwrap();
-        assert_eq!(connections.inside().connections, 3);
+        let (silent, idle) = (TcpStream::connect(at).await.unwrap(), handshake().await);
+        let (slow, mut writer) = tokio::io::split(handshake().await);
+        writer.write_all(b"GET / HTTP/1.1\r\nx-long: ").await.unwrap();
+        assert_eq!(connections.counts().connections, 3);
 
-        // From here on no real time passes.
+        // Use simulated time from here on.
         tokio::time::pause();
         let drip = async {
-            while words.write_all(b"x").await.is_ok() && words.flush().await.is_ok() {
+            while writer.write_all(b"x").await.is_ok() && writer.flush().await.is_ok() {
                 sleep(Duration::from_secs(1)).await;
             }
         };
-        let (silent, idle, slow, ()) = tokio::join!(kept(silent), kept(idle), kept(slow), drip);
-        assert!(silent < HEAD_WITHIN, "without a handshake: {silent:?}");
-        // The runtime's timers go by whole milliseconds, and round up.
+        let (silent, idle, slow, ()) =
+            tokio::join!(time_to_close(silent), time_to_close(idle), time_to_close(slow), drip);
+        assert!(silent < HEADER_TIMEOUT, "without a handshake: {silent:?}");
+        // Tokio rounds timers up to whole milliseconds.
         let rounded = Duration::from_millis(1);
-        assert!(idle <= SILENT_MAX + rounded, "without a request: {idle:?}");
-        assert!(slow <= HEAD_WITHIN + Duration::from_secs(1), "octet by octet: {slow:?}");
-        assert_eq!(connections.inside().connections, 0);
+        assert!(idle <= IDLE_TIMEOUT + rounded, "without a request: {idle:?}");
+        assert!(slow <= HEADER_TIMEOUT + Duration::from_secs(1), "byte by byte: {slow:?}");
+        assert_eq!(connections.counts().connections, 0);
     }
 }

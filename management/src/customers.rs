@@ -1,7 +1,8 @@
-//! Customers, whichever door they came through.
+//! Unified view of customers from all sources: local users, FreeRADIUS batches and external RADIUS.
 //!
-//! What a customer gets, its state and its words are in the typed record of its name, which `apply` reads when a session begins. Who came in a
-//! batch of the FreeRADIUS dialect has its login beside that; one whom only a RADIUS server knows has a record without a password.
+//! A customer's plan, state and notes are in its [`Subscriber`] record, which `apply` reads when a session starts. A
+//! customer from a FreeRADIUS batch also has a login document. One that an external RADIUS server authenticates has a
+//! record without a password.
 
 use super::radius;
 use api::ApiError;
@@ -15,7 +16,7 @@ use std::collections::BTreeSet;
 use std::iter::Peekable;
 use std::sync::Arc;
 
-/// A customer as operators see it.
+/// Returns a customer in API form.
 pub fn find(state: &State, name: &str) -> Option<LocalUser> {
     let record = state.subscriber(name);
     let login = users::find(state, name);
@@ -30,20 +31,20 @@ pub fn find(state: &State, name: &str) -> Option<LocalUser> {
         if !login.is_active {
             user.state = UserState::Suspended;
         }
-        let info = radius::info(state, name, (login, revision));
+        let info = radius::info(state, name, login, revision);
         (user.batch, user.last_day) = (Some(info.batch), info.expiration_date);
     }
     Some(user)
 }
 
-/// The record that a customer has, or would begin with.
+/// Returns a customer's record, or a default one for a batch user without a record.
 pub fn record(state: &State, name: &str) -> Option<Subscriber> {
-    let came_in_batch = || users::find(state, name).is_some();
+    let is_batch_user = || users::find(state, name).is_some();
     let bare = || Subscriber { username: name.to_owned(), ..Subscriber::default() };
-    state.subscriber(name).cloned().or_else(|| came_in_batch().then(bare))
+    state.subscriber(name).cloned().or_else(|| is_batch_user().then(bare))
 }
 
-/// Names of all doors after one, each once and in their order.
+/// Returns the customer names after `after` from all sources, sorted and deduplicated.
 fn names<'a>(state: &'a State, after: Option<&'a str>) -> impl Iterator<Item = &'a str> + 'a {
     let own = state.subscribers_after(after).map(|user| user.username.as_str());
     let batches = state.documents_from(Collection::RadiusUser, after, usize::MAX);
@@ -66,24 +67,24 @@ fn merged<'a>(
     })
 }
 
-/// Customers that are asked for, by name.
+/// Returns the customers that match `query`, sorted by name.
 pub fn list(state: &State, query: &LocalUserQuery, limit: usize) -> Vec<LocalUser> {
-    let wanted = query.search.as_ref().map(|text| text.to_lowercase());
-    let has = |user: &LocalUser, wanted: &str| {
+    let search = query.search.as_ref().map(|text| text.to_lowercase());
+    let has = |user: &LocalUser, search: &str| {
         let address = user.address.map(|address| address.to_string()).unwrap_or_default();
         [&user.username, &address, &user.plan, &user.note]
             .iter()
-            .any(|text| text.to_lowercase().contains(wanted))
+            .any(|text| text.to_lowercase().contains(search))
     };
     names(state, query.after.as_deref())
         .filter_map(|name| find(state, name))
         .filter(|user| query.state.is_none_or(|state| state == user.state))
-        .filter(|user| wanted.as_ref().is_none_or(|wanted| has(user, wanted)))
+        .filter(|user| search.as_ref().is_none_or(|search| has(user, search)))
         .take(limit)
         .collect()
 }
 
-/// The sessions of customers, by the name in a login or by that in accounting.
+/// Returns the sessions whose login name or accounting name is in `names`.
 pub async fn session_ids(
     state: &Arc<State>,
     names: BTreeSet<String>,
@@ -92,12 +93,12 @@ pub async fn session_ids(
         return Ok(Vec::new());
     }
     let state = Arc::clone(state);
-    let is_own =
+    let matches =
         move |s: &&Arc<Session>| names.contains(&s.username) || names.contains(s.account());
-    scan(move || state.sessions().filter(is_own).map(|s| s.id).collect()).await
+    scan(move || state.sessions().filter(matches).map(|s| s.id).collect()).await
 }
 
-/// The login of a customer that came in a batch, with another password or state.
+/// Returns the operation that applies `change` to a batch user's login; `None` for other customers.
 pub fn changed_login(
     state: &State,
     name: &str,
@@ -114,7 +115,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_name_comes_once_and_in_its_place() {
+    fn merged_names_are_sorted_and_unique() {
         let merge = |a: &[&'static str], b: &[&'static str]| -> Vec<&'static str> {
             merged(a.iter().copied().peekable(), b.iter().copied().peekable()).collect()
         };

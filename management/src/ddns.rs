@@ -1,6 +1,7 @@
-//! Dynamic DNS: names of DHCP clients and of the gateway itself, in a name server of the operator's.
+//! Dynamic DNS (RFC 2136): registers DHCP clients and the gateway itself with the operator's DNS server.
 //!
-//! The owner of the first group writes them. The other data nodes note the same changes of leases for a while, so that none is lost with it.
+//! The active node of the first group sends the updates. The other data nodes queue the same lease changes for a while,
+//! so that a failover loses none.
 
 mod leases;
 pub mod records;
@@ -19,15 +20,15 @@ use server::Server;
 use std::time::Duration;
 use tracing::{info, warn};
 
-/// Time between two looks at what has changed, and after a failure.
-const LOOK: Duration = Duration::from_millis(500);
-const AGAIN: Duration = Duration::from_secs(10);
-/// Changes between two looks at who is to write.
-const AT_ONCE: usize = 100;
-/// For how long a node that does not write keeps a change, in milliseconds.
-const KEPT_MS: u64 = 600_000;
+/// Interval between checks for changes, and the delay after a failure.
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
+const RETRY_DELAY: Duration = Duration::from_secs(10);
+/// Updates sent before checking again which node is the writer.
+const BATCH_MAX: usize = 100;
+/// Time for which a standby keeps a queued update.
+const STANDBY_RETENTION_MS: u64 = 600_000;
 
-/// Starts both on a node that can own a group.
+/// Starts the tasks for lease names and static records on a data node.
 pub fn start(local: &NodeContext) {
     if local.dataplane.is_some() {
         tokio::spawn(records::run(local.clone()));
@@ -40,7 +41,7 @@ fn is_writer(local: &NodeContext, state: &State) -> bool {
     first.is_some_and(|group| local.lease.status().borrow().open.contains_key(&group.id))
 }
 
-/// Keeps the names of leases while the configuration wants them, until the store stops.
+/// Maintains the DNS names of leases while that is enabled, until the store stops.
 async fn run(local: NodeContext) {
     let mut names = Names::default();
     while local.store.status().has_changed().is_ok() {
@@ -49,16 +50,17 @@ async fn run(local: NodeContext) {
         drop(state);
         if let Some(server) = Server::of(&config, &local.store).filter(|_| config.leases) {
             follow(&local, &config, server, &mut names).await;
-            clock::until(Some(clock::now() + LOOK)).await;
+            clock::until(Some(clock::now() + POLL_INTERVAL)).await;
         } else {
             names = Names::default();
-            // The loop ends with the store.
+            // The loop ends when the store stops.
             let _ = replaced(&local.store, seen).await;
         }
     }
 }
 
-/// Begins with all leases, and follows their changes until this node gets another part, the settings change, or the feed has a gap.
+/// Queues all leases, then follows their changes until this node's role or the settings change, or the change feed has
+/// a gap.
 async fn follow(
     local: &NodeContext,
     config: &DdnsConfig,
@@ -84,23 +86,29 @@ async fn follow(
         if is_writer(local, &state) != writes || running(&state).config.ddns != *config {
             return Some(());
         }
-        let told = if writes {
-            names.tell(AT_ONCE, &mut server, config).await
+        let sent = if writes {
+            names.send(BATCH_MAX, &mut server, config).await
         } else {
-            names.forget_before(Tick::from_ms(clock::now().as_ms().saturating_sub(KEPT_MS)));
+            names.forget_before(Tick::from_ms(
+                clock::now().as_ms().saturating_sub(STANDBY_RETENTION_MS),
+            ));
             Ok(false)
         };
-        match (&told, std::mem::replace(&mut has_failed, told.is_err())) {
+        match (&sent, std::mem::replace(&mut has_failed, sent.is_err())) {
             (Err(why), false) => {
-                warn!(event = "TANDEM-DDNS-FAILED", why, "names of DHCP clients wait")
+                warn!(
+                    event = "TANDEM-DDNS-FAILED",
+                    why, "DNS update for DHCP clients failed; retrying"
+                )
             }
-            (Ok(_), true) => info!("the name server takes updates again"),
+            (Ok(_), true) => info!("the DNS server accepts updates again"),
             (Err(_), true) | (Ok(_), false) => {}
         }
-        if told != Ok(true) {
-            // Servers close connections that are idle.
-            server.hang_up();
-            clock::until(Some(clock::now() + if has_failed { AGAIN } else { LOOK })).await;
+        if sent != Ok(true) {
+            // Servers close idle connections.
+            server.disconnect();
+            clock::until(Some(clock::now() + if has_failed { RETRY_DELAY } else { POLL_INTERVAL }))
+                .await;
         }
     }
 }

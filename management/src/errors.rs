@@ -1,21 +1,21 @@
-//! What callers are told when the log, or this machine, does not do what they want.
+//! Conversion of Raft and host errors to API errors.
 
 use api::ApiError;
 use raft_store::{ProposeError, Refusal};
 
-/// What becomes of a write that the log did not take.
+/// Converts the error of a failed proposal.
 pub fn propose_error(error: &ProposeError) -> ApiError {
     match error {
         ProposeError::NoLeader { .. } => ApiError::NoLeader { retry_after_s: 1 },
         ProposeError::Timeout => ApiError::Timeout,
         ProposeError::Overloaded { .. } => ApiError::Overloaded { retry_after_s: 1 },
         ProposeError::DiskFull => ApiError::DiskFull,
-        // Nothing was proposed: after that, the error is another one.
+        // Nothing was proposed yet; a stop after that yields a different error.
         ProposeError::Stopped => ApiError::Stopping,
     }
 }
 
-/// What becomes of a write that the replicated state refuses.
+/// Converts a rejection by the state machine.
 pub fn refused(refusal: &Refusal) -> ApiError {
     match refusal {
         Refusal::UnknownSession => ApiError::not_found("subscriber"),
@@ -49,15 +49,15 @@ pub fn refused(refusal: &Refusal) -> ApiError {
     }
 }
 
-/// Why this node could not found or enter a cluster. Whatever is wrong then is the machine's: a port in use, a full disk, an interface that is
-/// missing. Who asks has the token of the data directory, and can mend it.
-pub fn refused_here(error: ApiError) -> ApiError {
+/// Converts an internal error during bootstrap or join to a conflict that includes the cause. The cause is local (port
+/// in use, full disk, missing interface), and the caller, who has the data directory's token, can fix it.
+pub fn host_error(error: ApiError) -> ApiError {
     let ApiError::Internal { cause } = error else { return error };
-    tracing::warn!(%cause, "this node could not found or enter a cluster");
-    ApiError::conflict(format!("this machine does not allow it: {cause}"))
+    tracing::warn!(%cause, "failed to bootstrap or join a cluster");
+    ApiError::conflict(format!("failed on this host: {cause}"))
 }
 
-/// A fault of this node; the cause goes to the log.
+/// Returns an internal error. The cause is logged, not sent to the client.
 pub fn internal(cause: impl std::fmt::Display) -> ApiError {
     ApiError::internal(cause.to_string())
 }

@@ -1,4 +1,4 @@
-//! Changes of sessions as events, the same on every node.
+//! Subscriber events, derived from the Raft log so that they are identical on every node.
 
 use crate::errors::propose_error;
 use crate::view::{group_name, interface};
@@ -17,19 +17,20 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::watch;
 
-/// Events without end; ends when the node stops.
+/// Stream of events; ends when the node stops.
 pub type EventStream = BoxStream<'static, StreamItem>;
 
-/// After this long without a word, the reader is told how far it is.
-const QUIET: Duration = Duration::from_secs(15);
+/// Idle time after which the client is sent its current position.
+const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(15);
 
-/// How long the end of a session waits for what the session had carried, which the node that forwarded for it tells a moment later.
-const COUNTED_WITHIN_MS: u64 = 1_000;
+/// Maximum time that a session-down event waits for the final counters, which the active node reports shortly
+/// afterwards.
+const FINAL_COUNTERS_WAIT_MS: u64 = 1_000;
 
-/// The events of one entry, in order. Their number and order depend on the entry alone.
+/// Returns the events of one Raft log entry. Their number and order depend only on the entry.
 pub(crate) fn of_batch(state: &State, batch: &ChangeBatch) -> Vec<SubscriberEvent> {
-    let told: Vec<_> = batch.changes.iter().filter_map(of_change).collect();
-    let count = told.len();
+    let changes: Vec<_> = batch.changes.iter().filter_map(of_change).collect();
+    let count = changes.len();
     let event =
         |(index, (event, session, reason)): (usize, (EventKind, &Session, _))| SubscriberEvent {
             event,
@@ -37,7 +38,7 @@ pub(crate) fn of_batch(state: &State, batch: &ChangeBatch) -> Vec<SubscriberEven
             id: EventId::after(batch.revision, index, count),
             data: data(state, batch, session, reason),
         };
-    told.into_iter().enumerate().map(event).collect()
+    changes.into_iter().enumerate().map(event).collect()
 }
 
 fn of_change(change: &Change) -> Option<(EventKind, &Session, Option<&'static str>)> {
@@ -67,11 +68,11 @@ fn data(
     reason: Option<&'static str>,
 ) -> EventData {
     let usage = reason.and_then(|_| state.usage_at_end(batch.at, session.id));
-    let lasted_ms = batch.at.0.saturating_sub(session.started_at.0);
+    let duration_ms = batch.at.0.saturating_sub(session.started_at.0);
     EventData {
         bytes_in: usage.map(|usage| usage.octets_up),
         bytes_out: usage.map(|usage| usage.octets_down),
-        seconds: reason.map(|_| lasted_ms / 1000),
+        seconds: reason.map(|_| duration_ms / 1000),
         id: session.id,
         session_type: session.kind.service().into(),
         username: session.username.clone(),
@@ -84,47 +85,47 @@ fn data(
     }
 }
 
-/// Reads events from a place on, and says when some are missing.
+/// Reads events from a position onwards and reports gaps.
 pub(crate) struct Reader {
     store: Store,
     feed: ChangeFeed,
-    /// Taken from the feed, and not returned yet.
+    /// A batch taken from the feed but not yet returned.
     held: Option<Arc<ChangeBatch>>,
-    /// Events up to here were seen.
+    /// The last event that the consumer has seen.
     seen: EventId,
 }
 
 impl Reader {
-    /// Begins after `seen`, or at the first place after it that is still kept, and tells which.
-    pub fn new(store: &Store, seen: EventId) -> (Self, Option<Resync>) {
+    /// Starts after `seen`. If that position is not retained, starts at the oldest one that is and reports the gap.
+    pub(crate) fn new(store: &Store, seen: EventId) -> (Self, Option<Resync>) {
         let (feed, at) = follow(store, seen.whole());
         let missing = (at > seen.whole()).then(|| resync(EventId::all_of(at)));
         let seen = missing.as_ref().map_or(seen, |resync| resync.from);
         (Self { store: store.clone(), feed, held: None, seen }, missing)
     }
 
-    /// Begins now: the state has everything that happened before.
+    /// Starts at the current revision; the state reflects all earlier events.
     fn now(store: &Store) -> Self {
         let (feed, at) = follow(store, store.state().applied());
         Self { store: store.clone(), feed, held: None, seen: EventId::all_of(at) }
     }
 
-    /// Everything up to here was returned by [`Reader::next`].
-    pub fn position(&self) -> EventId {
+    /// Returns the position up to which [`Reader::next`] has returned all events.
+    pub(crate) fn position(&self) -> EventId {
         let before = |held: &Arc<ChangeBatch>| Revision(held.revision.0.saturating_sub(1));
         let read = self.held.as_ref().map_or_else(|| self.feed.position(), before);
         self.seen.max(EventId::all_of(read))
     }
 
-    /// The events of the next entry that has any the reader has not seen, or what is missing. Dropping the future loses
-    /// nothing.
-    pub async fn next(&mut self) -> Result<Vec<SubscriberEvent>, Resync> {
+    /// Returns the unseen events of the next entry that has any, or the gap. Cancel safe.
+    pub(crate) async fn next(&mut self) -> Result<Vec<SubscriberEvent>, Resync> {
         loop {
             let batch = match &self.held {
                 Some(held) => Arc::clone(held),
                 None => match self.feed.next().await {
                     Ok(batch) => batch,
-                    // Going on with the oldest that is kept, a reader this slow would soon be here again.
+                    // Skip to the present: from the oldest retained entry, a reader this slow would soon fall behind
+                    // again.
                     Err(_gone) => {
                         *self = Self::now(&self.store);
                         return Err(resync(self.seen));
@@ -132,7 +133,7 @@ impl Reader {
                 },
             };
             self.held = Some(Arc::clone(&batch));
-            counted(&self.store, &batch).await;
+            wait_for_final_counters(&self.store, &batch).await;
             self.held = None;
             let mut events = of_batch(&self.store.state(), &batch);
             events.retain(|event| event.id > self.seen);
@@ -143,9 +144,9 @@ impl Reader {
     }
 }
 
-/// Waits until it is known what the sessions that ended in an entry had carried, for as long as that usually takes.
-async fn counted(store: &Store, batch: &ChangeBatch) {
-    let is_open = |state: &State, change: &Change| {
+/// Waits up to [`FINAL_COUNTERS_WAIT_MS`] for the final counters of the sessions that ended in `batch`.
+async fn wait_for_final_counters(store: &Store, batch: &ChangeBatch) {
+    let lacks_counters = |state: &State, change: &Change| {
         let Change::SessionDown { session, .. } = change else { return false };
         state.has_accounting(&AccountingKey::end(batch.at, session.id))
             && state.usage_at_end(batch.at, session.id).is_none()
@@ -155,8 +156,8 @@ async fn counted(store: &Store, batch: &ChangeBatch) {
         applied.borrow_and_update();
         let state = store.state();
         let passed_ms = store.now().0.saturating_sub(batch.at.0);
-        let left = Duration::from_millis(COUNTED_WITHIN_MS.saturating_sub(passed_ms));
-        if left.is_zero() || !batch.changes.iter().any(|change| is_open(&state, change)) {
+        let left = Duration::from_millis(FINAL_COUNTERS_WAIT_MS.saturating_sub(passed_ms));
+        if left.is_zero() || !batch.changes.iter().any(|change| lacks_counters(&state, change)) {
             return;
         }
         tokio::select! {
@@ -166,7 +167,7 @@ async fn counted(store: &Store, batch: &ChangeBatch) {
     }
 }
 
-/// The changes after `at`, or after the first later place from which they are kept.
+/// Returns the change feed after `at`, or after the oldest retained revision if that is later.
 fn follow(store: &Store, mut at: Revision) -> (ChangeFeed, Revision) {
     loop {
         match store.changes(at) {
@@ -177,25 +178,25 @@ fn follow(store: &Store, mut at: Revision) -> (ChangeFeed, Revision) {
 }
 
 fn resync(from: EventId) -> Resync {
-    let message = format!("events up to {from} are no longer kept; list the sessions anew");
+    let message = format!("events up to {from} are no longer kept; list the sessions again");
     Resync { from, message }
 }
 
-/// The stream of one client.
-struct Follow {
+/// State of one client's event stream.
+struct Subscription {
     reader: Reader,
     filter: EventFilter,
     ready: VecDeque<StreamItem>,
-    /// When the client was told something last.
-    told: Tick,
+    /// Time of the last item sent to the client.
+    last_sent: Tick,
     raft: watch::Receiver<RaftStatus>,
 }
 
-/// Events from `after` on, or from now on.
+/// Returns the stream of events after `after`, or from now on.
 ///
 /// # Errors
-/// [`ApiError::BadRequest`] when the cluster has not come to `after` yet; [`ApiError::NoLeader`] and
-/// [`ApiError::Timeout`] when this node is cut off or far behind: another one can tell.
+/// [`ApiError::BadRequest`] if `after` is in the future. [`ApiError::NoLeader`] or [`ApiError::Timeout`] if this node
+/// is partitioned or lagging; the client should try another node.
 pub async fn stream(
     store: &Store,
     after: Option<EventId>,
@@ -203,20 +204,20 @@ pub async fn stream(
 ) -> Result<EventStream, ApiError> {
     let at = store.read_index().await.map_err(|e| propose_error(&e))?;
     if let Some(id) = after.filter(|id| id.revision > at) {
-        let message = format!("the cluster has not come to revision {} yet", id.revision);
+        let message = format!("the cluster has not reached revision {} yet", id.revision);
         return Err(ApiError::BadRequest { message });
     }
     let (reader, missing) = match after.map(|seen| Reader::new(store, seen)) {
         Some((reader, None)) => (reader, false),
-        // The client lists the sessions anew, so it needs nothing older than the state.
+        // The client must list the sessions again, so it needs no events older than the state.
         Some((_, Some(_))) => (Reader::now(store), true),
         None => (Reader::now(store), false),
     };
-    // The client has a place to go on from, even if nothing happens before its node dies.
+    // Send a position first, so that the client can resume even if this node fails before the first event.
     let from = reader.seen;
     let first = if missing { StreamItem::Resync(resync(from)) } else { StreamItem::Position(from) };
-    let (ready, told, raft) = (VecDeque::from([first]), clock::now(), store.status());
-    let follow = Follow { reader, filter, ready, told, raft };
+    let (ready, last_sent, raft) = (VecDeque::from([first]), clock::now(), store.status());
+    let follow = Subscription { reader, filter, ready, last_sent, raft };
     let items = futures::stream::unfold(follow, async |mut follow| {
         let item = follow.next().await?;
         Some((item, follow))
@@ -224,18 +225,18 @@ pub async fn stream(
     Ok(items.boxed())
 }
 
-impl Follow {
-    /// The next item; `None` when the store has stopped, or this node is cut off from the others.
+impl Subscription {
+    /// Returns the next item; `None` if the store has stopped or this node is partitioned.
     async fn next(&mut self) -> Option<StreamItem> {
         loop {
             if let Some(item) = self.ready.pop_front() {
-                self.told = clock::now();
+                self.last_sent = clock::now();
                 return Some(item);
             }
             let next = tokio::select! {
                 next = self.reader.next() => Some(next),
-                // Also while much happens that this client does not want.
-                () = clock::until(Some(self.told + QUIET)) => None,
+                // Also fires while the filter drops all events.
+                () = clock::until(Some(self.last_sent + KEEPALIVE_INTERVAL)) => None,
                 _ = self.raft.wait_for(|_| false) => return None,
             };
             match next {
@@ -245,7 +246,7 @@ impl Follow {
                 }
                 Some(Err(resync)) => self.ready.push_back(StreamItem::Resync(resync)),
                 None => {
-                    // Of a node that is cut off, the client would believe that nothing happens.
+                    // End the stream on a partitioned node, where it would merely look idle.
                     self.reader.store.read_index().await.ok()?;
                     self.ready.push_back(StreamItem::Position(self.reader.position()));
                 }

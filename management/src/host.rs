@@ -1,9 +1,9 @@
-//! The machine that the node runs on, from `/proc`. See proc(5).
+//! Host information from `/proc` and `/etc`. See proc(5).
 
 mod readings;
 
 pub use readings::{
-    DiskCounts, carried_by_interface, disk_counts, file_systems, memory_use, name_servers,
+    DiskCounts, disk_counts, file_systems, interface_counters, memory_use, name_servers,
 };
 
 use api::types::purenas::{CpuInfo, HostInfo, LoadInfo, MemoryInfo, UptimeInfo};
@@ -12,7 +12,7 @@ use std::collections::BTreeSet;
 
 const KIB: u64 = 1024;
 
-/// What the kernel tells of the machine; what it does not tell is empty or 0.
+/// Returns information about the host. Unavailable values are empty or 0.
 #[must_use]
 pub fn info() -> HostInfo {
     let read = |path: &str| std::fs::read_to_string(path).unwrap_or_default();
@@ -32,35 +32,39 @@ pub fn info() -> HostInfo {
     }
 }
 
-/// The name that the machine keeps, see hostname(5). The kernel's would be that of the daemon's start: the unit gives it a
-/// copy.
+/// Returns the static hostname; see hostname(5). The kernel's would be stale, because the systemd unit gives the daemon
+/// a copy made at its start.
 pub fn hostname() -> String {
     let read = |path: &str| std::fs::read_to_string(path).unwrap_or_default().trim().to_owned();
-    let kept = Some(read("/etc/hostname")).filter(|name| !name.is_empty());
-    kept.unwrap_or_else(|| read("/proc/sys/kernel/hostname"))
+    let configured = Some(read("/etc/hostname")).filter(|name| !name.is_empty());
+    configured.unwrap_or_else(|| read("/proc/sys/kernel/hostname"))
 }
 
-/// Memory of the machine.
+/// Returns the host's memory usage.
 pub(crate) fn memory_now() -> MemoryInfo {
     memory(&std::fs::read_to_string("/proc/meminfo").unwrap_or_default())
 }
 
-/// What interfaces have carried since they were made.
+/// Traffic counters of one or more interfaces since their creation.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
-pub struct Carried {
+pub struct InterfaceCounters {
+    /// Bytes received.
     pub bytes_in: u64,
+    /// Bytes sent.
     pub bytes_out: u64,
+    /// Packets received.
     pub packets_in: u64,
+    /// Packets sent.
     pub packets_out: u64,
 }
 
-/// What all interfaces but loopback have carried.
-pub fn carried() -> Carried {
-    sum(carried_by_interface().into_iter())
+/// Returns the sum of the counters of all interfaces except loopback.
+pub fn total_counters() -> InterfaceCounters {
+    sum(interface_counters().into_iter())
 }
 
-fn sum(interfaces: impl Iterator<Item = (String, Carried)>) -> Carried {
-    let mut sum = Carried::default();
+fn sum(interfaces: impl Iterator<Item = (String, InterfaceCounters)>) -> InterfaceCounters {
+    let mut sum = InterfaceCounters::default();
     for (_, one) in interfaces {
         sum.bytes_in += one.bytes_in;
         sum.packets_in += one.packets_in;
@@ -70,32 +74,32 @@ fn sum(interfaces: impl Iterator<Item = (String, Carried)>) -> Carried {
     sum
 }
 
-/// Ticks that the processors were busy, and all ticks, since the machine started.
+/// Returns the busy and the total CPU ticks since boot.
 pub(crate) fn cpu_ticks() -> (u64, u64) {
     ticks(&std::fs::read_to_string("/proc/stat").unwrap_or_default())
 }
 
 fn ticks(stat: &str) -> (u64, u64) {
     let line = stat.lines().next().and_then(|line| line.strip_prefix("cpu ")).unwrap_or_default();
-    // Guests are counted among users as well, behind the eighth column.
+    // The guest columns after the eighth are already included in the user time.
     let ticks: Vec<u64> = line.split_whitespace().take(8).filter_map(|n| n.parse().ok()).collect();
     let all = ticks.iter().sum();
     let idle: u64 = ticks.iter().skip(3).take(2).sum();
     (all - idle, all)
 }
 
-/// Flows that connection tracking has; 0 when it is not loaded.
+/// Returns the number of conntrack entries; 0 if the module is not loaded.
 pub fn tracked_flows() -> u64 {
     dataplane::tracked_flows().map_or(0, |(now, _)| now)
 }
 
-/// Memory of this process, now and at its most, in octets.
+/// Returns the current and the peak resident memory of this process, in bytes.
 pub fn process_memory() -> (u64, u64) {
     let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
     (kib_field(&status, "VmRSS"), kib_field(&status, "VmHWM"))
 }
 
-/// Degrees Celsius of each thermal zone.
+/// Returns the temperature of each thermal zone in degrees Celsius.
 pub fn temperatures() -> Vec<f64> {
     let zones = std::fs::read_dir("/sys/class/thermal").into_iter().flatten().flatten();
     let read = |zone: std::fs::DirEntry| -> Option<f64> {
@@ -105,7 +109,7 @@ pub fn temperatures() -> Vec<f64> {
     zones.filter_map(read).collect()
 }
 
-/// The domain behind the host's name, or the one that names are looked up in; see resolv.conf(5).
+/// Returns the domain part of `hostname`, or else the search domain; see resolv.conf(5).
 pub fn domain(hostname: &str) -> String {
     if let Some((_, domain)) = hostname.split_once('.') {
         return domain.to_owned();
@@ -119,14 +123,14 @@ pub fn domain(hostname: &str) -> String {
     found.unwrap_or_default()
 }
 
-/// The machine's time zone; see localtime(5).
+/// Returns the host's time zone; see localtime(5).
 pub fn timezone() -> String {
     let link = std::fs::read_link("/etc/localtime").unwrap_or_default();
     let link = link.to_string_lossy().into_owned();
     link.split_once("zoneinfo/").map_or_else(|| "UTC".to_owned(), |(_, zone)| zone.to_owned())
 }
 
-/// Time zones of the machine's database: names of zones and their aliases.
+/// Returns the names and aliases of all zones in the host's time zone database.
 pub fn timezones() -> Vec<String> {
     zones(&std::fs::read_to_string("/usr/share/zoneinfo/tzdata.zi").unwrap_or_default())
 }
@@ -161,7 +165,7 @@ fn cpu(cpuinfo: &str) -> CpuInfo {
     CpuInfo { name: field("model name").unwrap_or_default(), cores }
 }
 
-/// Octets of a line such as `MemTotal:  4000 kB`.
+/// Parses a line such as `MemTotal: 4000 kB` into bytes.
 fn kib_field(text: &str, name: &str) -> u64 {
     let value = text.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(':'));
     let kib = value.and_then(|v| v.split_whitespace().next()).and_then(|v| v.parse().ok());
@@ -181,7 +185,7 @@ fn memory(meminfo: &str) -> MemoryInfo {
     }
 }
 
-/// Percent with two digits.
+/// Returns a percentage with two decimals.
 fn share(part: u64, whole: u64) -> f64 {
     let hundredths = u128::from(part) * 10_000 / u128::from(whole.max(1));
     f64::from(u32::try_from(hundredths).unwrap_or(u32::MAX)) / 100.0
@@ -220,7 +224,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_the_kernel_writes_is_read() {
+    fn proc_files_are_parsed() {
         let cpuinfo = "processor\t: 0\nmodel name\t: Some CPU @ 2 GHz\n\nprocessor\t: 1\nmodel name\t: Some CPU @ 2 GHz\n";
         assert_eq!(cpu(cpuinfo), CpuInfo { name: "Some CPU @ 2 GHz".into(), cores: 2 });
         let memory =
@@ -236,9 +240,10 @@ mod tests {
     }
 
     #[test]
-    fn counters_of_interfaces_and_processors_are_read() {
+    fn interface_and_cpu_counters_are_parsed() {
         let dev = "Inter-|   Receive\n face |bytes packets\n    lo: 9 9 0 0 0 0 0 0 9 9 0 0 0 0 0 0\n  eth0: 100 2 0 0 0 0 0 0 300 4 0 0 0 0 0 0\n  eth1:1 1 0 0 0 0 0 0 1 1 0 0 0 0 0 0\n";
-        let want = Carried { bytes_in: 101, bytes_out: 301, packets_in: 3, packets_out: 5 };
+        let want =
+            InterfaceCounters { bytes_in: 101, bytes_out: 301, packets_in: 3, packets_out: 5 };
         assert_eq!(sum(readings::interfaces(dev)), want);
         assert_eq!(ticks("cpu  10 0 5 80 5 0 0 0 7 0\ncpu0 1"), (15, 100));
         let data = "# version 2025b\nR A 2 o\nZ Europe/Vienna 1:5:21 - LMT\nL Etc/UTC Zulu\n";
@@ -246,8 +251,8 @@ mod tests {
     }
 
     #[test]
-    fn what_cannot_be_read_is_nothing() {
-        assert_eq!(sum(readings::interfaces("")), Carried::default());
+    fn malformed_input_yields_zeros() {
+        assert_eq!(sum(readings::interfaces("")), InterfaceCounters::default());
         assert_eq!(ticks("cpux"), (0, 0));
         assert_eq!(cpu(""), CpuInfo { name: String::new(), cores: 0 });
         assert_eq!(memory("MemTotal: x").total, 0);

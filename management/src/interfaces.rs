@@ -1,4 +1,4 @@
-//! This node's network interfaces as the API reports them, also to other nodes.
+//! This node's network interfaces in API form, for clients and for other nodes.
 
 use crate::errors::internal;
 use api::ApiError;
@@ -7,17 +7,18 @@ use api::types::interface::{InterfaceDetail, InterfaceDetailList};
 use api::types::network::Interface;
 use dataplane::host::{self, HostLink};
 use gateway::config::{AccessConfig, Config};
-use gateway::settings::settings;
+
 use model::Ipv4Net;
 use std::net::Ipv4Addr;
 
-/// An interface as every list shows it. `set` is what the configuration says of the node.
-pub fn shown(link: HostLink, own: &Config, set: &NodeConfig) -> Interface {
+/// Converts a link to API form. `own` is the node's `bngd.toml` and `settings` its section of the cluster
+/// configuration.
+pub fn to_info(link: HostLink, own: &Config, settings: &NodeConfig) -> Interface {
     let plane = own.dataplane.as_ref();
     let access = plane.iter().flat_map(|p| &p.access).filter(|a| a.interface == link.name);
     let access: Vec<&AccessConfig> = access.collect();
     let is_core = plane.and_then(|p| p.core.as_ref()) == Some(&link.name);
-    let label = set.interfaces.get(&link.name).map(|config| config.role).unwrap_or_default();
+    let label = settings.interfaces.get(&link.name).map(|config| config.role).unwrap_or_default();
     let first = |colon: bool| link.addresses.iter().find(|a| a.contains(':') == colon).cloned();
     Interface {
         role: match (access.first(), is_core) {
@@ -56,25 +57,25 @@ fn netmask(address: &str) -> Option<String> {
     Ipv4Net::around(Ipv4Addr::BROADCAST, prefix_len).map(|mask| mask.address().to_string())
 }
 
-/// The interfaces of this machine.
+/// Returns this host's interfaces.
 ///
 /// # Errors
-/// [`ApiError::Internal`] when the kernel does not tell them.
+/// [`ApiError::Internal`] if the kernel query fails.
 pub async fn interface_details(
     own: &Config,
     state: &raft_store::State,
 ) -> Result<InterfaceDetailList, ApiError> {
     let (links, routes) = (host::links().await, host::routes().await);
     let (links, routes) = (links.map_err(internal)?, routes.map_err(internal)?);
-    let set = settings(state).nodes.remove(&own.name).unwrap_or_default();
+    let settings = gateway::settings::settings(state).nodes.remove(&own.name).unwrap_or_default();
     let detail = |link: HostLink| {
         let default = routes.iter().find(|route| {
             route.destination == "default" && route.interface.as_ref() == Some(&link.name)
         });
         let (gateway, vlan) = (default.and_then(|r| r.gateway.clone()), link.vlan.clone());
         let dynamic = link.dynamic;
-        let interface = shown(link, own, &set);
-        let config = set.interfaces.get(&interface.name);
+        let interface = to_info(link, own, &settings);
+        let config = settings.interfaces.get(&interface.name);
         InterfaceDetail {
             netmask: interface.ipv4.as_deref().and_then(netmask),
             ipv4_mode: match (&interface.ipv4, dynamic) {

@@ -1,4 +1,5 @@
-//! What operators and their programs touch: the HTTP server, and what each operation does.
+//! Management plane: configuration store, audit log, events and webhooks, dynamic DNS, host management and telemetry.
+//! The `server` crate exposes it over HTTP.
 
 pub mod audit;
 pub mod blocklists;
@@ -16,7 +17,6 @@ pub mod join;
 pub mod live;
 pub mod machine;
 pub mod metrics;
-pub mod moves;
 mod outbound;
 pub mod password;
 pub mod phase;
@@ -25,6 +25,7 @@ pub mod process;
 pub mod radius;
 pub mod secret;
 pub mod service;
+pub mod switchover;
 pub mod telemetry;
 pub mod version;
 pub mod view;
@@ -37,13 +38,13 @@ use gateway::peer::Request;
 use model::NodeId;
 use std::sync::Arc;
 
-/// What other nodes are answered about operators' requests.
+/// Returns the handler for management requests from other nodes.
 #[must_use]
 pub fn above() -> Above {
     Arc::new(|member, from, request| Box::pin(answer(member, from, request)))
 }
 
-/// Starts what a member does for operators beside answering them.
+/// Starts a member's background management tasks.
 pub fn start(member: &Member) {
     tokio::spawn(config::watch(member.local.clone()));
     tokio::spawn(webhook::run(member.local.clone()));

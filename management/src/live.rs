@@ -1,10 +1,10 @@
-//! What this node does, second by second: recorded series, and frames for those who watch.
+//! Live metrics: per-second time series of this node, and the frames streamed to clients.
 
 pub mod frames;
 mod recorder;
 mod trace;
 
-use crate::host::{self, Carried};
+use crate::host::{self, InterfaceCounters};
 use crate::process::Process;
 use api::ApiError;
 use api::types::status::{LiveFrame, LiveTick, MetricsSnapshot, Point, Series, SeriesQuery};
@@ -23,14 +23,14 @@ use trace::Traces;
 pub use frames::{View, follow};
 pub use trace::Trace;
 
-/// Frames that a slow reader may be behind; then it misses some.
+/// Frames buffered for a slow client before it misses some.
 const FRAMES_BEHIND_MAX: usize = 16;
-/// Lists of connections that are read at once: the kernel walks its whole table for each.
+/// Maximum number of concurrent conntrack dumps; each walks the kernel's whole table.
 const FLOW_LISTS_MAX: usize = 2;
-/// Seconds in the first frame of a watcher.
+/// Seconds of history in a stream's first frame.
 const HISTORY: usize = 600;
 
-/// The series, in the order in which [`Sampler::sample`] gives them. The first names are those of AiFw.
+/// Series names, in the order of [`Sampler::sample`]. The first ones match AiFw's names.
 pub const NAMES: [&str; 14] = [
     "pf.states",
     "traffic.bps_in",
@@ -48,13 +48,14 @@ pub const NAMES: [&str; 14] = [
     "dataplane.drops",
 ];
 
-/// What is known of the node's past, and who watches it.
+/// This node's metric history and the channel to its live streams.
 pub struct Live {
     recorder: Mutex<Recorder>,
     traces: Mutex<Traces>,
     frames: broadcast::Sender<Arc<LiveFrame>>,
     requests: AtomicU64,
     errors: AtomicU64,
+    /// Limits concurrent conntrack dumps.
     pub flow_lists: Semaphore,
 }
 
@@ -71,17 +72,17 @@ impl Default for Live {
     }
 }
 
-/// Values by the names of their series.
+/// Maps series names to their values.
 fn named(values: [f64; SERIES]) -> BTreeMap<String, f64> {
     NAMES.iter().map(|name| (*name).to_owned()).zip(values).collect()
 }
 
-/// Seconds of the node's monotonic clock; points must not go back when the wall clock does.
+/// Returns the monotonic clock in seconds, so that points stay ordered when the wall clock steps back.
 fn now_s() -> u64 {
     clock::now().since(Tick::ZERO).as_secs()
 }
 
-/// Seconds since 1970 of a second of the monotonic clock.
+/// Converts monotonic seconds to Unix time.
 fn wall_s(at_s: u64) -> u64 {
     clock::wall().as_secs().saturating_sub(now_s().saturating_sub(at_s))
 }
@@ -91,13 +92,14 @@ impl Live {
         self.recorder.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// The newest value of a series; 0 in the first second.
+    /// Returns the latest value of a series; 0 before the first sample.
     pub fn value(&self, name: &str) -> f64 {
         let newest = self.recorder().newest();
         let at = NAMES.iter().position(|n| *n == name);
         newest.zip(at).and_then(|((_, values), at)| values.get(at).copied()).unwrap_or(0.0)
     }
 
+    /// Returns the latest value of every series.
     pub fn snapshot(&self, node: String) -> MetricsSnapshot {
         let newest = self.recorder().newest();
         let (at, values) = newest
@@ -105,10 +107,10 @@ impl Live {
         MetricsSnapshot { node, at, values }
     }
 
-    /// One series.
+    /// Returns the points of one series.
     ///
     /// # Errors
-    /// [`ApiError::NotFound`] when there is none of that name.
+    /// [`ApiError::NotFound`] for an unknown name.
     pub fn series(&self, query: &SeriesQuery, node: String) -> Result<Series, ApiError> {
         let at = NAMES.iter().position(|name| *name == query.name);
         let at = at.ok_or_else(|| ApiError::not_found("a series of that name"))?;
@@ -142,23 +144,24 @@ impl Live {
         self.traces.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// The last minutes, second by second.
-    pub fn past(&self) -> Vec<Trace> {
+    /// Returns the per-second host samples of the last minutes, oldest first.
+    pub fn trace_history(&self) -> Vec<Trace> {
         self.traces().all()
     }
 
-    /// The last two seconds, the newer one first.
+    /// Returns the last two host samples, newest first.
     pub fn newest_traces(&self) -> [Trace; 2] {
         self.traces().newest()
     }
 
+    /// Returns whether any live stream is open.
     pub fn is_watched(&self) -> bool {
         self.frames.receiver_count() > 0
     }
 
-    /// Tells those who watch.
-    pub fn tell(&self, frame: LiveFrame) {
-        // Nobody may be left.
+    /// Sends a frame to all live streams.
+    pub fn broadcast(&self, frame: LiveFrame) {
+        // Fails only if there are no subscribers.
         let _ = self.frames.send(Arc::new(frame));
     }
 
@@ -168,7 +171,7 @@ impl Live {
     }
 }
 
-/// Middleware: counts requests, and those that this node could not answer.
+/// Middleware that counts requests and 5xx responses.
 pub async fn count(State(daemon): State<Arc<Process>>, request: Request, next: Next) -> Response {
     daemon.live.requests.fetch_add(1, Ordering::Relaxed);
     let response = next.run(request).await;
@@ -178,10 +181,10 @@ pub async fn count(State(daemon): State<Arc<Process>>, request: Request, next: N
     response
 }
 
-/// Counters that only mean something as a difference.
+/// Cumulative counters from which rates are computed.
 #[derive(Clone, Copy, Default)]
 struct Totals {
-    carried: Carried,
+    traffic: InterfaceCounters,
     requests: u64,
     errors: u64,
     busy: u64,
@@ -190,14 +193,14 @@ struct Totals {
     drops: u64,
 }
 
-/// Makes the values of each second of what only counts up.
+/// Computes per-second values from cumulative counters.
 #[derive(Default)]
 pub struct Sampler {
     before: Option<(Tick, Totals)>,
 }
 
-/// A float of a counter; 2^53 is far away.
-#[expect(clippy::cast_precision_loss, reason = "counts on a display")]
+/// Converts a counter to a float; exact up to 2^53.
+#[expect(clippy::cast_precision_loss, reason = "values are only displayed")]
 fn float(n: u64) -> f64 {
     n as f64
 }
@@ -208,7 +211,7 @@ impl Sampler {
         let member = daemon.member.get();
         let plane = member.and_then(|m| m.local.dataplane.as_ref());
         Totals {
-            carried: host::carried(),
+            traffic: host::total_counters(),
             requests: daemon.live.requests.load(Ordering::Relaxed),
             errors: daemon.live.errors.load(Ordering::Relaxed),
             busy,
@@ -218,16 +221,16 @@ impl Sampler {
         }
     }
 
-    /// The values of the time since the last sample; nothing the first time.
+    /// Returns the values for the interval since the last call; `None` on the first call.
     pub fn sample(&mut self, daemon: &Process) -> Option<[f64; SERIES]> {
         let (now, totals) = (clock::now(), Self::totals(daemon));
         let (then, before) = self.before.replace((now, totals))?;
         let seconds = now.since(then).as_secs_f64().max(0.001);
-        // A counter that was made anew begins at 0.
+        // Saturate, because a recreated counter restarts at 0.
         let rate = |after: u64, before: u64| float(after.saturating_sub(before)) / seconds;
-        let (new, old) = (totals.carried, before.carried);
+        let (new, old) = (totals.traffic, before.traffic);
         let ticks = float(totals.ticks.saturating_sub(before.ticks)).max(1.0);
-        let machine = host::info();
+        let host_info = host::info();
         let member = daemon.member.get();
         let sessions = member.map_or(0, |m| m.local.store.state().sessions().len());
         let serving = member.map_or(0, |m| m.local.lease.status().borrow().open.len());
@@ -241,8 +244,8 @@ impl Sampler {
             rate(totals.requests, before.requests),
             rate(totals.errors, before.errors),
             100.0 * float(totals.busy.saturating_sub(before.busy)) / ticks,
-            machine.load.la1,
-            float(machine.memory.used),
+            host_info.load.la1,
+            float(host_info.memory.used),
             count(sessions),
             count(serving),
             rate(totals.entries, before.entries),

@@ -1,5 +1,5 @@
-//! Changes of the machine below the node. Its own services carry them out and keep them, so that there is one place to look
-//! for them, with the daemon and without.
+//! Host settings: hostname, time zone and message of the day. The host's own services apply and persist them, so they
+//! are found in the usual places whether or not the daemon runs.
 
 pub mod access;
 pub mod jobs;
@@ -13,74 +13,75 @@ use std::fs::OpenOptions;
 use std::io::Write as _;
 use std::path::Path;
 
-/// Our message of the day, which pam_motd(8) shows below `/etc/motd`. The package makes the file and lets the daemon write it.
+/// Our message of the day, which pam_motd(8) shows after `/etc/motd`. The package creates the file and makes it
+/// writable for the daemon.
 const MOTD: &str = "/etc/motd.d/tandem";
-/// The most that pam_motd(8) shows, in octets.
-const MOTD_OCTETS_MAX: usize = 64 << 10;
-/// Longest host name, in octets. RFC 1035 §2.3.4.
-const HOSTNAME_OCTETS_MAX: usize = 63;
+/// Maximum size that pam_motd(8) displays.
+const MOTD_BYTES_MAX: usize = 64 << 10;
+/// Maximum length of a hostname. RFC 1035 §2.3.4.
+const HOSTNAME_BYTES_MAX: usize = 63;
 
-/// Something on the machine, and what is said when it is not there.
-type Needed = (&'static str, &'static str);
+/// A path that must exist, and the message if it does not.
+type Prerequisite = (&'static str, &'static str);
 
-const SERVICES: &[Needed] = &[
-    ("/run/systemd/system", "systemd does not run on it"),
-    ("/run/dbus/system_bus_socket", "its system bus does not run (package dbus)"),
+const SERVICES: &[Prerequisite] = &[
+    ("/run/systemd/system", "systemd is not running"),
+    ("/run/dbus/system_bus_socket", "the system bus is not running (package dbus)"),
 ];
-/// What lets a daemon that is not root ask these services.
-const LEAVE: &[Needed] = &[
+/// Files that authorize the unprivileged daemon to call these services.
+const POLKIT: &[Prerequisite] = &[
     ("/usr/lib/polkit-1/polkitd", "polkit is missing (package polkitd)"),
     (
         "/usr/share/polkit-1/rules.d/tandem.rules",
-        "polkit does not know the rule for bngd, /usr/share/polkit-1/rules.d/tandem.rules of its package",
+        "the package's polkit rule /usr/share/polkit-1/rules.d/tandem.rules is missing",
     ),
 ];
 
-fn missing(needed: &[Needed]) -> Vec<&'static str> {
-    let gone = needed.iter().filter(|(path, _)| !Path::new(path).exists());
-    gone.map(|(_, words)| *words).collect()
+fn missing(needed: &[Prerequisite]) -> Vec<&'static str> {
+    let absent = needed.iter().filter(|(path, _)| !Path::new(path).exists());
+    absent.map(|(_, message)| *message).collect()
 }
 
-/// Refuses what no machine would take.
+/// Validates a change.
 fn check(change: &MachineChange) -> Result<(), ApiError> {
     let is_host_name = |name: &String| {
         let plain = |b: u8| b.is_ascii_alphanumeric() || b == b'-';
-        (1..=HOSTNAME_OCTETS_MAX).contains(&name.len())
+        (1..=HOSTNAME_BYTES_MAX).contains(&name.len())
             && name.bytes().all(plain)
             && !(name.starts_with('-') || name.ends_with('-'))
     };
     if !change.hostname.as_ref().is_none_or(is_host_name) {
-        let why = "is no host name: 1 to 63 of letters, digits and '-', without the domain";
+        let why = "must be 1 to 63 letters, digits or '-', without the domain";
         return Err(ApiError::invalid("hostname", why));
     }
     if change.timezone.as_ref().is_some_and(|zone| !super::host::timezones().contains(zone)) {
-        let why = "is no time zone that this machine knows: see /api/v1/system/timezones";
+        let why = "is not a time zone known to this host: see /api/v1/system/timezones";
         return Err(ApiError::invalid("timezone", why));
     }
-    // Others would reach the terminals of those who log in.
+    // Other control characters would reach the terminals of users who log in.
     let is_text = |c: char| !c.is_control() || matches!(c, '\n' | '\t');
-    if change.motd.as_ref().is_some_and(|m| m.len() > MOTD_OCTETS_MAX || !m.chars().all(is_text)) {
-        let why = format!("is not plain text of at most {MOTD_OCTETS_MAX} octets");
+    if change.motd.as_ref().is_some_and(|m| m.len() > MOTD_BYTES_MAX || !m.chars().all(is_text)) {
+        let why = format!("must be plain text of at most {MOTD_BYTES_MAX} bytes");
         return Err(ApiError::invalid("motd", why));
     }
     Ok(())
 }
 
 fn refused(node: &str, error: &DataplaneError) -> ApiError {
-    let why = [&[error.to_string().as_str()], &missing(LEAVE)[..]].concat().join("; ");
-    ApiError::conflict(format!("the machine of node {node} stays as it is: {why}"))
+    let why = [&[error.to_string().as_str()], &missing(POLKIT)[..]].concat().join("; ");
+    ApiError::conflict(format!("cannot change the host of node {node}: {why}"))
 }
 
-/// Changes the machine: all of it, or nothing.
+/// Applies host settings. If setting the hostname fails, the time zone is restored.
 ///
 /// # Errors
-/// [`ApiError::Invalid`], and [`ApiError::Conflict`] with what the machine lacks.
+/// [`ApiError::Invalid`]; [`ApiError::Conflict`] naming what the host lacks.
 pub async fn change(node: &str, change: &MachineChange) -> Result<(), ApiError> {
     check(change)?;
     if let Some(text) = &change.motd {
         write_motd(Path::new(MOTD), text).map_err(|error| {
             ApiError::conflict(format!(
-                "{MOTD} of node {node} cannot be written ({error}): the package makes it, and bngd may write it from its next start on"
+                "cannot write {MOTD} on node {node} ({error}): the package creates it, and bngd can write it after its next restart"
             ))
         })?;
     }
@@ -90,16 +91,14 @@ pub async fn change(node: &str, change: &MachineChange) -> Result<(), ApiError> 
     let lacks = missing(SERVICES);
     if !lacks.is_empty() {
         let why = lacks.join(", ");
-        return Err(ApiError::conflict(format!(
-            "the machine of node {node} stays as it is: {why}"
-        )));
+        return Err(ApiError::conflict(format!("cannot change the host of node {node}: {why}")));
     }
     let zone_before = super::host::timezone();
     if let Some(zone) = &change.timezone {
         host::set_timezone(zone).await.map_err(|error| refused(node, &error))?;
     }
     if let Some(name) = &change.hostname {
-        // A name with its domain keeps the domain.
+        // Keep the domain of a fully qualified hostname.
         let before = super::host::hostname();
         let domain = before.split_once('.').map(|(_, domain)| format!(".{domain}"));
         let name = format!("{name}{}", domain.unwrap_or_default());
@@ -107,7 +106,7 @@ pub async fn change(node: &str, change: &MachineChange) -> Result<(), ApiError> 
             if change.timezone.is_some()
                 && let Err(error) = host::set_timezone(&zone_before).await
             {
-                tracing::warn!(%error, zone_before, "the time zone could not be set back");
+                tracing::warn!(%error, zone_before, "failed to restore the time zone");
             }
             return Err(refused(node, &error));
         }
@@ -115,13 +114,13 @@ pub async fn change(node: &str, change: &MachineChange) -> Result<(), ApiError> 
     Ok(())
 }
 
-/// Writes the file in its place: its folder is not ours.
+/// Overwrites the file in place, because its directory is not writable.
 fn write_motd(path: &Path, text: &str) -> std::io::Result<()> {
     let mut file = OpenOptions::new().write(true).truncate(true).open(path)?;
     file.write_all(text.as_bytes())
 }
 
-/// What people see after they have logged in to the machine: ours, or what its administrator wrote.
+/// Returns our message of the day, or `/etc/motd` if ours is empty.
 pub fn motd() -> String {
     let read = |path: &str| std::fs::read_to_string(path).unwrap_or_default();
     Some(read(MOTD)).filter(|ours| !ours.is_empty()).unwrap_or_else(|| read("/etc/motd"))
@@ -132,7 +131,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_no_machine_would_take_is_refused() {
+    fn invalid_settings_are_rejected() {
         let name = |name: &str| MachineChange { hostname: Some(name.into()), ..Default::default() };
         let motd = |text: &str| MachineChange { motd: Some(text.into()), ..Default::default() };
         let zone = |zone: &str| MachineChange { timezone: Some(zone.into()), ..Default::default() };
@@ -147,15 +146,15 @@ mod tests {
     }
 
     #[test]
-    fn what_a_machine_lacks_is_named() {
+    fn missing_prerequisites_are_reported() {
         let needed = [("/", "no root"), ("/there/is/no/such", "no such")];
         assert_eq!(missing(&needed), ["no such"]);
     }
 
     #[test]
-    fn a_message_of_the_day_is_written_only_where_the_package_has_made_its_file() {
-        let folder = tempfile::tempdir().unwrap();
-        let path = folder.path().join("tandem");
+    fn motd_is_written_only_if_its_file_exists() {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("tandem");
         assert!(write_motd(&path, "Hi").is_err());
         std::fs::write(&path, "a longer one").unwrap();
         write_motd(&path, "Hi").unwrap();

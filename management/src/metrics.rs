@@ -1,4 +1,4 @@
-//! `/metrics`: Prometheus text, without per-session labels.
+//! Prometheus exposition for `/metrics`. There are no per-session labels.
 
 mod store;
 
@@ -11,10 +11,10 @@ use gateway::member::Member;
 use raft_store::Role;
 use std::fmt::Write as _;
 
-/// Rows of a family: labels in braces, or nothing, and the value.
+/// Samples of a metric family: the labels in braces, or an empty string, and the value.
 type Rows = Vec<(String, u64)>;
 
-/// The whole text.
+/// Renders all metrics.
 #[must_use]
 pub fn text(daemon: &Process, counts: &AccessCounts) -> String {
     let mut text = Text(String::new());
@@ -24,16 +24,16 @@ pub fn text(daemon: &Process, counts: &AccessCounts) -> String {
     access(&mut text, counts, daemon.connections.refused());
     text.gauge(
         "tandem_out_of_service",
-        "1 while this member must not use its store.",
+        "1 while this member is out of service because its store is unusable.",
         one(u64::from(daemon.out_of_service().is_some())),
     );
     if let Some(member) = daemon.member.get() {
         raft(&mut text, member);
-        fitness(&mut text, member);
+        health(&mut text, member);
         groups(&mut text, member);
         radius(&mut text, member);
         drops(&mut text, member);
-        companions(&mut text, member);
+        services(&mut text, member);
     }
     text.0
 }
@@ -42,7 +42,7 @@ fn seconds_up(daemon: &Process) -> u64 {
     clock::now().since(daemon.started).as_secs()
 }
 
-fn access(text: &mut Text, counts: &AccessCounts, turned_away: u64) {
+fn access(text: &mut Text, counts: &AccessCounts, rejected_connections: u64) {
     let rows = |label: &str, rows: &[(&str, u64)]| {
         rows.iter().map(|(value, n)| (format!("{{{label}=\"{value}\"}}"), *n)).collect()
     };
@@ -55,11 +55,11 @@ fn access(text: &mut Text, counts: &AccessCounts, turned_away: u64) {
     let refused = [
         ("credential", counts.unauthorized),
         ("permission", counts.forbidden),
-        ("connections", turned_away),
+        ("connections", rejected_connections),
     ];
     text.counter(
         "tandem_api_refused_total",
-        "Requests without a valid credential, or without the permission, and connections beyond the bound.",
+        "Rejected API requests, by reason: invalid credential, missing permission or connection limit.",
         rows("reason", &refused),
     );
 }
@@ -75,7 +75,7 @@ fn raft(text: &mut Text, member: &Member) {
     );
     text.gauge(
         "tandem_raft_has_leader",
-        "1 when a leader is known and heard from.",
+        "1 while this node is in contact with a Raft leader.",
         one(u64::from(member.local.store.has_leader())),
     );
     text.gauge("tandem_revision", "Last applied revision.", one(state.applied().0));
@@ -83,7 +83,7 @@ fn raft(text: &mut Text, member: &Member) {
         let revision = programmed.borrow().0;
         text.gauge(
             "tandem_programmed_revision",
-            "Everything up to here is in the kernel.",
+            "Last revision that is fully programmed into the kernel.",
             one(revision),
         );
     }
@@ -92,31 +92,31 @@ fn raft(text: &mut Text, member: &Member) {
     text.family(
         "tandem_clock_offset_seconds",
         "gauge",
-        "Wall clock of this node less the replicated time.",
+        "System clock of this node minus the cluster time.",
         [(String::new(), offset_s)],
     );
     text.gauge(
         "tandem_clock_synchronised",
-        "1 while the kernel says that its clock is synchronised, as by NTP.",
+        "1 while the kernel reports its clock as synchronised, for example by NTP.",
         one(u64::from(dataplane::clock_is_synchronised())),
     );
     text.gauge(
         "tandem_clock_being_set",
-        "1 while the replicated time is being put right.",
+        "1 while the cluster time is being corrected.",
         one(u64::from(Plan::of(&state).asked)),
     );
     store::write(text, &store.metrics());
 }
 
-fn fitness(text: &mut Text, member: &Member) {
-    if let Some((now, most)) = dataplane::tracked_flows().filter(|_| member.local.has_kernel()) {
-        text.gauge("tandem_conntrack_flows", "Flows of connection tracking.", one(now));
-        text.gauge("tandem_conntrack_flows_max", "The most that it takes.", one(most));
+fn health(text: &mut Text, member: &Member) {
+    if let Some((now, max)) = dataplane::tracked_flows().filter(|_| member.local.has_kernel()) {
+        text.gauge("tandem_conntrack_flows", "Entries in the conntrack table.", one(now));
+        text.gauge("tandem_conntrack_flows_max", "Capacity of the conntrack table.", one(max));
     }
     if let Some(plane) = &member.local.dataplane {
         text.gauge(
             "tandem_nat_mappings",
-            "Ends of subscribers behind NAT that have a port.",
+            "Active CGNAT port mappings.",
             one(plane.mappings_count()),
         );
         let behind = member.mappings.behind();
@@ -129,34 +129,34 @@ fn fitness(text: &mut Text, member: &Member) {
         };
         text.gauge(
             "tandem_nat_mappings_behind",
-            "Mappings that another data node still has to hear of.",
+            "CGNAT mappings not yet replicated to a data node.",
             rows(|count, _| u128::try_from(count).unwrap_or(u128::MAX)),
         );
         text.gauge(
             "tandem_nat_mappings_behind_milliseconds",
-            "How long the first of them has waited.",
+            "Age of the oldest CGNAT mapping not yet replicated to a data node.",
             rows(|_, ms| ms),
         );
     }
     let rows = Fault::ALL.map(|fault| {
-        let lasts = u64::from(member.local.fitness.has(fault));
-        (format!("{{reason=\"{}\"}}", fault.label()), lasts)
+        let is_active = u64::from(member.local.fitness.has(fault));
+        (format!("{{reason=\"{}\"}}", fault.label()), is_active)
     });
     let drained = ("{reason=\"drained\"}".to_owned(), u64::from(member.local.is_drained()));
     let rows = rows.into_iter().chain([drained]).collect();
-    text.gauge("tandem_unfit", "1 while this node would own no group, by reason.", rows);
+    text.gauge("tandem_unfit", "1 while this node is not eligible to be active, by reason.", rows);
     let disk = member.local.store.disk();
     let us = |d: Option<std::time::Duration>| {
         one(u64::try_from(d.unwrap_or_default().as_micros()).unwrap_or(u64::MAX))
     };
     text.gauge(
         "tandem_log_write_recent_microseconds",
-        "Median of the last writes of the log, flush included.",
+        "Median latency of recent Raft log writes, including the flush.",
         us(disk.recent),
     );
     text.gauge(
         "tandem_log_write_unfinished_microseconds",
-        "Age of the oldest write of the log that is not finished; 0 when there is none.",
+        "Age of the oldest unfinished Raft log write; 0 if there is none.",
         us(disk.unfinished),
     );
 }
@@ -164,7 +164,7 @@ fn fitness(text: &mut Text, member: &Member) {
 fn groups(text: &mut Text, member: &Member) {
     let open = member.local.lease.status().borrow().open.clone();
     let (mut sessions, mut fences) = (Rows::new(), Rows::new());
-    let (mut epochs, mut waiting, mut strangers) = (Rows::new(), Rows::new(), Rows::new());
+    let (mut epochs, mut waiting, mut conflicts) = (Rows::new(), Rows::new(), Rows::new());
     let state = member.local.store.state();
     for group in state.groups() {
         let label = format!("group=\"{}\"", group.name);
@@ -173,27 +173,31 @@ fn groups(text: &mut Text, member: &Member) {
         }
         fences.push((format!("{{{label}}}"), u64::from(open.contains_key(&group.id))));
         let here = if open.contains_key(&group.id) { member.waiting.len(group.id) } else { 0 };
-        let heard = u64::try_from(here).unwrap_or(u64::MAX);
-        waiting.push((format!("{{{label}}}"), heard));
+        let pending = u64::try_from(here).unwrap_or(u64::MAX);
+        waiting.push((format!("{{{label}}}"), pending));
         let others = u64::try_from(member.strangers.of(group).len()).unwrap_or(u64::MAX);
-        strangers.push((format!("{{{label}}}"), others));
+        conflicts.push((format!("{{{label}}}"), others));
         epochs.push((format!("{{{label}}}"), group.epoch.0));
     }
     text.gauge("tandem_sessions", "Replicated sessions.", sessions);
-    text.gauge(
-        "tandem_fence_open",
-        "1 while this node forwards and answers for the group.",
-        fences,
-    );
+    text.gauge("tandem_fence_open", "1 while this node is active for the group.", fences);
     text.gauge(
         "tandem_vrid_strangers",
-        "Others on the core network who use the VRID of the group.",
-        strangers,
+        "Other routers on the core network that use the group's VRID.",
+        conflicts,
     );
     let bans = u64::try_from(state.bans().len()).unwrap_or(u64::MAX);
-    text.gauge("tandem_bans", "Bans in force.", one(bans));
-    text.gauge("tandem_waiting_sources", "Sources heard here that wait to be let in.", waiting);
-    text.counter("tandem_group_epoch", "Ownerships of the group so far.", epochs);
+    text.gauge("tandem_bans", "Active bans.", one(bans));
+    text.gauge(
+        "tandem_waiting_sources",
+        "Unknown IPoE hosts seen by this node that await approval.",
+        waiting,
+    );
+    text.counter(
+        "tandem_group_epoch",
+        "Epoch of the group; increases each time a node becomes active for it.",
+        epochs,
+    );
     let (mut all, mut free) = (Rows::new(), Rows::new());
     for pool in state.pools() {
         let label = format!("{{pool=\"{}\"}}", pool.name);
@@ -202,7 +206,11 @@ fn groups(text: &mut Text, member: &Member) {
         free.push((label, usage.free));
     }
     text.gauge("tandem_pool_addresses", "Addresses in the range of a pool.", all);
-    text.gauge("tandem_pool_addresses_free", "Those that anybody can get now.", free);
+    text.gauge(
+        "tandem_pool_addresses_free",
+        "Addresses of a pool that are available for dynamic assignment.",
+        free,
+    );
     let (mut all, mut free) = (Rows::new(), Rows::new());
     for pool in state.pools() {
         for usage in state.ipv6_usage(&pool.name) {
@@ -212,7 +220,11 @@ fn groups(text: &mut Text, member: &Member) {
         }
     }
     text.gauge("tandem_pool_prefixes", "IPv6 prefixes and addresses of a pool.", all);
-    text.gauge("tandem_pool_prefixes_free", "Those that are nobody's.", free);
+    text.gauge(
+        "tandem_pool_prefixes_free",
+        "Unassigned IPv6 prefixes and addresses of a pool.",
+        free,
+    );
 }
 
 fn radius(text: &mut Text, member: &Member) {
@@ -220,15 +232,19 @@ fn radius(text: &mut Text, member: &Member) {
     let waiting = u64::try_from(state.accounting_len()).unwrap_or(u64::MAX);
     text.gauge(
         "tandem_accounting_waiting",
-        "Beginnings and ends of sessions that no accounting server has yet.",
+        "Accounting Start and Stop records not yet acknowledged by a RADIUS server.",
         one(waiting),
     );
     let now = member.local.store.now().as_secs();
     let oldest = state.accounting().next().map_or(0, |r| now.saturating_sub(r.at.as_secs()));
-    text.gauge("tandem_accounting_oldest_seconds", "Age of the oldest of them.", one(oldest));
+    text.gauge(
+        "tandem_accounting_oldest_seconds",
+        "Age of the oldest unacknowledged accounting record.",
+        one(oldest),
+    );
     text.counter(
         "tandem_accounting_lost_total",
-        "Those that gave way to newer ones since the cluster was made.",
+        "Accounting records dropped from the full queue since the cluster was created.",
         one(state.accounting_dropped()),
     );
     let rows = member.radius.status().into_iter().map(|server| {
@@ -237,7 +253,7 @@ fn radius(text: &mut Text, member: &Member) {
     });
     text.gauge(
         "tandem_radius_server_up",
-        "0 while a RADIUS server does not answer this node.",
+        "0 while a RADIUS server does not respond to this node.",
         rows.collect(),
     );
 }
@@ -246,7 +262,7 @@ fn drops(text: &mut Text, member: &Member) {
     let repaired = *member.drift.borrow();
     text.counter(
         "tandem_drift_repaired_total",
-        "Differences between kernel and state.",
+        "Repaired differences between the kernel and the replicated state.",
         one(repaired),
     );
     if let Some(plane) = &member.local.dataplane {
@@ -260,8 +276,8 @@ fn drops(text: &mut Text, member: &Member) {
         let rows = ["up", "down"].into_iter().zip(plane.fast_packets());
         text.counter(
             "tandem_dataplane_fast_packets_total",
-            "Packets of subscribers that went from port to port past the IP stack.",
-            rows.map(|(way, n)| (format!("{{direction=\"{way}\"}}"), n)).collect(),
+            "Subscriber packets forwarded by the XDP fast path.",
+            rows.map(|(direction, n)| (format!("{{direction=\"{direction}\"}}"), n)).collect(),
         );
     }
     let events = member.counters.all().into_iter();
@@ -274,22 +290,22 @@ fn drops(text: &mut Text, member: &Member) {
     );
 }
 
-/// Daemons of others beside this one.
-fn companions(text: &mut Text, member: &Member) {
+/// Writes the metrics of managed services.
+fn services(text: &mut Text, member: &Member) {
     let (mut running, mut restarts) = (Rows::new(), Rows::new());
-    for (name, is_running, deaths) in member.companions.counts() {
+    for (name, is_running, exits) in member.companions.counts() {
         let label = format!("{{service=\"{name}\"}}");
         running.extend(is_running.map(|is_running| (label.clone(), u64::from(is_running))));
-        restarts.push((label, deaths));
+        restarts.push((label, exits));
     }
     text.gauge(
         "tandem_companion_running",
-        "0 while a daemon beside this one does not run that should.",
+        "0 while an enabled managed service is not running.",
         running,
     );
     text.counter(
         "tandem_companion_restarts_total",
-        "How often a daemon beside this one has ended by itself.",
+        "Unexpected exits of a managed service.",
         restarts,
     );
 }

@@ -1,22 +1,22 @@
-//! Requests to servers that operators have chosen.
+//! HTTP client for operator-configured URLs.
 
 use std::time::Duration;
 
-/// A client that waits for a whole answer, and for a connection, no longer than this.
+/// Returns a client with the given timeouts for the whole request and for connecting.
 ///
 /// # Errors
-/// What the TLS set-up says.
+/// Fails if TLS cannot be initialized.
 pub(crate) fn web_client(
-    answer: Duration,
-    connection: Duration,
+    timeout: Duration,
+    connect_timeout: Duration,
 ) -> Result<reqwest::Client, reqwest::Error> {
-    // An error means that a provider is there already.
+    // Fails only if a provider is already installed.
     let _already_set =
         rustls::crypto::CryptoProvider::install_default(rustls::crypto::ring::default_provider());
     reqwest::Client::builder()
-        .timeout(answer)
-        .connect_timeout(connection)
-        // The URL was chosen by an operator; where it points to is not for the server to choose.
+        .timeout(timeout)
+        .connect_timeout(connect_timeout)
+        // The operator chose the URL; the server must not redirect requests elsewhere.
         .redirect(reqwest::redirect::Policy::none())
         .user_agent(concat!("tandem/", env!("CARGO_PKG_VERSION")))
         .build()

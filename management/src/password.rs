@@ -1,4 +1,4 @@
-//! Password hashes: argon2id for new ones, bcrypt for those brought along.
+//! Password hashing: argon2id for new passwords, and verification of imported bcrypt hashes.
 
 use crate::errors::internal;
 use api::ApiError;
@@ -9,16 +9,16 @@ use std::sync::LazyLock;
 use std::time::Duration;
 use tokio::sync::Semaphore;
 
-/// Hashes worked on at once: each takes a core and 19 MiB for some ten milliseconds, and what
-/// serves subscribers must not wait for it.
+/// Maximum number of concurrent hashes. Each takes a core and 19 MiB for tens of milliseconds, and must not starve
+/// subscriber handling.
 const PARALLEL_MAX: usize = 2;
-/// How long a caller waits for its turn.
-const TURN_MAX: Duration = Duration::from_secs(5);
-/// The longest password, in octets; more only costs time.
-const PASSWORD_OCTETS_MAX: usize = 256;
-/// The dearest bcrypt hash that is accepted; each step doubles the time of a login.
+/// Maximum time that a caller waits for a hashing slot.
+const WAIT_MAX: Duration = Duration::from_secs(5);
+/// Maximum size of a password; longer ones only cost time.
+const PASSWORD_BYTES_MAX: usize = 256;
+/// Highest accepted bcrypt cost; each step doubles the login time.
 const BCRYPT_COST_MAX: u32 = 14;
-/// The dearest argon2id hash that is accepted: KiB of memory and passes over them.
+/// Highest accepted argon2id parameters: memory, passes and lanes.
 const ARGON2_KIB_MAX: u32 = 64 * 1024;
 const ARGON2_PASSES_MAX: u32 = 10;
 const ARGON2_LANES_MAX: u32 = 4;
@@ -29,10 +29,10 @@ fn argon2id(password: &str) -> Result<Secret, ApiError> {
     Ok(Secret::new(hash.to_string()))
 }
 
-/// A user record with a fresh argon2id hash.
+/// Returns an admin user with a new argon2id hash.
 ///
 /// # Errors
-/// [`ApiError::Internal`] when the hash function refuses its parameters.
+/// [`ApiError::Internal`] if the hash function rejects its parameters.
 pub fn hash_user(username: &str, password: &Secret) -> Result<ApiUser, ApiError> {
     Ok(ApiUser::new(username, argon2id(password.expose())?, ApiRole::admin()))
 }
@@ -49,7 +49,7 @@ fn verify(hash: &str, password: &str) -> bool {
         .is_ok_and(|h| Argon2::default().verify_password(password.as_bytes(), &h).is_ok())
 }
 
-/// Says what is wrong with a hash that was brought along.
+/// Validates the format and cost of an imported hash.
 pub fn check_hash(hash: &str) -> Result<(), &'static str> {
     if is_bcrypt(hash) {
         let mut parts = hash.split('$').skip(1);
@@ -61,10 +61,10 @@ pub fn check_hash(hash: &str) -> Result<(), &'static str> {
         });
         return match cost {
             Some(4..=BCRYPT_COST_MAX) if version && rest && parts.next().is_none() => Ok(()),
-            Some(_) | None => Err("is no bcrypt hash with a cost of 4 to 14"),
+            Some(_) | None => Err("is not a bcrypt hash with a cost of 4 to 14"),
         };
     }
-    let wrong = "is no bcrypt or argon2id hash";
+    let wrong = "is not a bcrypt or argon2id hash";
     let parsed = PasswordHash::new(hash).map_err(|_| wrong)?;
     if parsed.algorithm != Algorithm::Argon2id.ident() || parsed.hash.is_none() {
         return Err(wrong);
@@ -73,63 +73,69 @@ pub fn check_hash(hash: &str) -> Result<(), &'static str> {
     let cheap = params.m_cost() <= ARGON2_KIB_MAX
         && params.t_cost() <= ARGON2_PASSES_MAX
         && params.p_cost() <= ARGON2_LANES_MAX;
-    if cheap { Ok(()) } else { Err("takes too long to check: at most 64 MiB, 10 passes, 4 lanes") }
+    if cheap {
+        Ok(())
+    } else {
+        Err("is too expensive to verify: at most 64 MiB, 10 passes, 4 lanes")
+    }
 }
 
-/// Says what is wrong with a new password.
+/// Validates the length of a new password.
 pub fn check_password(password: &str, length_min: u32) -> Result<(), String> {
     let length = u32::try_from(password.chars().count()).unwrap_or(u32::MAX);
     if length < length_min {
         return Err(format!("has fewer than {length_min} characters"));
     }
-    if password.len() > PASSWORD_OCTETS_MAX {
-        return Err(format!("has more than {PASSWORD_OCTETS_MAX} octets"));
+    if password.len() > PASSWORD_BYTES_MAX {
+        return Err(format!("has more than {PASSWORD_BYTES_MAX} bytes"));
     }
     Ok(())
 }
 
-/// Checked when there is no such user, so that both refusals take the same time.
-static NOBODY: LazyLock<Secret> =
+/// Verified in place of an unknown user's hash, so that timing does not reveal whether the user exists.
+static DUMMY_HASH: LazyLock<Secret> =
     LazyLock::new(|| argon2id("no such user").unwrap_or_else(|_| Secret::new("")));
 
-/// Hashes off the asynchronous threads, a few at a time.
+/// Hashes passwords on blocking threads, with bounded concurrency.
 pub struct Hasher {
-    turns: Semaphore,
+    slots: Semaphore,
+}
+
+impl Default for Hasher {
+    fn default() -> Self {
+        Self { slots: Semaphore::new(PARALLEL_MAX) }
+    }
 }
 
 impl Hasher {
-    pub fn new() -> Self {
-        Self { turns: Semaphore::new(PARALLEL_MAX) }
-    }
-
     async fn run<T: Send + 'static>(
         &self,
         work: impl FnOnce() -> T + Send + 'static,
     ) -> Result<T, ApiError> {
-        let turn = tokio::time::timeout(TURN_MAX, self.turns.acquire()).await;
-        let Ok(Ok(_turn)) = turn else { return Err(ApiError::Overloaded { retry_after_s: 1 }) };
+        let slot = tokio::time::timeout(WAIT_MAX, self.slots.acquire()).await;
+        let Ok(Ok(_slot)) = slot else { return Err(ApiError::Overloaded { retry_after_s: 1 }) };
         tokio::task::spawn_blocking(work).await.map_err(internal)
     }
 
-    /// A new argon2id hash.
+    /// Returns a new argon2id hash.
     pub async fn hash(&self, password: Secret) -> Result<Secret, ApiError> {
         self.run(move || argon2id(password.expose())).await?
     }
 
-    /// Whether the password is that of the hash; with none, no, after the same time.
+    /// Returns whether the password matches the hash. Without a hash, returns `false` after the same time.
     pub async fn verify(&self, hash: Option<Secret>, password: Secret) -> Result<bool, ApiError> {
         self.run(move || {
-            let known = hash.is_some() && password.expose().len() <= PASSWORD_OCTETS_MAX;
-            let hash = hash.filter(|_| known).unwrap_or_else(|| NOBODY.clone());
+            let known = hash.is_some() && password.expose().len() <= PASSWORD_BYTES_MAX;
+            let hash = hash.filter(|_| known).unwrap_or_else(|| DUMMY_HASH.clone());
             verify(hash.expose(), password.expose()) && known
         })
         .await
     }
 }
 
-/// Whether a right password should be hashed anew: bcrypt takes another time than argon2id, and
-/// would tell that the name exists.
-pub fn is_old(hash: &Secret) -> bool {
+/// Returns whether to rehash after a successful login: bcrypt's timing differs from argon2id's and would reveal that
+/// the user exists.
+pub fn needs_rehash(hash: &Secret) -> bool {
     is_bcrypt(hash.expose())
 }
 
@@ -147,17 +153,17 @@ mod tests {
     }
 
     #[test]
-    fn a_bcrypt_hash_brought_along_verifies() {
+    fn an_imported_bcrypt_hash_verifies() {
         let hash = bcrypt::hash("changeme", 4).unwrap();
         assert!(verify(&hash, "changeme") && !verify(&hash, "other"));
         assert_eq!(check_hash(&hash), Ok(()));
-        assert!(is_old(&Secret::new(hash)));
+        assert!(needs_rehash(&Secret::new(hash)));
     }
 
     #[test]
-    fn a_hash_that_is_none_or_takes_too_long_is_refused() {
+    fn malformed_and_expensive_hashes_are_rejected() {
         let good = bcrypt::hash("changeme", 4).unwrap();
-        let dear = argon2::password_hash::PasswordHashString::new(
+        let expensive = argon2::password_hash::PasswordHashString::new(
             "$argon2id$v=19$m=1048576,t=9,p=1$c29tZXNhbHQ$RdescudvJCsgt3ub+b27fCg8dNkH9dg7M6IKu4nAX1E",
         );
         let rows = [
@@ -168,7 +174,7 @@ mod tests {
             good.replacen("$2b$", "$2q$", 1),
             good[..good.len() - 1].to_owned(),
             format!("{good}$x"),
-            dear.unwrap().to_string(),
+            expensive.unwrap().to_string(),
             "$argon2i$v=19$m=16,t=2,p=1$c29tZXNhbHQ$RdescudvJCsgt3ub+b27fA".to_owned(),
             "$argon2id$v=19$m=16,t=2,p=1$c29tZXNhbHQ".to_owned(),
         ];
@@ -178,15 +184,15 @@ mod tests {
     }
 
     #[test]
-    fn a_password_has_its_bounds() {
+    fn password_length_is_bounded() {
         assert!(check_password("1234567", 8).is_err());
         assert!(check_password("ääääääää", 8).is_ok());
         assert!(check_password(&"x".repeat(257), 8).is_err());
     }
 
     #[tokio::test]
-    async fn an_unknown_user_is_checked_against_something_and_refused() {
-        let hasher = Hasher::new();
+    async fn an_unknown_user_is_checked_against_a_dummy_hash_and_rejected() {
+        let hasher = Hasher::default();
         let password = Secret::new("no such user");
         assert_eq!(hasher.verify(None, password.clone()).await, Ok(false));
         let hash = hasher.hash(password.clone()).await.unwrap();

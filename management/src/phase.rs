@@ -1,4 +1,4 @@
-//! What a node does that does not answer for its cluster: it comes, goes, or cannot use its store.
+//! Lifecycle of a node: not initialized, starting, serving, out of service or stopping.
 
 use api::ApiError;
 use gateway::supervisor;
@@ -6,91 +6,97 @@ use tokio::sync::watch;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum State {
-    /// It belongs to no cluster.
-    Outside,
-    /// It belongs to one, and will answer for it.
+    /// Not a member of any cluster.
+    NotInitialised,
+    /// A member that is still starting.
     Starting { step: String },
-    /// It answers.
+    /// A member that serves requests.
     Serving,
-    /// A member whose store is not used. The API goes on, so that it can be mended.
+    /// A member whose store is unusable. The API stays up so that the node can be recovered.
     OutOfService { reason: String },
-    /// It ends in order.
+    /// Shutting down gracefully.
     Stopping,
 }
 
-/// Where a node stands, as its API and its supervisor are told.
+/// The node's lifecycle phase, as reported to API clients and to systemd.
 #[derive(Debug)]
 pub struct Phase(watch::Sender<State>);
 
 impl Phase {
-    /// Of a node that has just begun.
+    /// Returns the phase of a process that has just started.
     pub fn new(is_member: bool) -> Self {
-        let step = "its process has begun".to_owned();
-        Self(watch::Sender::new(if is_member { State::Starting { step } } else { State::Outside }))
+        let step = "process started".to_owned();
+        Self(watch::Sender::new(if is_member {
+            State::Starting { step }
+        } else {
+            State::NotInitialised
+        }))
     }
 
-    /// The node comes, and is at `step`.
+    /// Marks the node as starting, currently at `step`.
     pub fn starting(&self, step: String) {
         supervisor::status(&format!("starting: {step}"));
         self.0.send_replace(State::Starting { step });
     }
 
-    /// The node answers.
+    /// Marks the node as serving.
     pub fn serving(&self) {
         self.0.send_replace(State::Serving);
     }
 
-    /// The node, a member, cannot use its store.
+    /// Marks the node as a member whose store is unusable.
     pub fn out_of_service(&self, reason: String) {
         supervisor::status("out of service: run `bngctl node rejoin`");
         self.0.send_replace(State::OutOfService { reason });
     }
 
-    /// The node ends.
+    /// Marks the node as stopping.
     pub fn stopping(&self) {
         self.0.send_replace(State::Stopping);
     }
 
-    /// Why this node, a member, serves nobody until it joins anew; `None` when it does not have to.
+    /// Returns the reason why this member is out of service until it rejoins, if it is.
     pub fn reason(&self) -> Option<String> {
         match &*self.0.borrow() {
             State::OutOfService { reason } => Some(reason.clone()),
-            State::Outside | State::Starting { .. } | State::Serving | State::Stopping => None,
+            State::NotInitialised | State::Starting { .. } | State::Serving | State::Stopping => {
+                None
+            }
         }
     }
 
-    /// Whether the node ends: what is written from here on may have no answer.
+    /// Returns whether the node is stopping, so that new writes may get no response.
     #[must_use]
     pub fn is_stopping(&self) -> bool {
         *self.0.borrow() == State::Stopping
     }
 
-    /// Waits until the node ends.
+    /// Waits until the node is stopping.
     pub fn ends(&self) -> impl Future<Output = ()> + Send + use<> {
         let mut state = self.0.subscribe();
         async move {
-            // Without a sender the process is over.
+            // A dropped sender also means that the process is ending.
             let _ = state.wait_for(|state| *state == State::Stopping).await;
         }
     }
 
-    /// In words, while the node comes or goes.
+    /// Describes the current step while the node is starting or stopping.
     #[must_use]
     pub fn step(&self) -> Option<String> {
         match &*self.0.borrow() {
             State::Starting { step } => Some(format!("starting: {step}")),
             State::Stopping => Some("stopping".to_owned()),
-            State::Outside | State::Serving | State::OutOfService { .. } => None,
+            State::NotInitialised | State::Serving | State::OutOfService { .. } => None,
         }
     }
 
-    /// What a caller hears who wants something of the cluster while this node does not answer for it.
+    /// Returns the error for a cluster request that arrives while the node is not serving.
     #[must_use]
     pub fn refusal(&self) -> ApiError {
         match &*self.0.borrow() {
-            State::Outside => ApiError::NotInitialised,
+            State::NotInitialised => ApiError::NotInitialised,
             State::Starting { step } => ApiError::Starting { step: step.clone() },
-            // It has become a member since the caller looked.
+            // The node became ready after the caller checked.
             State::Serving => ApiError::Starting { step: "done".to_owned() },
             State::OutOfService { reason } => ApiError::OutOfService { message: reason.clone() },
             State::Stopping => ApiError::Stopping,
@@ -103,7 +109,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_node_on_its_way_does_not_say_that_it_belongs_to_no_cluster() {
+    fn a_starting_member_is_not_reported_as_uninitialised() {
         assert_eq!(Phase::new(false).refusal(), ApiError::NotInitialised);
         let phase = Phase::new(true);
         phase.starting("7 of 9 entries applied".to_owned());

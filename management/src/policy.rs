@@ -1,4 +1,4 @@
-//! What operators do about IPoE subscribers and about sources that wait: read the lists on any node, let one in, keep one out.
+//! IPoE access policy: views of IPoE subscribers and of unknown hosts that await approval.
 
 use crate::view::{group_name, interface, state_name};
 use api::ApiError;
@@ -17,9 +17,9 @@ use std::collections::BTreeMap;
 use std::fmt::Display;
 use std::net::Ipv4Addr;
 
-/// Where an address waits; `None` also when the owner does not say in time, since it will be heard
-/// again.
-pub async fn heard(member: &Member, state: &State, address: Ipv4Addr) -> Option<Waiting> {
+/// Returns the pending host with this address. Also `None` if the active node does not respond in time; the host will
+/// be seen again.
+pub async fn pending_host(member: &Member, state: &State, address: Ipv4Addr) -> Option<Waiting> {
     if state.session_by_address(address).is_some() {
         return None;
     }
@@ -28,8 +28,8 @@ pub async fn heard(member: &Member, state: &State, address: Ipv4Addr) -> Option<
     waiting.into_iter().find(|source| source.address == address)
 }
 
-/// The only hardware address and line that a DHCP client's address can be used from, as far as they are known; `None` for an
-/// address that no DHCP client has.
+/// Returns the MAC address and access line that DHCP binds an address to, where known; `None` if no DHCP client has the
+/// address.
 #[must_use]
 pub fn lease_binding(state: &State, address: Ipv4Addr) -> Option<(Option<MacAddr>, Option<Line>)> {
     match state.session_by_address(address) {
@@ -46,10 +46,10 @@ fn reserved_mac(state: &State, address: Ipv4Addr) -> Option<MacAddr> {
     }
 }
 
-/// Accepts the binding that a lease has made already, and no other.
+/// Accepts a requested binding only if it equals the lease's own.
 ///
 /// # Errors
-/// [`ApiError::Conflict`] says what to do instead.
+/// [`ApiError::Conflict`] with advice for the operator.
 pub fn check_lease_binding<T: Copy + PartialEq + Display>(
     address: Ipv4Addr,
     bound: Option<T>,
@@ -62,21 +62,21 @@ pub fn check_lease_binding<T: Copy + PartialEq + Display>(
             "{address} belongs to {bound_to} by DHCP, not to {wanted}: change its reservation, or end its lease"
         ))),
         None => Err(ApiError::conflict(format!(
-            "{address} belongs to {bound_to} by DHCP, which binds it by itself: end its lease to free it"
+            "{address} belongs to {bound_to} by DHCP and is bound automatically: end its lease to free it"
         ))),
     }
 }
 
-/// An IPoE subscriber as the API shows it; `None` for a PPPoE session.
+/// Converts an IPoE session to API form; `None` for a PPPoE session.
 #[must_use]
 pub fn view(state: &State, session: &Session, traffic: Counters) -> Option<IpoeSubscriber> {
-    let place = session.attachment;
+    let attachment = session.attachment;
     let (bound_mac, bound_line) = match &session.kind {
         SessionKind::Pppoe(_) => return None,
-        SessionKind::Dhcp(_) => (Some(place.mac), Some(place.line())),
+        SessionKind::Dhcp(_) => (Some(attachment.mac), Some(attachment.line())),
         SessionKind::Static(fixed) => (fixed.mac, fixed.line),
     };
-    let heard = place.is_known();
+    let is_seen = attachment.is_known();
     Some(IpoeSubscriber {
         ip_address: session.address,
         session_type: (&session.kind).into(),
@@ -85,8 +85,8 @@ pub fn view(state: &State, session: &Session, traffic: Counters) -> Option<IpoeS
         allowed: session.kind.is_allowed(),
         bound_mac,
         bound_interface: bound_line.map(|line| line.to_string()),
-        mac_address: if heard { Some(place.mac) } else { bound_mac },
-        interface: heard.then(|| interface(place.line())),
+        mac_address: if is_seen { Some(attachment.mac) } else { bound_mac },
+        interface: is_seen.then(|| interface(attachment.line())),
         rate_down: session.rate.down_bps,
         rate_up: session.rate.up_bps,
         packets_in: traffic.packets_up,
@@ -95,17 +95,17 @@ pub fn view(state: &State, session: &Session, traffic: Counters) -> Option<IpoeS
     })
 }
 
-/// A DHCP client's address while nobody has a lease on it; `None` when it lies in no DHCP pool.
+/// Returns the API form of an address without a current lease; `None` if it is in no DHCP pool.
 #[must_use]
 pub fn view_absent(state: &State, address: Ipv4Addr) -> Option<IpoeSubscriber> {
     let pool = state.ipoe_pool_of(address)?;
-    let said = state.lease_policy(address);
-    let mac = match said.map(|policy| policy.holder) {
+    let policy = state.lease_policy(address);
+    let mac = match policy.map(|policy| policy.holder) {
         Some(LeaseHolder::Client(mac)) => Some(mac),
         Some(LeaseHolder::Reserved(_)) | None => reserved_mac(state, address),
     };
-    let rate = said.and_then(|policy| policy.rate).unwrap_or(pool.rate);
-    let allowed = said.is_none_or(|policy| !policy.disallowed);
+    let rate = policy.and_then(|policy| policy.rate).unwrap_or(pool.rate);
+    let allowed = policy.is_none_or(|policy| !policy.disallowed);
     let group = state.group(pool.group);
     Some(IpoeSubscriber {
         ip_address: address,
@@ -125,15 +125,15 @@ pub fn view_absent(state: &State, address: Ipv4Addr) -> Option<IpoeSubscriber> {
     })
 }
 
-/// IPoE subscribers by their addresses: static ones, those of whom operators have said something, and with `all` also the other
-/// DHCP clients. `traffic` tells what a session has carried.
+/// Returns IPoE subscribers sorted by address: static ones, those with an operator policy and, with `all`, the
+/// remaining DHCP clients. `traffic` supplies each session's counters.
 pub fn subscribers(
     state: &State,
     all: bool,
     traffic: impl Fn(SessionId) -> Counters,
 ) -> Vec<IpoeSubscriber> {
-    let said = state.lease_policies().map(|policy| policy.address);
-    let absent = said.filter(|address| state.session_by_address(*address).is_none());
+    let with_policy = state.lease_policies().map(|policy| policy.address);
+    let absent = with_policy.filter(|address| state.session_by_address(*address).is_none());
     let mut rows: BTreeMap<Ipv4Addr, IpoeSubscriber> =
         absent.filter_map(|address| Some((address, view_absent(state, address)?))).collect();
     for session in state.sessions() {
@@ -151,11 +151,10 @@ pub fn subscribers(
     rows.into_values().collect()
 }
 
-/// The sources that wait in all groups with an IPoE network.
+/// Returns the pending hosts of all groups that have an IPoE pool.
 ///
 /// # Errors
-/// [`ApiError::Conflict`] when the owner of one cannot tell: a list that lacks a group without
-/// saying so would be taken for the whole.
+/// [`ApiError::Conflict`] if a group's active node does not respond, since a partial list would look complete.
 pub async fn waiting(member: &Member, state: &State) -> Result<Vec<WaitingSource>, ApiError> {
     let is_ipoe =
         |group: GroupId| state.pools().any(|p| p.group == group && p.service == GroupService::Dhcp);
@@ -164,7 +163,10 @@ pub async fn waiting(member: &Member, state: &State) -> Result<Vec<WaitingSource
     let mut sources = Vec::new();
     for (group, list) in groups.iter().zip(lists) {
         let list = list.map_err(|why| {
-            ApiError::conflict(format!("who waits in group {} is not known: {why}", group.name))
+            ApiError::conflict(format!(
+                "cannot list the pending hosts of group {}: {why}",
+                group.name
+            ))
         })?;
         sources.extend(list.into_iter().map(|source| WaitingSource {
             ip_address: source.address,

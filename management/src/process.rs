@@ -1,4 +1,4 @@
-//! The process that the API is part of, as operations see it.
+//! Process-wide state and membership operations that the API uses.
 
 use crate::connections::Connections;
 use crate::live::Live;
@@ -13,62 +13,62 @@ use model::{Secret, Tick};
 use std::sync::Arc;
 use tokio::sync::{SetOnce, watch};
 
-/// What operations read of the process.
+/// Process-wide state that API operations read.
 pub struct Process {
     /// Settings of this node.
     pub config: Config,
-    /// Set once the node belongs to a cluster and runs.
+    /// Set once the node runs as a cluster member.
     pub member: SetOnce<Arc<Member>>,
-    /// Proof that a caller can read the data directory.
+    /// Token that proves read access to the data directory.
     pub bootstrap: Secret,
-    /// Signs tokens instead of the replicated secret, when the environment gives one.
+    /// Token signing key from the environment; overrides the replicated one.
     pub api_secret: Option<Secret>,
-    /// Lets callers of the API in.
+    /// Connection limits of the API listener.
     pub connections: Connections,
-    /// Whether it answers for its cluster, and what it does otherwise.
+    /// Lifecycle phase of the node.
     pub phase: Phase,
-    /// When the process started.
+    /// Start time of the process.
     pub started: Tick,
-    /// What is recorded of this node.
+    /// Live metrics of this node.
     pub live: Live,
-    /// Why AiFw's clients are not served at the address of the configuration, if they should be.
+    /// Error that keeps the configured AiFw listener from running, if any.
     pub aifw_fault: watch::Sender<Option<String>>,
 }
 
 impl Process {
-    /// Whether this node is a member, also while its store is not open, or cannot be.
+    /// Returns whether this node is a member, even if its store is not open or is unusable.
     #[must_use]
     pub fn belongs(&self) -> bool {
         self.member.get().is_some() || self.config.data_dir.join("identity").exists()
     }
 
-    /// Why this node, a member, serves nobody until it joins anew; `None` when it does not have to.
+    /// Returns the reason why this member is out of service until it rejoins, if it is.
     #[must_use]
     pub fn out_of_service(&self) -> Option<String> {
         self.phase.reason()
     }
 }
 
-/// How a node comes to belong to a cluster, and back to it. All of it changes the process itself.
+/// Operations that bootstrap, join or recover a cluster. They change the process itself, so the daemon implements them.
 pub trait Membership: Send + Sync {
-    /// Makes a new cluster with this node as its only member.
+    /// Bootstraps a cluster with this node as its only member.
     fn init(&self, plan: InitPlan) -> BoxFuture<'_, Result<InitResponse, ApiError>>;
     /// Joins the cluster that a ticket names.
     fn join(&self, ticket: JoinTicket) -> BoxFuture<'_, Result<JoinResponse, ApiError>>;
-    /// Makes a new cluster of a backup.
+    /// Creates a cluster from a backup.
     fn restore<'a>(
         &'a self,
         backup: OctetStream,
         key: &'a Secret,
         force: bool,
     ) -> BoxFuture<'a, Result<Restored, ApiError>>;
-    /// Goes on alone, when the majority is gone for good.
+    /// Continues as a single-node cluster after a permanent loss of quorum.
     fn recover<'a>(
         &'a self,
         member: &'a Arc<Member>,
         request: &'a RecoverRequest,
     ) -> BoxFuture<'a, Result<Recovering, ApiError>>;
-    /// Comes back under a new id, with a copy of what the others have.
+    /// Rejoins under a new node ID, with a fresh copy of the replicated state.
     fn rejoin<'a>(
         &'a self,
         token: Option<&'a Secret>,

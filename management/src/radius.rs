@@ -1,15 +1,15 @@
-//! Users and records that RADIUS servers share through the cluster.
+//! Users and accounting records that external RADIUS servers store in the cluster.
 //!
-//! Passwords of users are kept as they are, because CHAP cannot be answered from a hash (RFC 1994 §2.2); so
-//! are those of PPP subscribers. On disk they are encrypted like the whole log (ADR 0008), and no
-//! answer shows them but the one that made them.
+//! Passwords are stored in recoverable form, like those of PPP subscribers, because CHAP cannot be verified against a
+//! hash (RFC 1994 §2.2). On disk they are encrypted with the rest of the Raft log (ADR 0008). Only the response that
+//! generates a password contains it.
 
 mod accounting;
 mod batch;
 mod recorder;
 
 pub use accounting::page;
-pub use batch::Maker;
+pub use batch::BatchWriter;
 pub use recorder::{Entry, Recorder};
 
 use api::types::radius::{
@@ -22,7 +22,7 @@ use model::{Collection, Revision};
 use ppp::Credentials;
 use raft_store::{Document, State};
 
-/// What a RADIUS server was told by a user, in the form in which PPP has it.
+/// Converts an Access-Request to PPP credentials.
 pub fn credentials(request: AccessRequest) -> Credentials {
     let username = request.username;
     match request.proof {
@@ -33,39 +33,37 @@ pub fn credentials(request: AccessRequest) -> Credentials {
     }
 }
 
-fn shown(username: &str, user: UserDoc) -> RadiusUser {
+fn to_api(username: &str, user: UserDoc) -> RadiusUser {
     let UserDoc { email, first_name, last_name, is_active, .. } = user;
     RadiusUser { username: username.to_owned(), email, first_name, last_name, is_active }
 }
 
-/// A user as an operator sees it.
-pub fn info(
-    state: &State,
-    username: &str,
-    (user, revision): (UserDoc, Revision),
-) -> RadiusUserInfo {
+/// Converts a user to API form.
+pub fn info(state: &State, username: &str, user: UserDoc, revision: Revision) -> RadiusUserInfo {
     let batch = batch_of(state, &user).and_then(document::read::<BatchDoc>);
     RadiusUserInfo {
         batch: user.batch.clone(),
         expiration_date: batch.and_then(|batch| batch.expiration_date),
-        user: shown(username, user),
+        user: to_api(username, user),
         revision,
     }
 }
 
-/// A page of users.
+/// Returns a page of users.
 pub fn users(state: &State, query: &RadiusUserQuery) -> RadiusUserList {
-    let limit = wide(query.limit.unwrap_or(RadiusUserQuery::LIMIT_DEFAULT));
+    let limit = to_usize(query.limit.unwrap_or(RadiusUserQuery::LIMIT_DEFAULT));
     let all = state.documents_from(Collection::RadiusUser, query.after.as_deref(), usize::MAX);
     let users: Vec<_> = all
-        .filter_map(|(name, _)| Some(info(state, name, find(state, name)?)))
+        .filter_map(|(name, _)| {
+            find(state, name).map(|(user, revision)| info(state, name, user, revision))
+        })
         .take(limit)
         .collect();
     let next = users.last().filter(|_| users.len() == limit).map(|last| last.user.username.clone());
     RadiusUserList { count: users.len(), users, next }
 }
 
-/// All batches, by name.
+/// Returns all batches, sorted by name.
 pub fn batches(state: &State) -> Vec<RadiusBatchInfo> {
     let read = |(name, document): (&str, &Document)| {
         let batch: BatchDoc = document::read(document)?;
@@ -82,9 +80,9 @@ pub fn batches(state: &State) -> Vec<RadiusBatchInfo> {
     state.documents(Collection::RadiusBatch).filter_map(read).collect()
 }
 
-/// A page of outcomes, newest first.
+/// Returns a page of authentication outcomes, newest first.
 pub fn post_auths(state: &State, query: &PostAuthQuery) -> PostAuthList {
-    let limit = wide(query.limit.unwrap_or(PostAuthQuery::LIMIT_DEFAULT));
+    let limit = to_usize(query.limit.unwrap_or(PostAuthQuery::LIMIT_DEFAULT));
     let page = state.documents_rev(Collection::RadiusPostAuth, query.before.as_deref(), limit);
     let read = |(id, document): (&str, &Document)| {
         let outcome: PostAuth = document::read(document)?;
@@ -95,6 +93,6 @@ pub fn post_auths(state: &State, query: &PostAuthQuery) -> PostAuthList {
     PostAuthList { count: outcomes.len(), outcomes, next }
 }
 
-fn wide(n: u32) -> usize {
+fn to_usize(n: u32) -> usize {
     usize::try_from(n).unwrap_or(usize::MAX)
 }

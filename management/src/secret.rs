@@ -1,16 +1,16 @@
-//! Secrets: how they are compared, and how some are derived.
+//! Comparison and derivation of secrets.
 
 use hmac::{Hmac, Mac as _};
 use model::Secret;
 use raft_store::State;
 use sha2::{Digest as _, Sha256};
 
-/// Compares by digests of equal length, which tells nothing of the secret.
-pub fn same_secret(given: &str, right: &str) -> bool {
-    Sha256::digest(given) == Sha256::digest(right)
+/// Compares two secrets by their digests, so that timing reveals nothing about `expected`.
+pub fn same_secret(given: &str, expected: &str) -> bool {
+    Sha256::digest(given) == Sha256::digest(expected)
 }
 
-/// What only this cluster can derive from `parts`.
+/// Derives 32 bytes from `label` and `parts` with HMAC, keyed by the cluster's secret.
 pub fn derive(state: &State, label: &str, parts: &[&str]) -> [u8; 32] {
     let key = state.jwt_secret().map_or("", Secret::expose);
     let mut mac = Hmac::<Sha256>::new_from_slice(key.as_bytes())

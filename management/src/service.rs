@@ -1,6 +1,6 @@
-//! What all operations share: the state that they read, and the journal that they write through.
+//! State shared by all API operations: access to the replicated state and to audited writes.
 
-use crate::audit::{Act, Journal, Who, Write, WriteError};
+use crate::audit::{Actor, AuditEvent, Journal, Write, WriteError};
 use crate::caller::Caller;
 use crate::errors::propose_error;
 use crate::password::Hasher;
@@ -8,6 +8,7 @@ use crate::process::{Membership, Process};
 use crate::radius::Recorder;
 use crate::secret::{derive, same_secret};
 use api::{ApiError, ReadLevel};
+use futures::future::BoxFuture;
 use gateway::clock;
 use gateway::member::Member;
 use model::{ClusterId, Secret, UnixMs};
@@ -16,40 +17,43 @@ use serde_json::Value;
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, OnceLock};
 
-/// The running daemon, as operations ask it.
+/// The daemon's services, as API operations use them.
 pub struct Api {
+    /// Process-wide state.
     pub process: Arc<Process>,
+    /// Bootstrap, join and recovery.
     pub membership: Arc<dyn Membership>,
+    /// Password hasher.
     pub hasher: Hasher,
-    /// When this node last saw an API key, in seconds since 1970. It stays on this node: an entry
-    /// of the log for each request would be more than the requests themselves.
+    /// Unix time at which this node last saw each API key. Not replicated: a Raft log entry would cost more than the
+    /// request itself.
     pub keys_used: Mutex<BTreeMap<String, u64>>,
-    /// Starts with the first thing that a RADIUS server tells this node.
+    /// Started by the first report from a RADIUS server.
     recorder: OnceLock<Recorder>,
 }
 
 impl Api {
-    /// The API of a process.
+    /// Creates the API state of a process.
     #[must_use]
     pub fn new(process: Arc<Process>, membership: Arc<dyn Membership>) -> Self {
         Self {
             process,
             membership,
-            hasher: Hasher::new(),
+            hasher: Hasher::default(),
             keys_used: Mutex::default(),
             recorder: OnceLock::new(),
         }
     }
 
-    /// The cluster's part of this node.
+    /// Returns the running cluster member.
     ///
     /// # Errors
-    /// What the node waits for, when it belongs to no cluster or cannot use its store.
+    /// The node's phase, if it is not a member or cannot use its store.
     pub fn member(&self) -> Result<&Arc<Member>, ApiError> {
-        self.process.member.get().ok_or_else(|| self.keyless())
+        self.process.member.get().ok_or_else(|| self.unavailable())
     }
 
-    /// The state to answer a read from.
+    /// Returns the state at the requested consistency level.
     pub async fn read(&self, level: ReadLevel) -> Result<Arc<State>, ApiError> {
         let store = &self.member()?.local.store;
         if level == ReadLevel::Linearizable {
@@ -58,13 +62,13 @@ impl Api {
         Ok(store.state())
     }
 
-    /// Keeps what RADIUS servers tell this node.
+    /// Returns the recorder for reports from RADIUS servers.
     pub fn recorder(&self) -> Result<&Recorder, ApiError> {
         let store = &self.member()?.local.store;
         Ok(self.recorder.get_or_init(|| Recorder::start(store.clone())))
     }
 
-    /// What every write goes through.
+    /// Returns the journal for writes; fails while the node is stopping.
     pub fn journal(&self) -> Result<Journal, ApiError> {
         if self.process.phase.is_stopping() {
             return Err(ApiError::Stopping);
@@ -72,17 +76,29 @@ impl Api {
         Ok(Journal::new(&self.member()?.local))
     }
 
-    /// Carries out a write together with its audit record.
-    pub async fn commit(
-        &self,
-        who: &Who,
-        write: impl Into<Write> + Send,
-        act: Act,
-    ) -> Result<Committed, WriteError> {
-        self.journal().map_err(WriteError::Failed)?.commit(who, write, act).await
+    /// Commits a write together with its audit record.
+    pub fn commit<'a>(
+        &'a self,
+        actor: &'a Actor,
+        write: impl Into<Write>,
+        audit: AuditEvent,
+    ) -> BoxFuture<'a, Result<Committed, WriteError>> {
+        self.commit_boxed(actor, write.into(), audit)
     }
 
-    /// Proposes what is not worth a record.
+    /// Non-generic body of [`Api::commit`], boxed so that it is compiled once.
+    fn commit_boxed<'a>(
+        &'a self,
+        actor: &'a Actor,
+        write: Write,
+        audit: AuditEvent,
+    ) -> BoxFuture<'a, Result<Committed, WriteError>> {
+        Box::pin(async move {
+            self.journal().map_err(WriteError::Failed)?.commit(actor, write, audit).await
+        })
+    }
+
+    /// Proposes a command without an audit record.
     pub async fn propose(
         &self,
         command: Command,
@@ -91,25 +107,25 @@ impl Api {
         self.journal().map_err(WriteError::Failed)?.propose(command, client).await
     }
 
-    /// Does what is no entry of the log. Its record is there before, and then says what became of it.
-    pub async fn noted<T: Send>(
+    /// Runs an action that is not a Raft log entry. Writes its audit record first and adds the outcome afterwards.
+    pub async fn audited<T: Send>(
         &self,
-        who: &Who,
-        act: Act,
+        actor: &Actor,
+        audit: AuditEvent,
         after: Value,
         work: impl Future<Output = Result<T, ApiError>> + Send,
     ) -> Result<T, ApiError> {
         let journal = self.journal()?;
-        let note = journal.begin(who, act).await;
+        let record = journal.begin(actor, audit).await;
         let done = work.await;
         let outcome =
             done.as_ref().err().map_or_else(|| "done".to_owned(), |e| format!("refused: {e}"));
-        journal.end(note, &outcome, after).await;
+        journal.end(record, &outcome, after).await;
         done
     }
 
-    /// Random octets; the same ones for the same `Idempotency-Key` of the same user, so that a
-    /// repetition shows what was kept and not something new.
+    /// Returns 32 random bytes. With an `Idempotency-Key` they are derived from user and key, so that a retry returns
+    /// the secret that was stored.
     pub fn secret_for(&self, caller: &Caller, label: &str) -> Result<[u8; 32], ApiError> {
         let state = self.member()?.local.store.state();
         Ok(match &caller.idempotency_key {
@@ -118,7 +134,7 @@ impl Api {
         })
     }
 
-    /// Replicated time, so that a token is good on every node, whatever their wall clocks say.
+    /// Returns the cluster time, so that tokens are valid on every node regardless of its system clock.
     pub fn now(&self) -> UnixMs {
         self.process.member.get().map_or_else(clock::wall, |m| m.local.store.now())
     }
@@ -135,8 +151,8 @@ impl Api {
         self.process.member.get().map(|m| m.identity.cluster_id.clone())
     }
 
-    /// Why this node has no keys to check tokens with: it belongs to no cluster, or cannot use its store.
-    pub fn keyless(&self) -> ApiError {
+    /// Returns the error for a node without token keys, which is not a member or cannot use its store.
+    pub fn unavailable(&self) -> ApiError {
         self.process.phase.refusal()
     }
 
@@ -152,12 +168,12 @@ impl Api {
         self.check_local(token)
     }
 
-    /// Checks the same token, whether or not the node belongs to a cluster.
+    /// Checks the data directory's token, whether or not the node belongs to a cluster.
     ///
     /// # Errors
     /// [`ApiError::Unauthorized`].
     pub fn check_local(&self, token: &str) -> Result<(), ApiError> {
-        let right = same_secret(token, self.process.bootstrap.expose());
-        if right { Ok(()) } else { Err(ApiError::Unauthorized) }
+        let is_valid = same_secret(token, self.process.bootstrap.expose());
+        if is_valid { Ok(()) } else { Err(ApiError::Unauthorized) }
     }
 }

@@ -1,4 +1,4 @@
-//! Planned moves of groups.
+//! Planned switchover of groups between nodes.
 
 use api::ApiError;
 use gateway::clock;
@@ -8,12 +8,12 @@ use gateway::peer;
 use model::{GroupId, MoveReason, NodeId};
 use std::time::Duration;
 
-/// How long other nodes have to say how they are.
+/// Timeout of status requests to other nodes.
 pub const STATUS_TIMEOUT: Duration = Duration::from_millis(300);
-/// How long a planned switch may take until the new owner's fence is open.
+/// Timeout of a switchover, until the new active node has opened its fence.
 const SWITCH_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Moves a group to a node, or to the best one.
+/// Moves a group to the node `to`, or to the best candidate.
 pub async fn switch(
     member: &Member,
     group: GroupId,
@@ -42,13 +42,13 @@ pub async fn switch(
         .map_err(|message| ApiError::NotEligible { message })
 }
 
-/// Waits until the new owner says that its fence is open.
+/// Waits until the new active node reports its fence open.
 pub async fn wait_open(
     member: &Member,
     group: GroupId,
     moved: &peer::Failover,
 ) -> Result<(), ApiError> {
-    let give_up = clock::now() + SWITCH_TIMEOUT;
+    let deadline = clock::now() + SWITCH_TIMEOUT;
     loop {
         let statuses = ownership::statuses(&member.local, vec![moved.to], STATUS_TIMEOUT).await;
         if statuses
@@ -57,22 +57,23 @@ pub async fn wait_open(
         {
             return Ok(());
         }
-        if clock::now() >= give_up {
+        if clock::now() >= deadline {
             return Err(ApiError::Timeout);
         }
         clock::until(Some(clock::now() + Duration::from_millis(2))).await;
     }
 }
 
-/// Moves the groups of a member that is to go. One that nobody else can take goes with its owner only when that is dead.
-pub async fn relieve(member: &Member, id: NodeId) -> Result<(), ApiError> {
+/// Moves all groups off a member that is being removed. A group that cannot move is an error, unless the member is
+/// unreachable.
+pub async fn evacuate(member: &Member, id: NodeId) -> Result<(), ApiError> {
     let state = member.local.store.state();
     for group in state.groups().filter(|group| group.owner == Some(id)) {
         let Err(error) = switch(member, group.id, None).await else { continue };
-        let heard = ownership::statuses(&member.local, vec![id], STATUS_TIMEOUT).await;
-        if !heard.is_empty() {
+        let responses = ownership::statuses(&member.local, vec![id], STATUS_TIMEOUT).await;
+        if !responses.is_empty() {
             return Err(ApiError::conflict(format!(
-                "it serves group {:?}, and no other node can take that: {error}. If it has to go all the same, stop bngd there first",
+                "the node is active for group {:?}, and no other node can take over: {error}. To remove it anyway, stop bngd on it first",
                 group.name
             )));
         }

@@ -1,7 +1,7 @@
-//! Logs to standard error, and traces to an OpenTelemetry collector when one is named.
+//! Logging to standard error, and optional trace export to an OpenTelemetry collector.
 //!
-//! Only spans of [`raft_store::trace::TARGET`] are exported: a request, its proposal, its log entry on every node, and what the kernel
-//! did for it. Everything else is log lines.
+//! Only spans with the target [`raft_store::trace::TARGET`] are exported: a request, its proposal, its Raft log entry
+//! on every node, and the resulting kernel changes. Everything else is only logged.
 
 mod collector;
 mod recent;
@@ -12,7 +12,7 @@ use axum::extract::{MatchedPath, Request, State};
 use axum::http::{HeaderValue, Method};
 use axum::middleware::Next;
 use axum::response::Response;
-use collector::Told;
+use collector::LoggingExporter;
 use opentelemetry::KeyValue;
 use opentelemetry::trace::TracerProvider as _;
 use opentelemetry_otlp::{ExporterBuildError, WithExportConfig as _};
@@ -28,20 +28,20 @@ use tracing_subscriber::layer::SubscriberExt as _;
 use tracing_subscriber::util::{SubscriberInitExt as _, TryInitError};
 use tracing_subscriber::{Layer as _, Registry};
 
-/// How the names of the crates begin that send traces.
+/// Name prefix of the trace exporter's crates.
 const EXPORTER: &str = "opentelemetry";
-/// How long the last spans may take at the end of the daemon.
+/// Timeout for flushing the last spans at shutdown.
 const FLUSH_TIMEOUT: Duration = Duration::from_secs(2);
-/// How often spans are sent.
+/// Interval between span exports.
 const EXPORT_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Octets of a path that are kept: whoever asks chooses it.
-const PATH_OCTETS_MAX: usize = 256;
+/// Maximum recorded length of a request path, which the client controls.
+const PATH_BYTES_MAX: usize = 256;
 
-/// What to log, and where traces go.
+/// Logging and tracing settings.
 #[derive(Clone, Debug, Default)]
 pub struct Settings {
-    /// Filter of log lines, such as `info`.
+    /// Log filter, such as `info`.
     pub filter: String,
     /// One JSON object per line.
     pub json: bool,
@@ -51,10 +51,10 @@ pub struct Settings {
     pub node: String,
 }
 
-/// What is logged, and whether as JSON.
+/// The active log filter, and whether the format is JSON.
 static LINES: OnceLock<(String, bool)> = OnceLock::new();
 
-/// The filter of log lines, and their format: `text` or `json`.
+/// Returns the log filter and the log format: `text` or `json`.
 #[must_use]
 pub fn lines() -> (&'static str, &'static str) {
     LINES.get().map_or(("info", "text"), |(filter, json)| {
@@ -62,21 +62,21 @@ pub fn lines() -> (&'static str, &'static str) {
     })
 }
 
-/// Why logs or traces could not be set up.
+/// Failure to initialize logging or tracing.
 #[derive(Debug, thiserror::Error)]
 pub enum TelemetryError {
-    /// A filter that cannot be read.
-    #[error("the log filter cannot be read: {0}")]
+    /// The log filter is invalid.
+    #[error("invalid log filter: {0}")]
     Filter(#[from] ParseError),
-    /// An endpoint that cannot be used.
-    #[error("the OTLP endpoint cannot be used: {0}")]
+    /// The OTLP endpoint is invalid.
+    #[error("invalid OTLP endpoint: {0}")]
     Otlp(#[from] ExporterBuildError),
-    /// Set up before.
+    /// Telemetry is already initialized.
     #[error(transparent)]
-    Twice(#[from] TryInitError),
+    AlreadyInitialized(#[from] TryInitError),
 }
 
-/// Sends what is left when it is dropped.
+/// Flushes the remaining spans when dropped.
 #[derive(Debug)]
 #[must_use = "spans are lost when this is dropped before the daemon ends"]
 pub struct Guard(Option<SdkTracerProvider>);
@@ -86,47 +86,98 @@ impl Drop for Guard {
         if let Some(provider) = &self.0
             && let Err(error) = provider.shutdown_with_timeout(FLUSH_TIMEOUT)
         {
-            eprintln!("bngd: the last spans were not sent: {error}");
+            eprintln!("bngd: failed to flush the last spans: {error}");
         }
     }
 }
 
-/// A filter with what it says of `node` said of the crates as well that were parts of it.
+/// Log targets that `BNGD_LOG` accepts as aliases, and the modules that hold their code.
+const TARGET_ALIASES: &[(&str, &str)] = &[
+    ("node", "gateway"),
+    ("node", "management"),
+    ("node::gateway", "gateway"),
+    ("node::management", "management"),
+    ("management", "server"),
+    ("management::moves", "management::switchover"),
+    ("management::config::companions", "management::config::services"),
+    ("gateway::access", "gateway::subscribers::access"),
+    ("gateway::announce", "gateway::subscribers::announce"),
+    ("gateway::companions", "gateway::services"),
+    ("gateway::counters", "gateway::subscribers::counters"),
+    ("gateway::countries", "gateway::kernel::geoip"),
+    ("gateway::disk", "gateway::cluster::disk"),
+    ("gateway::drain", "gateway::cluster::drain"),
+    ("gateway::fitness", "gateway::eligibility"),
+    ("gateway::foreign_groups", "gateway::kernel::intergroup_routes"),
+    ("gateway::give_up", "gateway::cluster::step_down"),
+    ("gateway::ipsec", "gateway::vpn::ipsec"),
+    ("gateway::lines", "gateway::subscribers::line_history"),
+    ("gateway::links", "gateway::kernel::links"),
+    ("gateway::logged", "gateway::kernel::firewall_log"),
+    ("gateway::mappings", "gateway::kernel::nat_sync"),
+    ("gateway::mend", "gateway::kernel::repair"),
+    ("gateway::network", "gateway::routing::interfaces"),
+    ("gateway::ownership", "gateway::cluster::ownership"),
+    ("gateway::programmer", "gateway::kernel::programmer"),
+    ("gateway::proposer", "gateway::subscribers::proposer"),
+    ("gateway::radius", "gateway::subscribers::radius"),
+    ("gateway::raft_membership", "gateway::cluster::raft_membership"),
+    ("gateway::recheck", "gateway::resync"),
+    ("gateway::serving", "gateway::subscribers::forwarding_status"),
+    ("gateway::strangers", "gateway::kernel::vrid_conflicts"),
+    ("gateway::timekeeper", "gateway::cluster::time"),
+    ("gateway::tunnels", "gateway::vpn::wireguard"),
+    ("gateway::uplinks", "gateway::routing::uplinks"),
+    ("gateway::waiting", "gateway::subscribers::pending_hosts"),
+];
+
+/// Returns `filter` with a copy of each directive for every module that its target is an alias of.
 fn widened(filter: &str) -> String {
-    let of_part = |part: &str| {
-        let directive = |directive: &str| {
-            let rest = directive.trim().strip_prefix("node")?;
-            let rest = rest.strip_prefix(&format!("::{part}")).unwrap_or(rest);
-            let is_own = rest.is_empty() || rest.starts_with([':', '=', '[']);
-            is_own.then(|| format!("{part}{rest},"))
-        };
-        filter.split(',').filter_map(directive).collect::<String>()
-    };
-    // What the filter itself says of them counts.
-    of_part("gateway") + &of_part("management") + filter
+    let mut widened = filter.to_owned();
+    let mut copies = alias_copies(filter.split(','));
+    // Aliases form chains, such as `node`, `management`, `server`. A later directive overrides an earlier one for
+    // the same target, so each round of copies goes in front.
+    while !copies.is_empty() {
+        widened = format!("{},{widened}", copies.join(","));
+        copies = alias_copies(copies.iter().map(String::as_str));
+    }
+    widened
 }
 
-/// Sets logs and traces up for the whole process. Runs in a tokio runtime.
+/// Returns the directives whose target is an alias, rewritten to the modules that it stands for.
+fn alias_copies<'a>(directives: impl Iterator<Item = &'a str>) -> Vec<String> {
+    let copies = |directive: &'a str| {
+        TARGET_ALIASES.iter().filter_map(move |(alias, module)| {
+            let rest = directive.trim().strip_prefix(alias)?;
+            (rest.is_empty() || rest.starts_with([':', '=', '[']))
+                .then(|| format!("{module}{rest}"))
+        })
+    };
+    directives.flat_map(copies).collect()
+}
+
+/// Initializes logging and tracing for the process. Must run in a Tokio runtime.
 ///
 /// # Errors
 /// [`TelemetryError`].
 pub fn init(settings: &Settings) -> Result<Guard, TelemetryError> {
-    // openraft tells each of its steps, and with every heartbeat that a member does not answer; the store says it once a minute. The exporter
-    // of traces says with every batch that the collector does not, `collector` once.
+    // openraft logs every step and every missed heartbeat; the store logs an unreachable member once a minute instead.
+    // The trace exporter logs every failed batch; `collector` logs once per outage instead.
     let quiet = [
         ("openraft", "openraft=warn,openraft::core::heartbeat=error,openraft::replication=error"),
         (EXPORTER, "opentelemetry=off"),
     ];
     let quiet = quiet.iter().filter(|(of, _)| !settings.filter.contains(of));
     let wanted = widened(&settings.filter);
-    let words: Vec<_> = std::iter::once(&*wanted).chain(quiet.map(|(_, words)| *words)).collect();
-    let filter = EnvFilter::try_new(words.join(","))?;
-    let is_for_people = std::io::stderr().is_terminal() && std::env::var_os("NO_COLOR").is_none();
+    let directives: Vec<_> =
+        std::iter::once(&*wanted).chain(quiet.map(|(_, directives)| *directives)).collect();
+    let filter = EnvFilter::try_new(directives.join(","))?;
+    let use_color = std::io::stderr().is_terminal() && std::env::var_os("NO_COLOR").is_none();
     let lines = tracing_subscriber::fmt::layer().with_writer(std::io::stderr);
-    let lines = lines.with_ansi(is_for_people);
+    let lines = lines.with_ansi(use_color);
     let lines = if settings.json { lines.json().boxed() } else { lines.boxed() };
-    // Log lines do not repeat the spans around them. One filter made of two, not one in the other: the latter has every
-    // span and event of every library asked about anew each time, a few percent of what a request costs.
+    // Keep trace spans out of log lines. Combine the two filters instead of nesting them: nesting defeats the callsite
+    // cache for every library, which costs a few percent of each request.
     let others = filter_fn(|meta| meta.target() != TARGET).with_max_level_hint(LevelFilter::TRACE);
     let lines = lines.with_filter(filter.and(others));
     let provider = settings.otlp.as_deref().map(|url| provider(url, &settings.node)).transpose()?;
@@ -140,15 +191,15 @@ pub fn init(settings: &Settings) -> Result<Guard, TelemetryError> {
                     .with_max_level_hint(LevelFilter::INFO),
             )
     });
-    let noted = |meta: &tracing::Metadata<'_>| {
+    let is_recorded = |meta: &tracing::Metadata<'_>| {
         meta.is_event()
             && *meta.level() <= tracing::Level::INFO
             && meta.target() != TARGET
             && !meta.target().starts_with(EXPORTER)
     };
-    let noted = filter_fn(noted).with_max_level_hint(LevelFilter::INFO);
-    let remembered = recent::Remember.with_filter(noted);
-    Registry::default().with(lines).with(traces).with(remembered).try_init()?;
+    let is_recorded = filter_fn(is_recorded).with_max_level_hint(LevelFilter::INFO);
+    let recent_lines = recent::RecentLayer.with_filter(is_recorded);
+    Registry::default().with(lines).with(traces).with(recent_lines).try_init()?;
     LINES.get_or_init(|| (settings.filter.clone(), settings.json));
     Ok(Guard(provider))
 }
@@ -157,7 +208,7 @@ fn provider(url: &str, node: &str) -> Result<SdkTracerProvider, ExporterBuildErr
     let exporter =
         opentelemetry_otlp::SpanExporter::builder().with_tonic().with_endpoint(url).build()?;
     let batches = BatchConfigBuilder::default().with_scheduled_delay(EXPORT_INTERVAL).build();
-    let exporter = Told::new(exporter, url);
+    let exporter = LoggingExporter::new(exporter, url);
     let processor = BatchSpanProcessor::builder(exporter).with_batch_config(batches).build();
     let resource = Resource::builder()
         .with_service_name("bngd")
@@ -169,7 +220,7 @@ fn provider(url: &str, node: &str) -> Result<SdkTracerProvider, ExporterBuildErr
     Ok(SdkTracerProvider::builder().with_span_processor(processor).with_resource(resource).build())
 }
 
-/// The method of a request as OpenTelemetry's conventions name it: those that HTTP does not define are all one.
+/// Returns the request method per OpenTelemetry's conventions, where nonstandard methods are `_OTHER`.
 fn method_of(request: &Request) -> &'static str {
     match *request.method() {
         Method::GET => "GET",
@@ -183,10 +234,10 @@ fn method_of(request: &Request) -> &'static str {
     }
 }
 
-/// Middleware: the span of a request, part of the caller's trace when it sends `traceparent`.
+/// Middleware that opens a span for each request, within the caller's trace if it sends `traceparent`.
 ///
-/// Its name is that of the operation, with the route's pattern, so that requests for different subscribers are one operation in a
-/// collector. The query is left out: it may hold credentials.
+/// The span is named after the route pattern, so that a collector groups requests for different subscribers as one
+/// operation. The query string is omitted because it may contain credentials.
 pub async fn traced(State(node): State<Arc<str>>, request: Request, next: Next) -> Response {
     let method = method_of(&request);
     let route = request.extensions().get::<MatchedPath>().map(MatchedPath::as_str);
@@ -197,7 +248,7 @@ pub async fn traced(State(node): State<Arc<str>>, request: Request, next: Next) 
         target: TARGET, "http.request",
         otel.name = name, otel.kind = "server", node = &*node,
         http.request.method = method, http.route = route,
-        url.path = &path[..path.floor_char_boundary(PATH_OCTETS_MAX)],
+        url.path = &path[..path.floor_char_boundary(PATH_BYTES_MAX)],
         http.response.status_code = tracing::field::Empty,
     );
     let parent = request.headers().get("traceparent").map(HeaderValue::to_str);
@@ -214,21 +265,41 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_filter_for_the_node_is_one_for_its_parts() {
-        for (filter, want) in [
-            ("info", "info"),
-            ("nodes=debug", "nodes=debug"),
-            ("node=debug,info", "gateway=debug,management=debug,node=debug,info"),
-            (
-                "node::access=trace",
-                "gateway::subscribers::access=trace,management::access=trace,node::access=trace",
-            ),
-            (
-                "node::management::audit",
-                "gateway::management::audit,management::audit,node::management::audit",
-            ),
+    fn a_filter_without_aliases_is_unchanged() {
+        for filter in ["info", "nodes=debug", "gateway::services=debug,warn", "server=trace"] {
+            assert_eq!(widened(filter), filter);
+        }
+    }
+
+    #[test]
+    fn a_filter_for_an_alias_covers_the_modules_that_hold_its_code() {
+        use tracing::Level;
+        use tracing_subscriber::filter::Targets;
+        for (filter, target, want) in [
+            ("node=debug,info", "node::daemon", true),
+            ("node=debug,info", "gateway::lease", true),
+            ("node=debug,info", "management::audit", true),
+            ("node=debug,info", "server::http::access", true),
+            ("node=debug,info", "raft_store", false),
+            ("management=debug", "server::operations::dhcp", true),
+            ("management::http=debug", "server::http::access", true),
+            ("management::http=debug", "server::operations", false),
+            ("management::operations::auth=debug", "server::operations::auth::login", true),
+            ("management::dialects=debug", "server::dialects::purenas", true),
+            ("node::management::audit", "management::audit", true),
+            ("node::management::http=debug", "server::http", true),
+            ("gateway::access=debug", "gateway::subscribers::access::dhcp", true),
+            ("gateway::access=debug", "gateway::subscribers::radius", false),
+            ("node::access=trace", "gateway::subscribers::access", true),
+            ("gateway::companions=debug", "gateway::services::frr", true),
+            // A directive for the module itself overrides a copy, in either order.
+            ("management=warn,node=debug", "management::audit", false),
+            ("server=warn,management=debug", "server::http", false),
+            ("management=warn,node=debug", "server::http", false),
+            ("node=debug,management=warn", "server::http", false),
         ] {
-            assert_eq!(widened(filter), want);
+            let targets: Targets = widened(filter).parse().unwrap();
+            assert_eq!(targets.would_enable(target, &Level::DEBUG), want, "{filter}: {target}");
         }
     }
 }

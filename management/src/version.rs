@@ -1,16 +1,16 @@
-//! `If-Match` (RFC 9110 §13.1.1): writes that their caller allows on one version only. What it expects stands in the entry of the
-//! write, so that nothing can come between.
+//! Conditional writes with `If-Match` (RFC 9110 §13.1.1). The precondition is part of the write's Raft log entry, so
+//! check and write are atomic.
 
-use super::audit::{Who, Write};
+use super::audit::{Actor, Write};
 use crate::caller::IfMatch;
 use api::ApiError;
 use model::{Collection, Revision, SessionId};
 use raft_store::{Command, DocumentOp, Expect, Refusal};
 
-/// What the version in `If-Match` is the version of.
+/// The resource that `If-Match` refers to.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub enum Subject {
-    /// Something that is not there yet: no version is the present one.
+    /// A resource that does not exist yet, so that no version matches.
     #[default]
     New,
     /// A document.
@@ -22,49 +22,50 @@ pub enum Subject {
 }
 
 impl Subject {
-    /// A document.
+    /// Returns the subject for a document.
     pub fn document(collection: Collection, key: &str) -> Self {
         Self::Document(collection, key.to_owned())
     }
 
-    /// The version that is there, when a refusal says that it is not the expected one.
-    fn present(&self, refusal: &Refusal) -> Option<Option<Revision>> {
+    /// Returns the current version if `refusal` is a version conflict on this subject.
+    fn current(&self, refusal: &Refusal) -> Option<Option<Revision>> {
         match (self, refusal) {
             (
                 Self::Document(collection, key),
-                Refusal::DocumentConflict { collection: there, key: named, revision },
-            ) => (collection == there && key == named).then_some(*revision),
+                Refusal::DocumentConflict { collection: conflicting, key: named, revision },
+            ) => (collection == conflicting && key == named).then_some(*revision),
             (Self::Session(_), Refusal::SessionConflict { revision }) => Some(Some(*revision)),
             (Self::User, Refusal::ApiUserConflict { revision }) => Some(*revision),
             (Self::New | Self::Document(..) | Self::Session(_) | Self::User, _) => None,
         }
     }
 
-    /// Why nothing was done; `object` is what the audit trail calls it.
-    fn outdated(&self, object: &str, present: Option<Revision>) -> ApiError {
+    /// Returns the error for a failed precondition. `object` is the resource's name in the audit log.
+    fn outdated(&self, object: &str, current: Option<Revision>) -> ApiError {
         let name = match self {
             Self::Document(collection, key) => format!("{collection}/{key}"),
             Self::New | Self::Session(_) | Self::User => object.to_owned(),
         };
-        let message = match present {
+        let message = match current {
             Some(revision) => format!(
-                "{name} is at revision {revision}, not at the one that If-Match names: read it again, then decide"
+                "{name} is at revision {revision}, which does not match If-Match: read it again and retry"
             ),
-            None => format!("{name} is not there, so If-Match names no version of it"),
+            None => format!("{name} does not exist, so If-Match cannot match"),
         };
         ApiError::PreconditionFailed { message }
     }
 }
 
 impl Write {
-    /// Names what the caller's version is the version of.
+    /// Sets the resource that `If-Match` refers to.
+    #[must_use]
     pub fn about(self, subject: Subject) -> Self {
         Self { subject, ..self }
     }
 
-    /// Puts what the caller expects before all that the write does.
-    pub(super) fn expect(&mut self, who: &Who, object: &str) -> Result<(), ApiError> {
-        let revision = match who.if_match() {
+    /// Prepends the caller's precondition to the write.
+    pub(super) fn expect(&mut self, actor: &Actor, object: &str) -> Result<(), ApiError> {
+        let revision = match actor.if_match() {
             IfMatch::Any => return Ok(()),
             IfMatch::Present if self.subject == Subject::New => {
                 return Err(self.subject.outdated(object, None));
@@ -97,8 +98,8 @@ impl Write {
     }
 }
 
-impl Who {
-    /// Why a write was refused, if it is because of the version that the caller named.
+impl Actor {
+    /// Returns the precondition error if `If-Match` caused `refusal`.
     pub(super) fn outdated(
         &self,
         subject: &Subject,
@@ -106,18 +107,18 @@ impl Who {
         object: &str,
     ) -> Option<ApiError> {
         let IfMatch::Revision(_) = self.if_match() else { return None };
-        Some(subject.outdated(object, subject.present(refusal)?))
+        Some(subject.outdated(object, subject.current(refusal)?))
     }
 
-    /// Refuses at once what the log would refuse, and what has nothing to write. A repetition is left to the log, which
-    /// remembers what was done the first time.
+    /// Checks `If-Match` early, which also covers requests that turn out to write nothing. A request with an
+    /// idempotency key is left to the state machine, which has the original result.
     ///
     /// # Errors
     /// [`ApiError::PreconditionFailed`].
-    pub fn demand(&self, subject: &Subject, present: Revision) -> Result<(), ApiError> {
+    pub fn check_precondition(&self, subject: &Subject, current: Revision) -> Result<(), ApiError> {
         match self.if_match() {
-            IfMatch::Revision(wanted) if wanted != present && !self.may_repeat() => {
-                Err(subject.outdated("", Some(present)))
+            IfMatch::Revision(wanted) if wanted != current && !self.is_idempotent() => {
+                Err(subject.outdated("", Some(current)))
             }
             IfMatch::Any | IfMatch::Present | IfMatch::Revision(_) => Ok(()),
         }

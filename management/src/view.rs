@@ -1,6 +1,6 @@
-//! Replicated state as the API shows it.
+//! Conversion of the replicated state to API types.
 
-mod find;
+mod search;
 
 use api::types::{
     self, AuthorisationInfo, ClusterStatus, GroupNodeStatus, GroupStatus, Ipv6Info, NatBlockInfo,
@@ -8,7 +8,6 @@ use api::types::{
     SubscriberQuery, SubscriberSummary, SubscriberTotals,
 };
 use dataplane::Counters;
-use find::Wanted;
 use gateway::member::Member;
 use gateway::peer::Status;
 use gateway::subscribers::forwarding_status::Serving;
@@ -17,24 +16,26 @@ use model::{
     SessionIpv6, SessionKind,
 };
 use raft_store::{Role, State};
+use search::SearchTerm;
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 type Statuses = BTreeMap<NodeId, Status>;
 
+/// Returns the sessions that match `query`.
 pub fn subscribers(
     state: &State,
     member: &Member,
     query: &SubscriberQuery,
 ) -> Vec<SubscriberSummary> {
-    let wanted = query.search.as_deref().map(Wanted::read);
-    let fits = |s: &&Arc<Session>| {
+    let term = query.search.as_deref().map(SearchTerm::parse);
+    let matches = |s: &&Arc<Session>| {
         query.service.is_none_or(|q| SessionType::from(q) == SessionType::from(&s.kind))
             && query.username.as_ref().is_none_or(|q| s.username == *q || s.account() == q)
             && query.mac.is_none_or(|q| s.attachment.mac == q)
             && query.after.is_none_or(|after| s.id > after)
-            && wanted.as_ref().is_none_or(|wanted| wanted.fits(state, s))
+            && term.as_ref().is_none_or(|term| term.matches(state, s))
     };
     let limit = usize::try_from(query.limit()).unwrap_or(usize::MAX);
     if query.ip.is_some() || query.ipv6.is_some() {
@@ -44,10 +45,10 @@ pub fn subscribers(
             (Some(_), Some(_)) => by_ipv4.filter(|s| by_ipv6.is_some_and(|other| other.id == s.id)),
             _ => by_ipv4.or(by_ipv6),
         };
-        return one.filter(fits).map(|s| summary(state, member, s)).into_iter().collect();
+        return one.filter(matches).map(|s| summary(state, member, s)).into_iter().collect();
     }
     let summaries = |found: &mut dyn Iterator<Item = &Arc<Session>>| {
-        let found = found.filter(fits);
+        let found = found.filter(matches);
         let mut first: Vec<_> = match query.order {
             None => found.take(limit).collect(),
             Some(SubscriberOrder::Rate) => {
@@ -63,7 +64,7 @@ pub fn subscribers(
         first.into_iter().map(|s| summary(state, member, s)).collect()
     };
     if let (Some(name), Some(GroupService::Pppoe)) = (&query.username, query.service) {
-        // Mostly both know the same sessions.
+        // The two indexes usually return the same sessions.
         let found = state.sessions_of_user(name).chain(state.sessions_called(name));
         let by_id: BTreeMap<_, _> = found.map(|s| (s.id, s)).collect();
         return summaries(&mut by_id.into_values());
@@ -71,17 +72,19 @@ pub fn subscribers(
     summaries(&mut state.sessions_after(query.after))
 }
 
-/// The sessions of all groups, by kind.
+/// Returns the session counts of all groups, by type.
 pub fn totals(state: &State) -> SubscriberTotals {
     let [pppoe, dhcp, statics] =
         [0, 1, 2].map(|kind| state.groups().map(|g| state.census(g.id)[kind]).sum());
     SubscriberTotals { total: pppoe + dhcp + statics, pppoe, dhcp, statics }
 }
 
+/// Returns the name of a session's group, or its ID if the group is unknown.
 pub fn group_name(state: &State, session: &Session) -> String {
     state.group(session.group).map_or_else(|| session.group.to_string(), |g| g.name.clone())
 }
 
+/// Returns the API's name for an access line.
 pub fn interface(line: Line) -> String {
     line.to_string()
 }
@@ -95,7 +98,7 @@ pub(crate) fn state_name(s: &Session) -> &'static str {
 }
 
 fn summary(state: &State, member: &Member, s: &Session) -> SubscriberSummary {
-    let (carried, [bps_out, bps_in]) = (member.traffic.known(s.id), member.lines.rate(s.id));
+    let (counters, [bps_out, bps_in]) = (member.traffic.known(s.id), member.lines.rate(s.id));
     SubscriberSummary {
         id: s.id,
         session_type: SessionType::from(&s.kind),
@@ -108,27 +111,28 @@ fn summary(state: &State, member: &Member, s: &Session) -> SubscriberSummary {
         rate_up: s.rate.up_bps,
         state: state_name(s).into(),
         started_at: s.started_at.as_secs(),
-        bytes_in: carried.bytes_up,
-        bytes_out: carried.bytes_down,
+        bytes_in: counters.bytes_up,
+        bytes_out: counters.bytes_down,
         bps_in,
         bps_out,
     }
 }
 
-/// Circuit and remote id of the line, as the access network told them.
-fn line_names(s: &Session) -> (Option<String>, Option<String>) {
-    let told = |name: String| Some(name).filter(|name| !name.is_empty());
+/// Returns the circuit ID and remote ID that the access network supplied.
+fn agent_ids(s: &Session) -> (Option<String>, Option<String>) {
+    let non_empty = |name: String| Some(name).filter(|name| !name.is_empty());
     let AgentIds { circuit_id, remote_id } = s.agent_ids();
-    (told(circuit_id), told(remote_id))
+    (non_empty(circuit_id), non_empty(remote_id))
 }
 
+/// Returns the details of a session.
 pub fn subscriber(
     state: &State,
     s: &Session,
     counters: Counters,
     serving: Serving,
 ) -> SubscriberDetail {
-    let (circuit_id, remote_id) = line_names(s);
+    let (circuit_id, remote_id) = agent_ids(s);
     let (sid, lease, hostname) = match &s.kind {
         SessionKind::Pppoe(p) => (Some(p.sid), None, None),
         SessionKind::Dhcp(d) => (None, Some(d.expires_at.as_secs()), Some(d.hostname.clone())),
@@ -205,6 +209,7 @@ fn ipv6(ipv6: &SessionIpv6) -> Ipv6Info {
     }
 }
 
+/// Returns the cluster's members.
 pub fn members(member: &Member) -> Vec<types::Member> {
     let state = member.local.store.state();
     let raft = member.local.store.status().borrow().clone();
@@ -212,6 +217,7 @@ pub fn members(member: &Member) -> Vec<types::Member> {
     state.nodes().map(|n| types::Member::from_node(n, votes(n.id))).collect()
 }
 
+/// Returns the cluster status, given the statuses of the nodes that responded.
 pub fn cluster(member: &Member, statuses: &Statuses) -> ClusterStatus {
     let state = member.local.store.state();
     let raft = member.local.store.status().borrow().clone();
@@ -280,10 +286,10 @@ fn group(member: &Member, state: &State, g: &Group, statuses: &Statuses) -> Grou
             let status = statuses.get(&n.id);
             let programmed = status.and_then(|s| s.programmed);
             let reason = match status {
-                None => Some("it does not answer".to_owned()),
+                None => Some("it does not respond".to_owned()),
                 Some(status) if status.unfit.is_some() => status.unfit.clone(),
                 Some(_) if programmed.is_some_and(|p| p >= g.revision) => None,
-                Some(_) => Some(format!("its kernel has not come to revision {}", g.revision)),
+                Some(_) => Some(format!("its kernel has not reached revision {}", g.revision)),
             };
             GroupNodeStatus {
                 name: n.name.clone(),

@@ -1,6 +1,7 @@
-//! Webhooks: events are posted by the node that leads, and the next leader goes on where the log says the last one was.
+//! Webhooks with at-least-once delivery. The Raft leader posts the events, and a new leader resumes from the replicated
+//! cursor.
 //!
-//! The cursor is written after a delivery, at most once a second, so a death repeats deliveries but loses none.
+//! The cursor is written after delivery, at most once per second, so a crash may repeat deliveries but loses none.
 
 mod deliver;
 mod post;

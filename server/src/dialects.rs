@@ -1,20 +1,21 @@
-//! Other products' words for what [`operations`](crate::operations) do, for the programs that were written for those products.
+//! Compatibility APIs: other products' REST dialects, mapped onto [`operations`](crate::operations) for their existing
+//! clients.
 
 pub(crate) mod aifw;
 mod declined;
 mod freeradius;
 mod purenas;
 
-pub(crate) use declined::{TAG as DECLINED, routes as declined, routes_but as declined_but};
+pub(crate) use declined::{TAG as DECLINED, routes as declined, routes_except as declined_except};
 
 use crate::http::routes::Routes;
 
-/// Dialects that have credentials and errors of their own.
+/// Returns the routes of dialects that have their own credentials and error formats.
 pub(crate) fn own_credentials() -> Routes {
     purenas::routes().merge(freeradius::routes())
 }
 
-/// The parameter of the query in which clients of a dialect may put their credential.
+/// Returns the query parameter that may carry the credential, if `path` belongs to such a dialect.
 pub(crate) fn query_credential(path: &str) -> Option<&'static str> {
     if purenas::is_path(path) { Some("key") } else { freeradius::is_path(path).then_some("token") }
 }

@@ -1,4 +1,4 @@
-//! What every operation needs: router, credentials, permissions, OpenAPI document, streams.
+//! HTTP layer: router, authentication, authorization, OpenAPI document and streams.
 
 mod access;
 pub mod extract;

@@ -1,7 +1,7 @@
-//! What operators and their programs can ask a node for: one file per noun, one function per operation. The attribute of a function says its
-//! path, the permission that it needs and its documentation; [`routes!`](crate::http::routes::routes) makes the rest of it. Dialects and
-//! tests call the same functions.
-#![expect(clippy::missing_errors_doc, reason = "the attribute of the operation names them")]
+//! API operations: one module per resource, one function per operation. A function's attribute declares its path, its
+//! required permission and its documentation; [`routes!`](crate::http::routes::routes) derives the route from it.
+//! Dialects and tests call the same functions.
+#![expect(clippy::missing_errors_doc, reason = "each operation's attribute documents its errors")]
 
 pub mod auth;
 pub mod clock;
@@ -38,7 +38,7 @@ pub mod vpn;
 
 use crate::http::routes::Routes;
 
-/// Most operations, in the order in which readers of the document should meet them.
+/// Returns the ordinary operations, in the order of the OpenAPI document.
 pub(crate) fn ordinary() -> Routes {
     let all = [
         auth::routes(),
@@ -76,12 +76,12 @@ pub(crate) fn ordinary() -> Routes {
     all.into_iter().fold(Routes::default(), Routes::merge)
 }
 
-/// Those that write a store or change the membership, which takes longer.
+/// Returns the operations that write a store or change membership, and so need a longer timeout.
 pub(crate) fn long() -> Routes {
     cluster::long_routes().merge(maintenance::long_routes())
 }
 
-/// Those that answer without a credential.
+/// Returns the operations that need no credential.
 pub(crate) fn open() -> Routes {
     system::open_routes()
 }

@@ -1,4 +1,4 @@
-//! Credentials, and what they hang on.
+//! Credentials, identities and login sessions.
 
 use crate::caller::jwt::Claims;
 use api::types::LoginRequest;
@@ -7,7 +7,7 @@ use model::{ApiRole, Secret};
 use serde::{Deserialize, Serialize};
 use std::net::IpAddr;
 
-/// Where a request without a credential comes from, for logs and audit.
+/// Source of an unauthenticated request, for logs and audit records.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Origin {
     /// Address of the client.
@@ -16,55 +16,55 @@ pub struct Origin {
     pub request_id: String,
 }
 
-/// A credential whose form was found to be good.
+/// A well-formed credential that a client presented.
 #[derive(Clone, Copy, Debug)]
 pub enum Presented<'a> {
-    /// An access token of this cluster that has not expired.
+    /// An unexpired access token of this cluster.
     Token(&'a Claims),
-    /// The text behind `ApiKey`.
+    /// The value after `ApiKey` in the `Authorization` header.
     ApiKey(&'a str),
 }
 
-/// Whose credential it is, and what it may do now.
+/// The owner of a credential and its current permissions.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Identity {
     /// Login name.
     pub username: String,
     /// The user's role.
     pub role: ApiRole,
-    /// What this credential may do.
+    /// Permissions of the credential.
     pub permissions: PermissionSet,
 }
 
-/// What a credential hangs on, and with it every stream that it opened.
+/// Reference to the login or API key behind a credential. Revoking that also ends the streams opened with it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "kind", rename_all = "snake_case")]
-pub enum Hold {
+pub enum CredentialRef {
     /// A login.
     Login {
-        /// Whose.
+        /// Login name.
         username: String,
-        /// The user's generation then.
+        /// The user's generation at login.
         generation: u64,
         /// Id of the access token.
         jti: String,
-        /// The refresh tokens of the login: it lasts as long as they do.
+        /// Refresh token family. The login lasts as long as the family does.
         family: Option<String>,
-        /// When a login without refresh tokens ends, in seconds since 1970.
+        /// Unix time at which a login without refresh tokens expires.
         expires_at: u64,
     },
     /// An API key.
     ApiKey {
-        /// Its id.
+        /// Key ID.
         id: String,
     },
 }
 
 impl Presented<'_> {
-    /// What the credential hangs on.
-    pub fn hold(&self) -> Hold {
+    /// Returns the login or API key behind this credential.
+    pub fn credential_ref(&self) -> CredentialRef {
         match self {
-            Self::Token(claims) => Hold::Login {
+            Self::Token(claims) => CredentialRef::Login {
                 username: claims.sub.clone(),
                 generation: claims.generation,
                 jti: claims.jti.clone(),
@@ -73,50 +73,50 @@ impl Presented<'_> {
             },
             Self::ApiKey(text) => {
                 let text = text.strip_prefix(API_KEY_MARK).unwrap_or_default();
-                Hold::ApiKey { id: text.chars().take(API_KEY_ID_DIGITS).collect() }
+                CredentialRef::ApiKey { id: text.chars().take(API_KEY_ID_DIGITS).collect() }
             }
         }
     }
 }
 
-/// A refresh token that was handed out.
+/// An issued refresh token.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Refresh {
-    /// Its text.
+    /// The token.
     pub token: Secret,
     /// The family that it belongs to.
     pub family: String,
-    /// In seconds since 1970.
+    /// Expiry, in Unix time.
     pub expires_at: u64,
 }
 
-/// A login that has begun or goes on: what the access token says.
+/// A new or refreshed login session, from which the access token's claims are built.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Session {
     /// Login name.
     pub username: String,
     /// The user's role.
     pub role: ApiRole,
-    /// What it may do.
+    /// The user's permissions.
     pub permissions: PermissionSet,
     /// The user's generation.
     pub generation: u64,
     /// Id of the access token.
     pub jti: String,
-    /// In seconds since 1970.
+    /// Expiry of the access token, in Unix time.
     pub access_expires_at: u64,
-    /// `None` when there was no quorum to keep it.
+    /// `None` if it could not be stored for lack of a quorum.
     pub refresh: Option<Refresh>,
-    /// The user must set up a second factor before anything else.
+    /// Whether the user must set up 2FA before doing anything else.
     pub totp_setup_required: bool,
 }
 
-/// How a second login step proves that the password was right.
+/// Proof of the password, presented in the second step of a 2FA login.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum FirstStep {
-    /// By the password itself.
+    /// The password itself.
     Password(LoginRequest),
-    /// By a challenge that was verified.
+    /// A verified challenge from the first step.
     Challenge {
         /// Login name.
         username: String,
@@ -126,7 +126,7 @@ pub enum FirstStep {
 }
 
 impl FirstStep {
-    /// Whose login it is.
+    /// Returns the login name.
     #[must_use]
     pub fn username(&self) -> &str {
         match self {

@@ -1,4 +1,4 @@
-//! Access tokens and login challenges: JWT (RFC 7519) signed with HS256, nothing else accepted.
+//! Access tokens and login challenges: JWTs (RFC 7519) signed with HS256. Other algorithms are rejected.
 
 mod hs256;
 
@@ -9,41 +9,41 @@ use model::{ApiRole, ClusterId, Secret, UnixMs};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
-/// How long a challenge of the first login step is good, in seconds.
+/// Lifetime of the challenge from the first login step.
 const CHALLENGE_LIFETIME_S: u64 = 300;
-/// How far into the future a token may have been made, in seconds: clocks of nodes differ a little.
+/// Clock skew between nodes that is tolerated in a token's `iat`.
 const SKEW_S: u64 = 60;
-/// The longest token that is looked at, in octets.
-const OCTETS_MAX: usize = 4096;
+/// Maximum size of a token.
+const TOKEN_BYTES_MAX: usize = 4096;
 
-/// What an access token says.
+/// Claims of an access token.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Claims {
     /// Id of the user, which is its login name.
     pub sub: String,
     /// Login name.
     pub username: String,
-    /// The role when the token was made. What the caller may do is looked up at each use.
+    /// Role at the time of issue. Permissions are looked up on every request.
     pub role: ApiRole,
-    /// The permissions when the token was made, one bit each, for user interfaces.
+    /// Permission bitmask at the time of issue, for user interfaces.
     pub perm: u64,
-    /// The user's generation when the token was made.
+    /// The user's generation at the time of issue.
     #[serde(rename = "gen")]
     pub generation: u64,
     /// Id of the token.
     pub jti: String,
-    /// The family of refresh tokens that it belongs to, if it has one.
+    /// Refresh token family, if any.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub fam: Option<String>,
-    /// Expires, in seconds since 1970.
+    /// Expiry, in Unix time.
     pub exp: u64,
-    /// Made, in seconds since 1970.
+    /// Time of issue, in Unix time.
     pub iat: u64,
-    /// The cluster that made it.
+    /// ID of the issuing cluster.
     pub iss: String,
 }
 
-/// Says that a password was right and a code is missing.
+/// Claims of a 2FA challenge: the password was correct and a code is still required.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Challenge {
     /// Login name.
@@ -51,9 +51,9 @@ pub struct Challenge {
     /// The user's generation when the password was checked.
     #[serde(rename = "gen")]
     pub generation: u64,
-    /// Expires, in seconds since 1970.
+    /// Expiry, in Unix time.
     pub exp: u64,
-    /// The cluster that made it, with a mark that makes it no access token.
+    /// ID of the issuing cluster, with a suffix that prevents use as an access token.
     pub iss: String,
 }
 
@@ -70,13 +70,13 @@ fn encode<C: Serialize>(claims: &C, key: &Secret) -> Result<Secret, ApiError> {
 }
 
 fn decode<C: DeserializeOwned>(token: &str, iss: &str, key: &Secret) -> Result<C, ApiError> {
-    if token.len() > OCTETS_MAX {
+    if token.len() > TOKEN_BYTES_MAX {
         return Err(ApiError::Unauthorized);
     }
     let mut validation = Validation::new(Algorithm::HS256);
     validation.set_required_spec_claims(&["exp", "iss", "sub"]);
     validation.set_issuer(&[iss]);
-    // The library would read the machine's clock; the caller compares with the time it is given.
+    // The library would use the system clock; callers check expiry against the cluster time.
     validation.validate_exp = false;
     hs256::install();
     let key = DecodingKey::from_secret(key.expose().as_bytes());
@@ -106,13 +106,13 @@ pub fn sign(
     Ok((encode(&claims, key)?, claims))
 }
 
-/// Reads an access token of this cluster that has not expired.
+/// Verifies that an access token was issued by this cluster and has not expired; returns its claims.
 pub fn verify(token: &str, iss: &ClusterId, now: UnixMs, key: &Secret) -> Result<Claims, ApiError> {
-    in_time(decode(token, &iss.0, key)?, now)
+    check_lifetime(decode(token, &iss.0, key)?, now)
 }
 
-/// The claims of a token that has not expired, nor comes from the future.
-pub fn in_time(claims: Claims, now: UnixMs) -> Result<Claims, ApiError> {
+/// Returns the claims unless the token has expired or was issued in the future.
+pub fn check_lifetime(claims: Claims, now: UnixMs) -> Result<Claims, ApiError> {
     let now_s = now.as_secs();
     if claims.exp <= now_s || claims.iat > now_s.saturating_add(SKEW_S) {
         return Err(ApiError::Unauthorized);
@@ -120,7 +120,7 @@ pub fn in_time(claims: Claims, now: UnixMs) -> Result<Claims, ApiError> {
     Ok(claims)
 }
 
-/// Signs the answer to a right password of a user with a second factor.
+/// Signs the challenge that a 2FA user receives after a correct password.
 pub fn sign_challenge(
     username: &str,
     generation: u64,
@@ -137,7 +137,7 @@ pub fn sign_challenge(
     encode(&challenge, key)
 }
 
-/// Reads a challenge of this cluster that has not expired.
+/// Verifies that a challenge was issued by this cluster and has not expired; returns its claims.
 pub fn verify_challenge(
     token: &str,
     iss: &ClusterId,
@@ -179,7 +179,7 @@ mod tests {
     }
 
     #[test]
-    fn a_token_is_good_for_its_time_on_its_cluster_only() {
+    fn a_token_is_valid_only_in_its_lifetime_and_cluster() {
         let (iss, key) = ids();
         let (token, claims) = sign(&session(), &iss, NOW, &key).unwrap();
         let other = ClusterId("c2".into());
@@ -201,7 +201,7 @@ mod tests {
     }
 
     #[test]
-    fn a_token_has_the_claims_that_others_read() {
+    fn a_token_has_the_claims_that_clients_read() {
         let (iss, key) = ids();
         let (token, _) = sign(&session(), &iss, NOW, &key).unwrap();
         let body = URL_SAFE_NO_PAD.decode(token.expose().split('.').nth(1).unwrap()).unwrap();
@@ -241,7 +241,7 @@ mod tests {
     }
 
     #[test]
-    fn a_challenge_is_no_access_token_and_the_other_way_round() {
+    fn challenges_and_access_tokens_are_not_interchangeable() {
         let (iss, key) = ids();
         let challenge = sign_challenge("ann", 7, &iss, NOW, &key).unwrap();
         let (token, _) = sign(&session(), &iss, NOW, &key).unwrap();

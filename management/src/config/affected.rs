@@ -1,4 +1,4 @@
-//! Subscribers whom a change of pools reaches late: their sessions go on with what they have.
+//! Commit warnings about established sessions that keep their old pool settings.
 
 use super::commit::{compiled, pool_of};
 use super::tree::Tree;
@@ -7,43 +7,43 @@ use model::{GroupService, Pool, Session};
 use raft_store::{Command, State};
 use std::sync::Arc;
 
-/// Whom a tree would reach late, and what would be refused of it.
-pub(super) fn judged(tree: &Tree, state: &State) -> (Vec<FieldError>, Vec<FieldError>) {
+/// Validates a tree; returns the warnings about affected sessions, and the errors.
+pub(super) fn validate(tree: &Tree, state: &State) -> (Vec<FieldError>, Vec<FieldError>) {
     match compiled(tree, state) {
         Ok(compiled) => (affected(state, &compiled.commands), Vec::new()),
         Err(errors) => (Vec::new(), errors),
     }
 }
 
-/// What changed pools mean for the sessions that draw from them, by pool and setting.
+/// Returns a warning for each changed pool setting that affects established sessions.
 fn affected(state: &State, commands: &[Command]) -> Vec<FieldError> {
     let changed = commands.iter().filter_map(pool_of);
-    let known = changed.filter_map(|new| Some((state.pool(&new.name)?, new)));
-    known.flat_map(|(old, new)| of_pool(state, old, new)).collect()
+    let existing = changed.filter_map(|new| Some((state.pool(&new.name)?, new)));
+    existing.flat_map(|(old, new)| pool_warnings(state, old, new)).collect()
 }
 
-fn of_pool(state: &State, old: &Pool, new: &Pool) -> Vec<FieldError> {
-    let of_it = |session: &&Arc<Session>| session.pool == old.name;
-    let sessions = || state.sessions_of(old.group).filter(of_it);
-    let (all, mut told) = (sessions().count(), Vec::new());
+fn pool_warnings(state: &State, old: &Pool, new: &Pool) -> Vec<FieldError> {
+    let in_pool = |session: &&Arc<Session>| session.pool == old.name;
+    let sessions = || state.sessions_of(old.group).filter(in_pool);
+    let (all, mut warnings) = (sessions().count(), Vec::new());
     if all == 0 {
-        return told;
+        return warnings;
     }
-    let mut tell = |setting: &str, text: String| {
-        told.push(FieldError::new(format!("pools.{}.{setting}", old.name), text));
+    let mut warn = |setting: &str, text: String| {
+        warnings.push(FieldError::new(format!("pools.{}.{setting}", old.name), text));
     };
-    let is_left_out = |session: &&Arc<Session>| {
+    let leaves_range = |session: &&Arc<Session>| {
         old.range.contains(session.address) && !new.range.contains(session.address)
     };
-    let outside = sessions().filter(is_left_out).count();
+    let outside = sessions().filter(leaves_range).count();
     if outside > 0 {
-        let text = "keep an address outside of the new range";
-        tell("range", format!("{} {text}", counted(outside)));
+        let text = "keep an address outside the new range";
+        warn("range", format!("{} {text}", sessions_will(outside)));
     }
     if old.rate != new.rate {
-        tell("rate_down", format!("{} keep the former rate until the next login", counted(all)));
+        warn("rate_down", format!("{} keep the old rate until the next login", sessions_will(all)));
     }
-    // PPP tells these at the login; DHCP clients ask when half of their lease is over.
+    // PPP negotiates these at login; DHCP clients renew after half of the lease time.
     let until = match old.service {
         GroupService::Pppoe => "until the next login".to_owned(),
         GroupService::Dhcp => {
@@ -51,15 +51,15 @@ fn of_pool(state: &State, old: &Pool, new: &Pool) -> Vec<FieldError> {
         }
     };
     if old.gateway != new.gateway && old.service == GroupService::Dhcp {
-        let text = "use the former gateway, for which the group goes on answering,";
-        tell("gateway", format!("{} {text} {until}", counted(all)));
+        let text = "use the old gateway, which stays reachable,";
+        warn("gateway", format!("{} {text} {until}", sessions_will(all)));
     }
     if old.dns != new.dns {
-        tell("dns", format!("{} use the former DNS servers {until}", counted(all)));
+        warn("dns", format!("{} use the old DNS servers {until}", sessions_will(all)));
     }
-    told
+    warnings
 }
 
-fn counted(sessions: usize) -> String {
+fn sessions_will(sessions: usize) -> String {
     if sessions == 1 { "1 session will".to_owned() } else { format!("{sessions} sessions will") }
 }

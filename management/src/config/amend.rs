@@ -1,15 +1,16 @@
-//! Changes of single objects of what runs: each is edited and committed in one step, and somebody's
-//! half-done candidate stays one.
+//! Edits and commits single objects of the running configuration in one step. An open candidate is kept and receives
+//! the same edit.
 
-use super::commit::{Plan, commit_act, nothing_changed};
+use super::commit::{Plan, commit_event, empty_response};
 use super::direct::without_candidate;
 use super::store::{self, ConfigStore, TRIES};
 use super::stored::{self, CANDIDATE, Candidate, candidate, running_tree, unchanged_since};
 use super::tree::{self, Tree};
-use crate::audit::Who;
-use crate::caller::Meta;
+use crate::audit::Actor;
+use crate::caller::{Meta, Reply};
 use api::ApiError;
 use api::types::config::{CommitResponse, path};
+use futures::future::BoxFuture;
 use gateway::settings;
 use gateway::settings::RUNNING;
 use imbl::ordmap::DiffItem;
@@ -18,37 +19,40 @@ use raft_store::{DocKey, State};
 use serde::{Deserialize, Deserializer, Serialize};
 use std::sync::Arc;
 
-/// One change of the tree.
+/// Computes amendments from the current state.
+pub type Planner<'a> = dyn Fn(&State) -> Result<Vec<Amendment>, ApiError> + Send + Sync + 'a;
+
+/// A single change to the configuration tree.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Amendment {
     keys: Vec<String>,
     /// The new value; `None` removes the key.
-    #[serde(default, skip_serializing_if = "Option::is_none", deserialize_with = "there")]
+    #[serde(default, skip_serializing_if = "Option::is_none", deserialize_with = "present")]
     value: Option<Tree>,
 }
 
-/// A value that is there, if only as `null`.
-fn there<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<Tree>, D::Error> {
+/// Deserializes a present field as `Some`, even if it is `null`.
+fn present<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<Tree>, D::Error> {
     Tree::deserialize(deserializer).map(Some)
 }
 
 impl Amendment {
-    /// Puts a value at a place.
+    /// Sets the value at the path `keys`.
     ///
     /// # Errors
-    /// [`ApiError::Internal`] when the value is no JSON.
+    /// [`ApiError::Internal`] if the value cannot be serialized as JSON.
     pub fn put<T: Serialize>(keys: &[&str], value: &T) -> Result<Self, ApiError> {
         let value = Tree::of(value).map_err(settings::unreadable)?;
         Ok(Self { value: Some(value), ..Self::remove(keys) })
     }
 
-    /// Removes a place with all below it.
+    /// Removes the subtree at the path `keys`.
     #[must_use]
     pub fn remove(keys: &[&str]) -> Self {
         Self { keys: keys.iter().map(|key| (*key).to_owned()).collect(), value: None }
     }
 
-    /// The changes that make one tree of another.
+    /// Returns the changes that turn `before` into `after`.
     pub(super) fn between(before: &Tree, after: &Tree) -> Vec<Self> {
         let mut all = Vec::new();
         compare(before, after, &mut Vec::new(), &mut all);
@@ -63,23 +67,23 @@ impl Amendment {
         done.map_err(|error| ApiError::conflict(error.to_string()))
     }
 
-    /// Carries the change over into a candidate, whose commit would else undo it. Where the candidate has
-    /// removed what is changed here, that stays its wish.
-    fn carry_over(&self, running: &Tree, candidate: &mut Tree) -> Result<(), ApiError> {
+    /// Applies the change to the candidate too, whose commit would otherwise undo it. Skips it if the candidate deletes
+    /// the changed object.
+    fn apply_to_candidate(&self, running: &Tree, candidate: &mut Tree) -> Result<(), ApiError> {
         let at = |tree: &Tree, depth: usize| {
             tree.at(self.keys.get(..depth).unwrap_or_default()).is_some()
         };
-        let way = match self.value {
+        let depth_max = match self.value {
             Some(_) => self.keys.len() - 1,
             None => self.keys.len(),
         };
-        if (1..=way).any(|depth| at(running, depth) && !at(candidate, depth)) {
+        if (1..=depth_max).any(|depth| at(running, depth) && !at(candidate, depth)) {
             return Ok(());
         }
         self.apply(candidate).map_err(|_| {
-            let place = path(&self.keys);
+            let location = path(&self.keys);
             ApiError::conflict(format!(
-                "a candidate has something else at {place}; commit it first"
+                "the candidate has a conflicting change at {location}; commit it first"
             ))
         })
     }
@@ -107,40 +111,42 @@ fn compare(before: &Tree, after: &Tree, keys: &mut Vec<String>, all: &mut Vec<Am
 }
 
 impl ConfigStore {
-    /// Changes what runs: `plan` says how, from the state as it is; tries again when somebody else was
-    /// faster.
+    /// Commits the changes that `plan` computes from the current state. Retries after a concurrent commit.
     ///
     /// # Errors
-    /// As a commit, and what `plan` refuses.
-    pub async fn amend(
-        &self,
-        comment: &str,
-        who: &Who,
-        plan: impl Fn(&State) -> Result<Vec<Amendment>, ApiError> + Send + Sync,
-    ) -> Result<(CommitResponse, Meta), ApiError> {
-        let state = self.fresh().await?;
-        self.amend_on(state, None, comment, who, plan).await
+    /// The errors of [`ConfigStore::commit`] and of `plan`.
+    pub fn amend<'a>(
+        &'a self,
+        comment: &'a str,
+        actor: &'a Actor,
+        plan: &'a Planner<'a>,
+    ) -> BoxFuture<'a, Reply<CommitResponse>> {
+        // Boxed, so that the future's code is compiled once instead of in every caller.
+        Box::pin(
+            async move { self.amend_on(self.fresh().await?, None, comment, actor, plan).await },
+        )
     }
 
-    /// The same, where a state was seen and perhaps planned on already.
+    /// Body of [`ConfigStore::amend`]. The first attempt uses `state` and, if given, `planned`.
     pub(super) async fn amend_on(
         &self,
         mut state: Arc<State>,
         mut planned: Option<Vec<Amendment>>,
         comment: &str,
-        who: &Who,
-        plan: impl Fn(&State) -> Result<Vec<Amendment>, ApiError> + Send + Sync,
+        actor: &Actor,
+        plan: &Planner<'_>,
     ) -> Result<(CommitResponse, Meta), ApiError> {
-        let who = &who.doing(comment);
+        let actor = &actor.scoped_to(comment);
         for attempt in 0..TRIES {
             if attempt > 0 {
                 state = self.fresh().await?;
             }
-            // What a repetition asks for is there, or gone, since the first time: the plan would refuse it.
-            if let Some(at) = who.done_before(&state, &commit_act(), TRIES) {
-                return Ok((nothing_changed(at.0), Meta::at(at)));
+            // Detect a retried request before planning: `plan` would reject what the original already created or
+            // deleted.
+            if let Some(at) = actor.original_revision(&state, &commit_event(), TRIES) {
+                return Ok((empty_response(at.0), Meta::at(at)));
             }
-            let subject = store::demanded(&state, RUNNING, who)?;
+            let subject = store::check_version(&state, RUNNING, actor)?;
             let amendments = planned.take().map_or_else(|| plan(&state), Ok)?;
             let running = running_tree(&state)?;
             let mut tree = running.clone();
@@ -152,22 +158,28 @@ impl ConfigStore {
                 Some(candidate) => {
                     let mut candidate = Candidate::clone(&candidate);
                     for amendment in &amendments {
-                        amendment.carry_over(&running, &mut candidate.tree)?;
+                        amendment.apply_to_candidate(&running, &mut candidate.tree)?;
                     }
                     let key = DocKey::Named(CANDIDATE.to_owned());
                     let text = candidate.text();
-                    let document = (&Arc::new(candidate), text);
-                    stored::put(&state, Collection::Config, key, document, expect)?
+                    stored::put(
+                        &state,
+                        Collection::Config,
+                        key,
+                        &Arc::new(candidate),
+                        text,
+                        expect,
+                    )?
                 }
                 None => without_candidate(expect),
             };
-            let plan = Plan { tree, who, comment, ops: vec![candidate], attempt, subject };
-            match self.carry_out(&state, plan).await {
+            let plan = Plan { tree, actor, comment, ops: vec![candidate], attempt, subject };
+            match self.execute(&state, plan).await {
                 Err(ApiError::Conflict { .. }) => {}
                 done => return done,
             }
         }
-        Err(ApiError::conflict("others keep changing the configuration; try again"))
+        Err(ApiError::conflict("too many concurrent configuration changes; try again"))
     }
 }
 
@@ -177,7 +189,7 @@ mod tests {
     use serde_json::{Value, json};
 
     #[test]
-    fn changes_reach_another_node_and_make_the_same_tree_there() {
+    fn serialized_amendments_rebuild_the_same_tree() {
         let base = json!({ "a": { "b": 1, "c": { "d": [1], "e": null } }, "f": {}, "g": "x" });
         let rows = [
             (base.clone(), 0),
@@ -191,9 +203,9 @@ mod tests {
             let changes = serde_json::to_vec(&Amendment::between(&before, &after)).unwrap();
             let changes: Vec<Amendment> = serde_json::from_slice(&changes).unwrap();
             assert_eq!(changes.len(), count, "{want}");
-            let mut made = before;
-            changes.iter().for_each(|change| change.apply(&mut made).unwrap());
-            assert_eq!(Value::from(&made), want);
+            let mut rebuilt = before;
+            changes.iter().for_each(|change| change.apply(&mut rebuilt).unwrap());
+            assert_eq!(Value::from(&rebuilt), want);
         }
     }
 }

@@ -1,5 +1,5 @@
-//! Former versions of the configuration. The newest is kept whole, each other one as its difference from the one that came
-//! after it, so that the oldest can go at any time.
+//! Archive of configuration versions. The newest is stored in full and each older one as a delta against its successor,
+//! so the oldest can always be dropped.
 
 use super::store::{ConfigStore, hash};
 use super::stored::{self, running_tree, version};
@@ -17,34 +17,34 @@ use serde::{Deserialize, Deserializer, Serialize};
 use serde_json::value::RawValue;
 use std::sync::Arc;
 
-/// Key of the tree that the cluster was made with, before its first commit.
+/// Key of the cluster's initial configuration, from before the first commit.
 const FIRST: &str = "00000000000000000000-0000";
 
-/// A configuration that ran.
+/// An archived configuration version.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(super) struct Archived {
-    /// The whole tree, as it is written.
-    #[serde(default, deserialize_with = "written", skip_serializing)]
+    /// The full tree as JSON text.
+    #[serde(default, deserialize_with = "raw_json", skip_serializing)]
     tree: Option<Box<str>>,
-    /// Or the parts that make its text of that of the next version.
+    /// Alternatively, the delta that rebuilds the text from that of the next version.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     of_next: Vec<Piece>,
     pub(super) author: String,
     pub(super) comment: String,
     pub(super) changed: usize,
-    /// Set when it was committed because nobody had confirmed what came after this version.
+    /// For the automatic rollback of an unconfirmed commit: the version that it restored.
     #[serde(default)]
     pub(super) back_to: Option<u64>,
-    /// Since when it ran, in seconds, where the document has been written again since.
+    /// Unix time of the commit. Set when the document is rewritten as a delta.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     at: Option<u64>,
 }
 
-fn written<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<Box<str>>, D::Error> {
+fn raw_json<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<Box<str>>, D::Error> {
     Ok(Option::<Box<RawValue>>::deserialize(deserializer)?.map(Box::from))
 }
 
-/// [`Part`] in JSON: `[first octet, octets]` or a text.
+/// JSON form of a [`Part`]: `[offset, length]` or a string.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(untagged)]
 enum Piece {
@@ -52,7 +52,7 @@ enum Piece {
     Insert(String),
 }
 
-/// `None` for octets that are no text, which do not come from a tree.
+/// Converts parts to their JSON form; `None` if one is not UTF-8.
 fn pieces(parts: Vec<Part>) -> Option<Vec<Piece>> {
     let piece = |part| match part {
         Part::Keep { from, octets } => Some(Piece::Keep(from, octets)),
@@ -70,7 +70,7 @@ fn assemble(pieces: &[Piece], next: &str) -> Option<String> {
     String::from_utf8(Part::assemble(&parts, next.as_bytes())?).ok()
 }
 
-/// How many values a tree has, and their digest.
+/// Returns the number of values in a tree, and its digest.
 fn summary(tree: &Tree) -> (usize, String) {
     (tree::differences(&Tree::default(), tree).len(), hash(tree))
 }
@@ -90,13 +90,13 @@ impl Archived {
 
     fn text(&self) -> Vec<u8> {
         match &self.tree {
-            Some(tree) => tree::beside("tree", tree.as_bytes(), self),
-            None => serde_json::to_vec(self).expect("plain records always serialise"),
+            Some(tree) => tree::embed("tree", tree.as_bytes(), self),
+            None => serde_json::to_vec(self).expect("a plain struct always serializes"),
         }
     }
 
-    /// The same without its tree, which the next version has but for the difference.
-    fn before(&self, next: &Self) -> Option<Self> {
+    /// Returns this version as a delta against `next`, if that is less than half the size.
+    fn delta_against(&self, next: &Self) -> Option<Self> {
         let (own, next) = (self.tree.as_ref()?, next.tree.as_ref()?);
         let parts = Part::between(next.as_bytes(), own.as_bytes());
         let is_shorter = Part::cost(&parts) < own.len() / 2;
@@ -107,14 +107,20 @@ impl Archived {
     }
 }
 
-/// Keeps a version as the newest.
-pub(super) fn keep(state: &State, new: &Arc<Archived>) -> Result<DocumentOp, ApiError> {
-    let document = (new, new.text());
-    stored::put(state, Collection::ConfigArchive, DocKey::FromRevision, document, Expect::Absent)
+/// Returns the operation that stores `new` as the newest version.
+pub(super) fn put_newest(state: &State, new: &Arc<Archived>) -> Result<DocumentOp, ApiError> {
+    stored::put(
+        state,
+        Collection::ConfigArchive,
+        DocKey::FromRevision,
+        new,
+        new.text(),
+        Expect::Absent,
+    )
 }
 
-/// The changes of the archive that a new version brings: it comes, at most `keep` stay, and the one before it becomes a
-/// difference. They must follow whatever else is written as a difference from the archive.
+/// Returns the operations that add a version, turn its predecessor into a delta, and prune the archive to `keep`
+/// versions. In a batch they must follow any patch that uses the archive as its base.
 pub(super) fn add(
     state: &State,
     new: &Arc<Archived>,
@@ -122,34 +128,34 @@ pub(super) fn add(
     keep: usize,
 ) -> Result<Vec<DocumentOp>, ApiError> {
     let archive = Collection::ConfigArchive;
-    let mut ops = vec![self::keep(state, new)?];
+    let mut ops = vec![put_newest(state, new)?];
     let keys: Vec<&str> = state.documents(archive).map(|(key, _)| key).collect();
-    let over = (keys.len() + 1).saturating_sub(keep);
-    let can_differ = state.level() >= LEVEL_PARTS;
-    let former = match state.documents_rev(archive, None, 1).next() {
-        Some(_) if over >= keys.len() || !can_differ => None,
+    let excess = (keys.len() + 1).saturating_sub(keep);
+    let supports_deltas = state.level() >= LEVEL_PARTS;
+    let previous = match state.documents_rev(archive, None, 1).next() {
+        Some(_) if excess >= keys.len() || !supports_deltas => None,
         Some((key, document)) => {
             let expect = Expect::Revision(document.modified);
             let at = document.at.as_secs();
             let read = parsed::read(&document.value, |_| document::read(document).ok_or(()));
-            let differs = read.ok().and_then(|archived: Arc<Archived>| archived.before(new));
-            differs.map(|former| (key, expect, Archived { at: Some(at), ..former }))
+            let delta = read.ok().and_then(|archived: Arc<Archived>| archived.delta_against(new));
+            delta.map(|previous| (key, expect, Archived { at: Some(at), ..previous }))
         }
         None => {
-            let first = Archived::new(before, "bootstrap", "as the cluster was made")?;
-            let differs = if can_differ { first.before(new) } else { None };
-            Some((FIRST, Expect::Absent, differs.unwrap_or(first)))
+            let first = Archived::new(before, "bootstrap", "initial configuration")?;
+            let delta = if supports_deltas { first.delta_against(new) } else { None };
+            Some((FIRST, Expect::Absent, delta.unwrap_or(first)))
         }
     };
-    if let Some((key, expect, former)) = former {
+    if let Some((key, expect, previous)) = previous {
         let key = DocKey::Named(key.to_owned());
-        ops.push(DocumentOp::Put { collection: archive, key, value: former.text(), expect });
+        ops.push(DocumentOp::Put { collection: archive, key, value: previous.text(), expect });
     }
-    ops.extend(keys.iter().take(over).map(|key| document::delete(archive, key, Expect::Any)));
+    ops.extend(keys.iter().take(excess).map(|key| document::delete(archive, key, Expect::Any)));
     Ok(ops)
 }
 
-/// A version with its tree as text, if that can be read.
+/// An archived version and its JSON text, if that can be rebuilt.
 struct Version<'a> {
     key: &'a str,
     document: &'a Document,
@@ -157,7 +163,7 @@ struct Version<'a> {
     text: Option<String>,
 }
 
-/// The versions that can be read, newest first.
+/// Returns the readable versions, newest first.
 fn versions(state: &State) -> impl Iterator<Item = Version<'_>> {
     let all = state.documents_rev(Collection::ConfigArchive, None, usize::MAX);
     all.scan(None, |next: &mut Option<String>, (key, document)| {
@@ -189,7 +195,7 @@ fn unknown(version: impl std::fmt::Display) -> ApiError {
     ApiError::not_found(format!("configuration version {version}"))
 }
 
-/// The tree of an archived version, secrets included.
+/// Returns the tree of an archived version, including secrets.
 ///
 /// # Errors
 /// [`ApiError::NotFound`].
@@ -198,7 +204,7 @@ pub(super) fn archived_tree(state: &State, number: u64) -> Result<Tree, ApiError
     version.and_then(|version| version.tree()).ok_or_else(|| unknown(number))
 }
 
-/// The same, so many versions back from the newest.
+/// Returns the tree `back` versions before the newest, including secrets.
 pub(super) fn tree_back(state: &State, back: usize) -> Result<Tree, ApiError> {
     let version = versions(state).nth(back);
     version
@@ -206,13 +212,13 @@ pub(super) fn tree_back(state: &State, back: usize) -> Result<Tree, ApiError> {
         .ok_or_else(|| ApiError::not_found(format!("version {back} back")))
 }
 
-/// The tree of a version, secrets included. What runs has one too, also before the first commit.
+/// Returns the tree of the running or an archived version, including secrets. Works before the first commit too.
 pub(super) fn tree_of(state: &State, number: u64) -> Result<Tree, ApiError> {
     if number == version(state) { running_tree(state) } else { archived_tree(state, number) }
 }
 
 impl ConfigStore {
-    /// One archived tree, secrets masked.
+    /// Returns the tree of a version with secrets masked.
     ///
     /// # Errors
     /// [`ApiError::NotFound`].
@@ -226,15 +232,15 @@ impl ConfigStore {
     #[must_use]
     pub fn history(&self, state: &State, limit: usize) -> (ArchiveList, Meta) {
         let running = version(state);
-        // Versions above this one went back unconfirmed.
-        let mut taken_back_above = None;
+        // Versions above this one were not confirmed and were rolled back.
+        let mut rolled_back_above = None;
         let entry = |version: Version<'_>| {
             let number = version.number();
-            let taken_back = taken_back_above.is_some_and(|last| number > last);
+            let taken_back = rolled_back_above.is_some_and(|last| number > last);
             let (values, hash) = version.tree().map(|tree| summary(&tree)).unwrap_or_default();
             let archived = version.archived;
             if archived.back_to.is_some() {
-                taken_back_above = archived.back_to;
+                rolled_back_above = archived.back_to;
             }
             ArchiveEntry {
                 version: number,

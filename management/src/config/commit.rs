@@ -1,18 +1,18 @@
-//! Making a tree the running configuration: checked, tried on every data node, then one entry.
+//! Commit: validates a tree, dry-runs it on every data node, then writes it in one Raft log entry.
 
 use super::Amendment;
 use super::archive::{self, Archived};
-use super::companions::{lacking_companions, refused_by_companions};
 use super::compile;
-use super::firewall::refused_by_kernel;
-use super::interfaces::{refused_interfaces, strangers, taken_addresses};
-use super::news::News;
+use super::delta::Delta;
+use super::firewall::firewall_errors;
+use super::interfaces::{address_conflicts, interface_errors, unknown_nodes};
+use super::services::{missing_daemons, service_errors};
 use super::store::{self, ConfigStore};
 use super::stored::{self, CANDIDATE, CONFIRM, Confirm, candidate, running_tree, unchanged_since};
 use super::tree::{self, Tree};
-use super::tunnels::refused_tunnels;
-use super::uplinks::refused_uplinks;
-use crate::audit::{Act, Who, Write};
+use super::uplinks::uplink_errors;
+use super::vpn::vpn_errors;
+use crate::audit::{Actor, AuditEvent, Write};
 use crate::caller::Meta;
 use crate::version::Subject;
 use api::ApiError;
@@ -32,51 +32,51 @@ use serde_json::{Value, json};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// How long a data node may take to try a configuration.
+/// Timeout of a dry run on another node.
 pub(super) const DRY_RUN_TIMEOUT: Duration = Duration::from_secs(2);
-/// Longest comment, in octets.
-const COMMENT_OCTETS_MAX: usize = 255;
-/// Seconds for which a commit may wait for its confirmation.
+/// Maximum size of a commit comment.
+const COMMENT_BYTES_MAX: usize = 255;
+/// Allowed range of the confirmation timeout.
 const CONFIRM_S: std::ops::RangeInclusive<u32> = 10..=86_400;
 
-/// What would become of a tree on this node.
+/// Validates a tree against the replicated state.
 ///
 /// # Errors
-/// Everything that this node would refuse.
+/// All validation errors.
 pub(super) fn dry_run(tree: &Tree, state: &State) -> Result<(), Vec<FieldError>> {
     compiled(tree, state).map(|_| ())
 }
 
-/// The same on this node, its kernel included.
+/// Validates a tree against the replicated state and this node's kernel and services.
 ///
 /// # Errors
-/// Everything that either would refuse.
+/// All validation errors.
 pub async fn dry_run_here(
     local: &NodeContext,
     tree: &Value,
     state: &State,
 ) -> Result<(), Vec<FieldError>> {
-    tried_here(local, &tree.clone().into(), state).await
+    dry_run_tree_here(local, &tree.clone().into(), state).await
 }
 
-async fn tried_here(
+async fn dry_run_tree_here(
     local: &NodeContext,
     tree: &Tree,
     state: &State,
 ) -> Result<(), Vec<FieldError>> {
     let compiled = compiled(tree, state)?;
-    let errors = refused_here(local, state, &compiled).await;
+    let errors = host_errors(local, state, &compiled).await;
     if !errors.is_empty() {
         return Err(errors);
     }
-    // The entry with this text is about to come, and need not be read then.
+    // Cache the parsed form: the Raft entry with this text follows shortly.
     let running = Running { config: compiled.config, left_out: Vec::new() };
     settings::parsed::remember(running_text(tree).into(), Arc::new(running));
     Ok(())
 }
 
-/// The same of changes of the `version` that the asking node has. `None` when this node does not have it or does not understand
-/// it: then it has to see the whole tree.
+/// Like [`dry_run_here`], for changes to the running `version`. Returns `None` if this node does not run or cannot
+/// parse that version; the sender must then send the full tree.
 pub async fn dry_run_changes(
     local: &NodeContext,
     changes: &[Amendment],
@@ -85,65 +85,67 @@ pub async fn dry_run_changes(
 ) -> Option<Vec<FieldError>> {
     let mut tree = running_tree(state).ok().filter(|_| stored::version(state) == version)?;
     changes.iter().try_for_each(|change| change.apply(&mut tree)).ok()?;
-    Some(tried_here(local, &tree, state).await.err().unwrap_or_default())
+    Some(dry_run_tree_here(local, &tree, state).await.err().unwrap_or_default())
 }
 
-/// What this machine would refuse.
-async fn refused_here(local: &NodeContext, state: &State, compiled: &Compiled) -> Vec<FieldError> {
-    let mut errors = refused_by_kernel(local, state, compiled).await;
-    errors.extend(refused_interfaces(local, state, &compiled.config).await);
-    errors.extend(refused_by_companions(local, state, &compiled.config).await);
-    errors.extend(refused_tunnels(local, state, &compiled.config.vpn).await);
-    errors.extend(refused_uplinks(local, state, &compiled.config.uplinks));
+/// Returns the errors that this host's kernel and services find in a configuration.
+async fn host_errors(local: &NodeContext, state: &State, compiled: &Compiled) -> Vec<FieldError> {
+    let mut errors = firewall_errors(local, state, compiled).await;
+    errors.extend(interface_errors(local, state, &compiled.config).await);
+    errors.extend(service_errors(local, state, &compiled.config).await);
+    errors.extend(vpn_errors(local, state, &compiled.config.vpn).await);
+    errors.extend(uplink_errors(local, state, &compiled.config.uplinks));
     errors
 }
 
-/// What a tree asks for.
+/// A validated configuration, ready to commit.
 #[derive(Debug)]
 pub(super) struct Compiled {
-    /// All besides groups and pools.
+    /// Everything except groups and pools.
     pub(super) config: Configuration,
-    /// Its packet filter without the rules that run already.
+    /// The firewall without the rules that are unchanged.
     pub(super) new_firewall: FirewallConfig,
-    /// What makes groups and pools those of the tree.
+    /// Commands that update the groups and pools.
     pub(super) commands: Vec<Command>,
 }
 
-/// Checks a tree against what runs.
+/// Validates a tree against the running configuration and compiles it.
 pub(super) fn compiled(tree: &Tree, state: &State) -> Result<Compiled, Vec<FieldError>> {
-    // What this build does not understand runs unjudged.
+    // Settings that this build does not understand are not validated.
     let running = running_tree(state).unwrap_or_default();
-    let news = News::new(tree, &running, state);
-    let mut config = Configuration::check(&Value::from(&news.tree))?;
-    let mut errors = strangers(&config, state);
-    errors.extend(taken_addresses(&config, state));
+    let delta = Delta::new(tree, &running, state);
+    let mut config = Configuration::check(&Value::from(&delta.tree))?;
+    let mut errors = unknown_nodes(&config, state);
+    errors.extend(address_conflicts(&config, state));
     if !errors.is_empty() {
         return Err(errors);
     }
-    let commands = compile::commands(&config, &news.reservations_gone, state)?;
-    cut_off(state, &commands)?;
-    trial(state, &commands)?;
+    let commands = compile::commands(&config, &delta.removed_reservations, state)?;
+    check_member_reachability(state, &commands)?;
+    simulate(state, &commands)?;
     config.groups.clear();
     config.pools.clear();
     let running = settings::running(state);
     let new_firewall = config.firewall.clone();
     let rules = std::mem::take(&mut config.firewall.rules);
-    config.firewall.rules = news.rules(&running.config.firewall.rules, rules);
+    config.firewall.rules = delta.rules(&running.config.firewall.rules, rules);
     Ok(Compiled { config, new_firewall, commands })
 }
 
-/// Refuses pools whose networks hold the address of a member, unless they did before: the data nodes would look for that member among
-/// the subscribers, and without a majority nobody could take the pool back.
-fn cut_off(state: &State, commands: &[Command]) -> Result<(), Vec<FieldError>> {
+/// Rejects a pool whose network newly contains a member's address. Data nodes would route that member's traffic to the
+/// subscribers, and the resulting loss of quorum would prevent a rollback.
+fn check_member_reachability(state: &State, commands: &[Command]) -> Result<(), Vec<FieldError>> {
     let mut errors = Vec::new();
     for command in commands {
         let Some(pool) = pool_of(command) else { continue };
         for node in state.nodes() {
             let address = node.raft_addr.ip();
-            let did = |old: &Pool| old.name == pool.name && old.leads_to(address);
-            if pool.leads_to(address) && !state.pools().any(did) {
-                let why =
-                    format!("its network holds {address}, the address of member {:?}", node.name);
+            let contained_before = |old: &Pool| old.name == pool.name && old.leads_to(address);
+            if pool.leads_to(address) && !state.pools().any(contained_before) {
+                let why = format!(
+                    "its network contains {address}, the address of member {:?}",
+                    node.name
+                );
                 errors.push(FieldError::new(path_of(command), why));
             }
         }
@@ -152,7 +154,7 @@ fn cut_off(state: &State, commands: &[Command]) -> Result<(), Vec<FieldError>> {
 }
 
 /// Applies the commands to a copy of the state, as every node will.
-fn trial(state: &State, commands: &[Command]) -> Result<(), Vec<FieldError>> {
+fn simulate(state: &State, commands: &[Command]) -> Result<(), Vec<FieldError>> {
     let mut copy = state.clone();
     let mut errors = Vec::new();
     for command in commands {
@@ -165,7 +167,7 @@ fn trial(state: &State, commands: &[Command]) -> Result<(), Vec<FieldError>> {
     if errors.is_empty() { Ok(()) } else { Err(errors) }
 }
 
-/// The pool that a command brings.
+/// Returns the pool that a command creates or edits.
 pub(super) fn pool_of(command: &Command) -> Option<&Pool> {
     if let Command::PutPool(pool) = command {
         Some(pool)
@@ -176,7 +178,7 @@ pub(super) fn pool_of(command: &Command) -> Option<&Pool> {
     }
 }
 
-/// The part of the tree that a command comes from.
+/// Returns the configuration path that a command was compiled from.
 fn path_of(command: &Command) -> String {
     if let Command::PutGroup(group) = command {
         format!("groups.{}", group.name)
@@ -185,31 +187,31 @@ fn path_of(command: &Command) -> String {
     } else if let Command::RemovePool(name) = command {
         format!("pools.{name}")
     } else {
-        // A group that goes is no longer in the tree.
+        // A removed group has no path in the tree.
         "groups".to_owned()
     }
 }
 
-/// What is to be committed, and what becomes of a commit that waits.
+/// A tree to commit, with the details of its Raft log entry.
 pub(super) struct Plan<'a> {
     pub(super) tree: Tree,
-    pub(super) who: &'a Who,
+    pub(super) actor: &'a Actor,
     pub(super) comment: &'a str,
-    /// Documents that go with it: the candidate, a confirmation.
+    /// Operations on the candidate and confirmation documents, for the same entry.
     pub(super) ops: Vec<DocumentOp>,
-    /// How often it was tried before, on another version.
+    /// Number of earlier attempts that failed with a version conflict.
     pub(super) attempt: u64,
-    /// What the version is that of which its caller named.
+    /// The resource that `If-Match` refers to.
     pub(super) subject: Subject,
 }
 
-/// What every change of what runs is in the audit trail.
-pub(super) fn commit_act() -> Act {
-    Act::new("config.commit", "config/running")
+/// Returns the audit event for a change of the running configuration.
+pub(super) fn commit_event() -> AuditEvent {
+    AuditEvent::new("config.commit", "config/running")
 }
 
-/// The answer to what changes nothing, while this version runs.
-pub(super) fn nothing_changed(version: u64) -> CommitResponse {
+/// Returns the response to a commit without changes, with `version` still running.
+pub(super) fn empty_response(version: u64) -> CommitResponse {
     CommitResponse {
         version,
         changes: Vec::new(),
@@ -222,39 +224,39 @@ pub(super) fn nothing_changed(version: u64) -> CommitResponse {
 }
 
 impl ConfigStore {
-    /// Commits the candidate; without one, confirms a commit that waits.
+    /// Commits the candidate or, if there is none, confirms a pending commit.
     ///
     /// # Errors
-    /// [`ApiError::Invalid`] with everything that any node refuses; [`ApiError::Conflict`] when
-    /// there is nothing to commit, or another commit came first.
+    /// [`ApiError::Invalid`] with the validation errors of all nodes; [`ApiError::Conflict`] if there is nothing to
+    /// commit or a concurrent commit won.
     pub async fn commit(
         &self,
         request: &CommitRequest,
-        who: &Who,
+        actor: &Actor,
     ) -> Result<(CommitResponse, Meta), ApiError> {
         check_request(request)?;
         let state = self.fresh().await?;
-        let subject = store::demanded(&state, CANDIDATE, who)?;
-        let waiting = stored::load::<Confirm>(&state, Collection::Config, CONFIRM)?;
+        let subject = store::check_version(&state, CANDIDATE, actor)?;
+        let pending = stored::load::<Confirm>(&state, Collection::Config, CONFIRM)?;
         let running = running_tree(&state)?;
         let Some(candidate) = candidate(&state).filter(|candidate| candidate.tree != running)
         else {
-            return match (waiting, request.confirm_s) {
-                (Some((_, revision)), None) => self.confirm(&state, revision, subject, who).await,
+            return match (pending, request.confirm_s) {
+                (Some((_, revision)), None) => self.confirm(&state, revision, subject, actor).await,
                 (Some(_), Some(_)) | (None, _) => {
-                    Err(ApiError::conflict("the candidate does not differ: nothing to commit"))
+                    Err(ApiError::conflict("the candidate has no changes: nothing to commit"))
                 }
             };
         };
-        let edited_last = unchanged_since(&state, CANDIDATE);
-        let mut ops = vec![document::delete(Collection::Config, CANDIDATE, edited_last)];
-        let waiting_at = waiting.as_ref().map_or(Expect::Absent, |(_, at)| Expect::Revision(*at));
+        let unchanged = unchanged_since(&state, CANDIDATE);
+        let mut ops = vec![document::delete(Collection::Config, CANDIDATE, unchanged)];
+        let pending_at = pending.as_ref().map_or(Expect::Absent, |(_, at)| Expect::Revision(*at));
         let deadline_ms = match request.confirm_s {
             Some(s) => {
                 let at = self.local.store.now().plus_secs(u64::from(s)).0;
-                // What comes back is what was confirmed last, however many commits have waited.
-                let author = who.username().to_owned();
-                let confirm = match waiting {
+                // A rollback restores the last confirmed version, however many unconfirmed commits followed it.
+                let author = actor.username().to_owned();
+                let confirm = match pending {
                     Some((w, _)) => Confirm { deadline_ms: at, author, ..Confirm::clone(&w) },
                     None => Confirm {
                         deadline_ms: at,
@@ -267,22 +269,28 @@ impl ConfigStore {
                 };
                 let key = DocKey::Named(CONFIRM.to_owned());
                 let confirm = Arc::new(confirm);
-                let document = (&confirm, confirm.text());
-                ops.push(stored::put(&state, Collection::Config, key, document, waiting_at)?);
+                ops.push(stored::put(
+                    &state,
+                    Collection::Config,
+                    key,
+                    &confirm,
+                    confirm.text(),
+                    pending_at,
+                )?);
                 Some(at)
             }
-            None => match waiting {
+            None => match pending {
                 Some((w, _)) if w.window => Some(w.deadline_ms),
                 Some(_) => {
-                    ops.push(delete_confirm(waiting_at));
+                    ops.push(delete_confirm(pending_at));
                     None
                 }
                 None => None,
             },
         };
         let tree = candidate.tree.clone();
-        let plan = Plan { tree, who, comment: &request.comment, ops, attempt: 0, subject };
-        let (mut response, meta) = self.carry_out(&state, plan).await?;
+        let plan = Plan { tree, actor, comment: &request.comment, ops, attempt: 0, subject };
+        let (mut response, meta) = self.execute(&state, plan).await?;
         response.confirm_deadline = deadline_ms.map(|ms| ms / 1000);
         Ok((response, meta))
     }
@@ -292,28 +300,26 @@ impl ConfigStore {
         state: &State,
         revision: Revision,
         subject: Subject,
-        who: &Who,
+        actor: &Actor,
     ) -> Result<(CommitResponse, Meta), ApiError> {
         let op = delete_confirm(Expect::Revision(revision));
-        let act = Act::new("config.confirm", format!("config/{}", stored::version(state)));
-        let at = self.commit_as(who, Write::from(vec![op]).about(subject), act).await?;
-        let response =
-            CommitResponse { confirmed: true, ..nothing_changed(stored::version(state)) };
+        let audit = AuditEvent::new("config.confirm", format!("config/{}", stored::version(state)));
+        let at = self.commit_as(actor, Write::from(vec![op]).about(subject), audit).await?;
+        let response = CommitResponse { confirmed: true, ..empty_response(stored::version(state)) };
         Ok((response, Meta::at(at)))
     }
 
-    /// Checks a tree here and on the data nodes, and writes it with all that follows from it in one
-    /// entry.
-    pub(super) async fn carry_out(
+    /// Validates a tree locally and on the data nodes, then writes it and all resulting changes in one Raft log entry.
+    pub(super) async fn execute(
         &self,
         state: &State,
         plan: Plan<'_>,
     ) -> Result<(CommitResponse, Meta), ApiError> {
-        self.carry_out_back_to(state, plan, None).await
+        self.execute_with_rollback(state, plan, None).await
     }
 
-    /// The same; `back_to` is the version that comes back because nobody confirmed what came after it.
-    pub(super) async fn carry_out_back_to(
+    /// Like [`ConfigStore::execute`]. For an automatic rollback, `back_to` is the version being restored.
+    pub(super) async fn execute_with_rollback(
         &self,
         state: &State,
         plan: Plan<'_>,
@@ -321,29 +327,29 @@ impl ConfigStore {
     ) -> Result<(CommitResponse, Meta), ApiError> {
         let compiled =
             compiled(&plan.tree, state).map_err(|errors| ApiError::Invalid { errors })?;
-        let comes_back = back_to.is_some();
-        let tried = self.try_on_data_nodes(state, &plan.tree, &compiled, comes_back);
-        let lacking = lacking_companions(&self.local, state, &compiled.config);
-        let (unchecked, lacking) = tokio::join!(tried, lacking);
+        let is_rollback = back_to.is_some();
+        let dry_runs = self.dry_run_on_nodes(state, &plan.tree, &compiled, is_rollback);
+        let missing = missing_daemons(&self.local, state, &compiled.config);
+        let (unchecked, missing) = tokio::join!(dry_runs, missing);
         let unchecked = unchecked?;
-        // What comes back worked before.
-        let warnings = if comes_back { lacking.unwrap_or_default() } else { lacking? };
+        // A missing daemon must not block a rollback.
+        let warnings = if is_rollback { missing.unwrap_or_default() } else { missing? };
         let Compiled { config, commands, .. } = compiled;
         let before = running_tree(state)?;
         let changes = store::masked_changes(&before, &plan.tree);
         let keep = usize::try_from(config.archive.versions).unwrap_or(usize::MAX);
         let mut ops = plan.ops;
         ops.push(running_op(state, &plan.tree, config)?);
-        let mut new = Archived::new(&plan.tree, plan.who.username(), plan.comment)?;
+        let mut new = Archived::new(&plan.tree, plan.actor.username(), plan.comment)?;
         (new.changed, new.back_to) = (changes.len(), back_to);
         let new = Arc::new(new);
         ops.extend(archive::add(state, &new, &before, keep)?);
         let after = json!({
-            "comment": plan.comment, "unchecked": unchecked, "changes": store::told(&changes)?,
+            "comment": plan.comment, "unchecked": unchecked, "changes": store::changes_json(&changes)?,
         });
-        let act = commit_act().after(after);
+        let audit = commit_event().after(after);
         let write = Write { ops, also: commands, attempt: plan.attempt, ..Write::default() };
-        let revision = self.commit_as(plan.who, write.about(plan.subject), act).await?;
+        let revision = self.commit_as(plan.actor, write.about(plan.subject), audit).await?;
         let response = CommitResponse {
             version: revision.0,
             count: changes.len(),
@@ -356,14 +362,14 @@ impl ConfigStore {
         Ok((response, Meta::at(revision)))
     }
 
-    /// Asks every data node, and who else has settings of its own, this node's kernel among them; returns the names of those that did not answer.
-    /// What a machine can no longer have does not keep a tree from coming back: the machine leaves it out.
-    async fn try_on_data_nodes(
+    /// Dry-runs a tree on this node, all data nodes and all nodes with their own settings; returns the names of those
+    /// that did not respond. Host-specific errors do not block a rollback: the host skips those settings.
+    async fn dry_run_on_nodes(
         &self,
         state: &State,
         tree: &Tree,
         compiled: &Compiled,
-        comes_back: bool,
+        is_rollback: bool,
     ) -> Result<Vec<String>, ApiError> {
         let has_settings = |node: &Node| compiled.config.nodes.contains_key(&node.name);
         let concerned = |n: &&Node| n.role == NodeRole::Data || has_settings(n);
@@ -372,23 +378,23 @@ impl ConfigStore {
         let changes = Amendment::between(&running_tree(state).unwrap_or_default(), tree);
         let version = stored::version(state);
         let others =
-            join_all(nodes.iter().map(|node| self.try_on(node.id, tree, &changes, version)));
-        let here = refused_here(&self.local, state, compiled);
-        let (answers, mut errors) = tokio::join!(others, here);
-        let mut silent = Vec::new();
-        for (node, answer) in nodes.iter().zip(answers) {
+            join_all(nodes.iter().map(|node| self.dry_run_on(node.id, tree, &changes, version)));
+        let here = host_errors(&self.local, state, compiled);
+        let (responses, mut errors) = tokio::join!(others, here);
+        let mut unresponsive = Vec::new();
+        for (node, answer) in nodes.iter().zip(responses) {
             match answer {
                 Ok(found) => errors.extend(found.into_iter().map(|e| {
                     FieldError::new(e.path, format!("node {}: {}", node.name, e.message))
                 })),
-                Err(_) => silent.push(node.name.clone()),
+                Err(_) => unresponsive.push(node.name.clone()),
             }
         }
-        errors.retain(|error| !(comes_back && is_of_machines(&error.path)));
-        if errors.is_empty() { Ok(silent) } else { Err(ApiError::Invalid { errors }) }
+        errors.retain(|error| !(is_rollback && is_host_specific(&error.path)));
+        if errors.is_empty() { Ok(unresponsive) } else { Err(ApiError::Invalid { errors }) }
     }
 
-    async fn try_on(
+    async fn dry_run_on(
         &self,
         node: NodeId,
         tree: &Tree,
@@ -397,7 +403,7 @@ impl ConfigStore {
     ) -> Result<Vec<FieldError>, String> {
         let state = self.local.store.state();
         let revision = state.applied();
-        // As the log, so the members.
+        // At this feature level every member accepts a list of changes.
         if state.level() >= LEVEL_PARTS {
             let request = Request::TryChanges { changes: json!(changes), version, revision };
             let answer = self.local.ask::<Option<_>>(node, &request, DRY_RUN_TIMEOUT).await?;
@@ -410,18 +416,24 @@ impl ConfigStore {
     }
 }
 
-/// Writes what runs from now on.
+/// Returns the operation that writes the running configuration.
 fn running_op(state: &State, tree: &Tree, config: Configuration) -> Result<DocumentOp, ApiError> {
     let key = DocKey::Named(RUNNING.to_owned());
     let running = Arc::new(Running { config, left_out: Vec::new() });
-    let document = (&running, running_text(tree));
-    stored::put(state, Collection::Config, key, document, unchanged_since(state, RUNNING))
+    stored::put(
+        state,
+        Collection::Config,
+        key,
+        &running,
+        running_text(tree),
+        unchanged_since(state, RUNNING),
+    )
 }
 
-/// The first configuration of a cluster that has its groups and pools already.
+/// Returns the command that writes the initial configuration of a cluster whose groups and pools already exist.
 ///
 /// # Errors
-/// [`ApiError::Invalid`] with everything that the cluster would refuse.
+/// [`ApiError::Invalid`] with all validation errors.
 pub fn first(tree: &Value, state: &State) -> Result<Command, ApiError> {
     let tree = Tree::from(tree.clone());
     let Compiled { config, commands, .. } = compiled(&tree, state).map_err(|errors| {
@@ -429,23 +441,23 @@ pub fn first(tree: &Value, state: &State) -> Result<Command, ApiError> {
         ApiError::Invalid { errors: errors.into_iter().map(inner).collect() }
     })?;
     let archived =
-        Arc::new(Archived::new(&tree, Who::system().username(), "as the cluster began")?);
-    let ops = vec![running_op(state, &tree, config)?, archive::keep(state, &archived)?];
+        Arc::new(Archived::new(&tree, Actor::system().username(), "initial configuration")?);
+    let ops = vec![running_op(state, &tree, config)?, archive::put_newest(state, &archived)?];
     Ok(Command::Documents(DocumentBatch { ops, also: commands }))
 }
 
-/// What [`Running`] is as a document: the tree without what the state has.
+/// Serializes the [`Running`] document: the tree without groups and pools.
 fn running_text(tree: &Tree) -> Vec<u8> {
     let mut settings = tree.clone();
     for section in ["groups", "pools"] {
-        // There may be none.
+        // The section may be absent.
         let _ = tree::delete(&mut settings, &[section]);
     }
-    settings.beside("config", &json!({}))
+    settings.embed("config", &json!({}))
 }
 
-/// Whether that place of the tree is for the kernels of machines, each of which leaves out what it cannot have.
-fn is_of_machines(path: &str) -> bool {
+/// Returns whether `path` is in a section that each host applies on its own, skipping what it cannot support.
+fn is_host_specific(path: &str) -> bool {
     matches!(path.split('.').next(), Some("nodes" | "routes" | "time" | "dns" | "bgp" | "uplinks"))
 }
 
@@ -454,25 +466,27 @@ pub(super) fn delete_confirm(expect: Expect) -> DocumentOp {
 }
 
 fn check_request(request: &CommitRequest) -> Result<(), ApiError> {
-    check_words(("comment", &request.comment), request.confirm_s.map(|s| ("confirm_s", s)))
+    check_comment_and_timeout("comment", &request.comment, "confirm_s", request.confirm_s)
 }
 
-/// Checks what an operator says of a commit or a window, and how long it may wait; each with the
-/// name of its field.
-pub(super) fn check_words(
-    (field, words): (&str, &str),
-    time_s: Option<(&str, u32)>,
+/// Validates the comment and the confirmation timeout of a commit or confirmation window. The `*_field` parameters name
+/// the request's fields in errors.
+pub(super) fn check_comment_and_timeout(
+    comment_field: &str,
+    comment: &str,
+    timeout_field: &str,
+    timeout_s: Option<u32>,
 ) -> Result<(), ApiError> {
     let mut errors = Vec::new();
-    if words.len() > COMMENT_OCTETS_MAX {
-        let message = format!("has at most {COMMENT_OCTETS_MAX} octets");
-        errors.push(FieldError::new(field, message));
+    if comment.len() > COMMENT_BYTES_MAX {
+        let message = format!("must be at most {COMMENT_BYTES_MAX} bytes");
+        errors.push(FieldError::new(comment_field, message));
     }
-    if let Some((field, s)) = time_s
+    if let Some(s) = timeout_s
         && !CONFIRM_S.contains(&s)
     {
         let (low, high) = CONFIRM_S.into_inner();
-        errors.push(FieldError::new(field, format!("must be {low} to {high}")));
+        errors.push(FieldError::new(timeout_field, format!("must be {low} to {high}")));
     }
     if errors.is_empty() { Ok(()) } else { Err(ApiError::Invalid { errors }) }
 }

@@ -1,4 +1,4 @@
-//! Between the tree and the replicated groups and pools.
+//! Conversion between the configuration tree and the replicated groups and pools.
 
 use api::types::config::{GroupConfig, NatConfig, PoolConfig, ServiceName, rate_text};
 use api::types::{Configuration, FieldError};
@@ -14,12 +14,12 @@ fn service_name(service: GroupService) -> ServiceName {
     }
 }
 
-/// The groups of the state, as the tree has them.
-pub(super) fn show_groups(state: &State) -> BTreeMap<String, GroupConfig> {
-    state.groups().map(|group| (group.name.clone(), show_group(state, group))).collect()
+/// Returns the replicated groups in configuration form.
+pub(super) fn group_configs(state: &State) -> BTreeMap<String, GroupConfig> {
+    state.groups().map(|group| (group.name.clone(), group_config(state, group))).collect()
 }
 
-fn show_group(state: &State, group: &Group) -> GroupConfig {
+fn group_config(state: &State, group: &Group) -> GroupConfig {
     let name = |id| state.node(id).map_or_else(|| id.to_string(), |node| node.name.clone());
     GroupConfig {
         vrid: group.vrid,
@@ -32,8 +32,8 @@ fn show_group(state: &State, group: &Group) -> GroupConfig {
     }
 }
 
-/// A pool without its reservations.
-pub(super) fn show_pool(state: &State, pool: &Pool) -> PoolConfig {
+/// Returns a pool in configuration form, without its reservations.
+pub(super) fn pool_config(state: &State, pool: &Pool) -> PoolConfig {
     let rate = |bps: u64| (bps > 0).then(|| rate_text(bps));
     PoolConfig {
         group: state
@@ -57,25 +57,24 @@ pub(super) fn show_pool(state: &State, pool: &Pool) -> PoolConfig {
     }
 }
 
-/// The commands that make the state's groups and pools those of the configuration, in an order in
-/// which each finds what it needs. Of pools in `gone` the configuration has only the reservations that come or change;
-/// `gone` has those that go.
+/// Returns the commands that bring the replicated groups and pools in line with `config`, in dependency order. For a
+/// pool listed in `removed`, `config` has only the added and changed reservations, and `removed` the deleted ones.
 ///
 /// # Errors
-/// What the state must know to answer: names of nodes, and free group numbers.
+/// Errors that need the state to detect, such as unknown node names.
 pub(super) fn commands(
     config: &Configuration,
-    gone: &ReservationsGone,
+    removed: &RemovedReservations,
     state: &State,
 ) -> Result<Vec<Command>, Vec<FieldError>> {
     let (plans, pools) = config.plan()?;
     let mut errors = Vec::new();
-    let known: BTreeMap<&str, &Group> = state.groups().map(|g| (g.name.as_str(), g)).collect();
+    let existing: BTreeMap<&str, &Group> = state.groups().map(|g| (g.name.as_str(), g)).collect();
     let mut free = (1..=u32::MAX).map(GroupId).filter(|id| state.group(*id).is_none());
     let mut ids = Vec::new();
     let mut groups = Vec::new();
     for plan in plans {
-        let old = known.get(plan.name.as_str()).copied();
+        let old = existing.get(plan.name.as_str()).copied();
         let Some(id) = old.map(|g| g.id).or_else(|| free.next()) else { continue };
         ids.push(id);
         let mut preferred = Vec::new();
@@ -117,8 +116,8 @@ pub(super) fn commands(
         return Err(errors);
     }
     let number = |pool: Pool| {
-        let place = usize::try_from(pool.group.0).ok().and_then(|n| n.checked_sub(1));
-        let id = place.and_then(|n| ids.get(n)).copied().unwrap_or(pool.group);
+        let index = usize::try_from(pool.group.0).ok().and_then(|n| n.checked_sub(1));
+        let id = index.and_then(|n| ids.get(n)).copied().unwrap_or(pool.group);
         Pool { group: id, ..pool }
     };
     let pools: Vec<Pool> = pools.into_iter().map(number).collect();
@@ -130,28 +129,34 @@ pub(super) fn commands(
         .map(|pool| Command::RemovePool(pool.name.clone()))
         .collect();
     let dropped = state.groups().filter(|g| !config.groups.contains_key(&g.name));
-    // A pool may move to another group, and a group may go with the move: new groups come first,
-    // old ones go last.
+    // A pool may move out of a group that the same commit deletes, so create groups first and remove them last.
     let dropped: Vec<_> = dropped.map(|g| Command::RemoveGroup(g.id)).collect();
     all.extend(groups);
-    all.extend(pools.into_iter().filter_map(|new| change_of(state.pool(&new.name), new, gone)));
+    all.extend(
+        pools.into_iter().filter_map(|new| pool_command(state.pool(&new.name), new, removed)),
+    );
     all.extend(dropped);
     Ok(all)
 }
 
-/// Addresses that are no longer reserved, by pool.
-pub(super) type ReservationsGone = BTreeMap<String, Vec<Ipv4Addr>>;
+/// Addresses of deleted reservations, by pool name.
+pub(super) type RemovedReservations = BTreeMap<String, Vec<Ipv4Addr>>;
 
-/// What makes a pool another one, if it is.
-fn change_of(old: Option<&Pool>, mut new: Pool, gone: &ReservationsGone) -> Option<Command> {
-    match (old, gone.get(&new.name)) {
-        (Some(old), Some(gone)) => {
+/// Returns the command that turns `old` into `new`; `None` if they are equal.
+fn pool_command(
+    old: Option<&Pool>,
+    mut new: Pool,
+    removed: &RemovedReservations,
+) -> Option<Command> {
+    match (old, removed.get(&new.name)) {
+        (Some(old), Some(removed)) => {
             let is_new = |(address, new): &(_, _)| old.reservations.get(address) != Some(new);
             new.reservations =
                 std::mem::take(&mut new.reservations).into_iter().filter(is_new).collect();
-            let has_same = new.reservations.is_empty() && gone.is_empty();
-            let (pool, gone) = (Box::new(new), gone.clone());
-            (!has_same || !pool.has_settings_of(old)).then_some(Command::EditPool { pool, gone })
+            let same_reservations = new.reservations.is_empty() && removed.is_empty();
+            let (pool, removed) = (Box::new(new), removed.clone());
+            (!same_reservations || !pool.has_settings_of(old))
+                .then_some(Command::EditPool { pool, gone: removed })
         }
         (old, _) => (old != Some(&new)).then_some(Command::PutPool(new)),
     }

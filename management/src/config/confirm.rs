@@ -1,11 +1,11 @@
-//! Taking back a commit that nobody confirmed, on whichever node leads when its time comes.
+//! Automatic rollback of unconfirmed commits, done by the node that is the leader at the deadline.
 
 use super::commit::{Plan, delete_confirm};
 use super::interfaces::owner;
 use super::store::ConfigStore;
 use super::stored::{self, CANDIDATE, CONFIRM, Confirm};
 use super::tree::Tree;
-use crate::audit::{Act, Who};
+use crate::audit::{Actor, AuditEvent};
 use crate::version::Subject;
 use api::ApiError;
 use api::types::Configuration;
@@ -19,40 +19,41 @@ use raft_store::{Expect, Role, State};
 use std::time::Duration;
 use tracing::{error, warn};
 
-/// How often the leader looks at the deadline.
-const LOOK: Duration = Duration::from_millis(500);
+/// Interval at which the leader checks the deadline.
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
-/// Runs on every node: each looks whether it understands what runs, and the leader takes back what nobody has confirmed.
+/// Checks that this build understands the running configuration and, on the leader, rolls back unconfirmed commits.
+/// Runs on every node.
 pub async fn watch(local: NodeContext) {
     let store = ConfigStore::new(local);
     loop {
         settings::watch(&store.local);
-        clock::until(Some(clock::now() + LOOK)).await;
+        clock::until(Some(clock::now() + POLL_INTERVAL)).await;
         if store.local.store.status().borrow().role != Role::Leader {
             continue;
         }
-        match store.take_back_if_due().await {
+        match store.roll_back_if_due().await {
             Ok(None) => {}
             Ok(Some(version)) => warn!(
                 event = "TANDEM-CONFIG-REVERTED",
-                version, "a commit was not confirmed in time and was taken back"
+                version, "commit not confirmed in time; rolled back"
             ),
-            // Another leader was faster, or there is none now: look again.
+            // Another leader did it first, or there is no leader: retry at the next poll.
             Err(ApiError::Conflict { .. } | ApiError::NoLeader { .. } | ApiError::Timeout) => {}
             Err(cause) => error!(
                 event = "TANDEM-CONFIG-REVERT-FAILED",
-                %cause, "an unconfirmed commit could not be taken back; trying again"
+                %cause, "failed to roll back an unconfirmed commit; retrying"
             ),
         }
     }
 }
 
-/// A tree that ran once, without what belongs to members that have gone since and without addresses that are now those
-/// of other members: nobody would be there to take that out.
+/// Adapts an old tree to the current membership: drops the settings of removed members, and addresses that now belong
+/// to other members. An automatic rollback has no operator to fix these.
 ///
 /// # Errors
-/// [`ApiError::Internal`] when this build cannot read the tree.
-pub(super) fn as_of_today(tree: &Tree, state: &State) -> Result<Tree, ApiError> {
+/// [`ApiError::Internal`] if this build cannot parse the tree.
+pub(super) fn for_current_members(tree: &Tree, state: &State) -> Result<Tree, ApiError> {
     let mut config: Configuration =
         serde_json::from_value(tree.into()).map_err(settings::unreadable)?;
     let is_member = |name: &String| state.nodes().any(|node| node.name == *name);
@@ -73,38 +74,37 @@ pub(super) fn as_of_today(tree: &Tree, state: &State) -> Result<Tree, ApiError> 
 }
 
 impl ConfigStore {
-    /// Takes the waiting commit back when its deadline has passed; returns the version that came
-    /// back.
+    /// Rolls back the pending commit if its deadline has passed; returns the version that the rollback created.
     ///
     /// # Errors
-    /// What the log or a data node refuses.
-    pub(super) async fn take_back_if_due(&self) -> Result<Option<u64>, ApiError> {
+    /// Fails if the Raft write fails or a data node rejects the tree.
+    pub(super) async fn roll_back_if_due(&self) -> Result<Option<u64>, ApiError> {
         let state = self.local.store.state();
-        let Some((waiting, revision)) =
+        let Some((pending, revision)) =
             stored::load::<Confirm>(&state, Collection::Config, CONFIRM)?
         else {
             return Ok(None);
         };
-        if self.local.store.now().0 < waiting.deadline_ms {
+        if self.local.store.now().0 < pending.deadline_ms {
             return Ok(None);
         }
         let mut ops = vec![delete_confirm(Expect::Revision(revision))];
-        let who = Who::system();
-        if stored::version(&state) == waiting.previous_version {
-            // A window in which nothing was changed.
-            let act = Act::new("config.window_closed", "config/running");
-            self.commit_as(&who, ops, act).await?;
+        let actor = Actor::system();
+        if stored::version(&state) == pending.previous_version {
+            // The confirmation window expired without any change.
+            let audit = AuditEvent::new("config.window_closed", "config/running");
+            self.commit_as(&actor, ops, audit).await?;
             return Ok(None);
         }
-        // A candidate that was begun on the commit which now goes away would bring it back.
+        // A candidate based on the rolled-back commit would reapply it.
         if state.document(Collection::Config, CANDIDATE).is_some() {
             ops.push(document::delete(Collection::Config, CANDIDATE, Expect::Any));
         }
-        let comment = format!("changes since {} not confirmed in time", waiting.author);
-        let back_to = Some(waiting.previous_version);
-        let (tree, subject) = (as_of_today(&waiting.previous, &state)?, Subject::New);
-        let plan = Plan { tree, who: &who, comment: &comment, ops, attempt: 0, subject };
-        let (response, _) = self.carry_out_back_to(&state, plan, back_to).await?;
+        let comment = format!("rollback: changes by {} not confirmed in time", pending.author);
+        let back_to = Some(pending.previous_version);
+        let (tree, subject) = (for_current_members(&pending.previous, &state)?, Subject::New);
+        let plan = Plan { tree, actor: &actor, comment: &comment, ops, attempt: 0, subject };
+        let (response, _) = self.execute_with_rollback(&state, plan, back_to).await?;
         Ok(Some(response.version))
     }
 }

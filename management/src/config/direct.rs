@@ -1,13 +1,13 @@
-//! Changes that take effect at once, without a candidate, and windows in which they must be confirmed.
+//! Changes that bypass the candidate and take effect immediately, and confirmation windows.
 
-use super::affected::judged;
+use super::affected::validate;
 use super::archive::tree_of;
-use super::commit::{Plan, check_words, dry_run, nothing_changed};
-use super::store::{ConfigStore, demanded, hash, masked_changes};
+use super::commit::{Plan, check_comment_and_timeout, dry_run, empty_response};
+use super::store::{ConfigStore, check_version, hash, masked_changes};
 use super::stored::{self, CANDIDATE, CONFIRM, Confirm, candidate, running_tree, unchanged_since};
 use super::tree::Tree;
 use super::{Amendment, secrets, tree};
-use crate::audit::{Act, Who, Write};
+use crate::audit::{Actor, AuditEvent, Write};
 use crate::caller::Meta;
 use api::ApiError;
 use api::types::config::{CommitResponse, CompareResponse, ConfirmPending, SetRequest, keys, text};
@@ -19,23 +19,23 @@ use raft_store::{DocKey, DocumentOp, Expect, State};
 use serde_json::{Value, json};
 use std::sync::Arc;
 
-/// A tree to look at, or to put into force at once.
+/// Selects the tree to preview or apply.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Wanted {
-    /// This one; masked secrets keep their values.
+pub enum TreeSource {
+    /// The given tree. Masked secrets keep their current values.
     Tree(Value),
-    /// An archived one.
+    /// An archived version.
     Version(u64),
-    /// The one that runs.
+    /// The running configuration.
     Running,
 }
 
 impl ConfigStore {
-    fn wanted(&self, state: &State, wanted: Wanted) -> Result<Tree, ApiError> {
-        match wanted {
-            Wanted::Running => running_tree(state),
-            Wanted::Version(version) => tree_of(state, version),
-            Wanted::Tree(tree) => {
+    fn resolve(&self, state: &State, source: TreeSource) -> Result<Tree, ApiError> {
+        match source {
+            TreeSource::Running => running_tree(state),
+            TreeSource::Version(version) => tree_of(state, version),
+            TreeSource::Tree(tree) => {
                 let mut tree = Tree::from(tree);
                 secrets::keep(&mut tree, &running_tree(state)?)
                     .map_err(|errors| ApiError::Invalid { errors })?;
@@ -44,7 +44,7 @@ impl ConfigStore {
         }
     }
 
-    /// The differences between two versions; without `to`, between one and what runs.
+    /// Returns the differences between two versions. `to` defaults to the running version.
     ///
     /// # Errors
     /// [`ApiError::NotFound`].
@@ -70,15 +70,15 @@ impl ConfigStore {
         Ok((diff, Meta::at(state.applied())))
     }
 
-    /// What would change if a tree ran, and what would be refused.
+    /// Returns the changes, warnings and errors that applying a tree would produce.
     ///
     /// # Errors
-    /// [`ApiError::NotFound`], and masked secrets that are not there.
-    pub async fn preview(&self, wanted: Wanted) -> Result<(CompareResponse, Meta), ApiError> {
+    /// [`ApiError::NotFound`]; [`ApiError::Invalid`] for a masked secret that has no current value.
+    pub async fn preview(&self, source: TreeSource) -> Result<(CompareResponse, Meta), ApiError> {
         let state = self.fresh().await?;
-        let tree = self.wanted(&state, wanted)?;
+        let tree = self.resolve(&state, source)?;
         let changes = masked_changes(&running_tree(&state)?, &tree);
-        let (warnings, errors) = judged(&tree, &state);
+        let (warnings, errors) = validate(&tree, &state);
         let response = CompareResponse {
             count: changes.len(),
             text: text(&changes),
@@ -90,36 +90,37 @@ impl ConfigStore {
         Ok((response, Meta::at(state.applied())))
     }
 
-    /// Whether what runs is right, and what goes on around it.
+    /// Validates the running configuration, and warns about an open candidate or a pending confirmation.
     ///
     /// # Errors
-    /// [`ApiError::Internal`] when a stored tree cannot be read.
+    /// [`ApiError::Internal`] if a stored tree cannot be parsed.
     pub fn check(&self, state: &State) -> Result<(CheckResponse, Meta), ApiError> {
         let running = running_tree(state)?;
-        let told = |tree: &Tree| -> Vec<String> {
+        let errors_of = |tree: &Tree| -> Vec<String> {
             let errors = dry_run(tree, state).err().unwrap_or_default();
             errors.iter().map(|e| format!("{}: {}", e.path, e.message)).collect()
         };
-        let errors = told(&running);
+        let errors = errors_of(&running);
         let mut warnings = Vec::new();
         if let Some(candidate) = candidate(state).filter(|candidate| candidate.tree != running) {
             let count = tree::differences(&running, &candidate.tree).len();
             warnings.push(format!(
-                "a candidate of {} with {count} changes is not committed",
+                "the candidate edited by {} has {count} uncommitted changes",
                 candidate.author
             ));
-            let refused = told(&candidate.tree);
-            warnings.extend(refused.into_iter().map(|e| format!("its commit is refused: {e}")));
+            let refused = errors_of(&candidate.tree);
+            warnings.extend(refused.into_iter().map(|e| format!("the candidate is invalid: {e}")));
         }
-        if let Some((waiting, _)) = stored::load::<Confirm>(state, Collection::Config, CONFIRM)? {
-            let left = waiting.deadline_ms.saturating_sub(self.local.store.now().0) / 1000;
+        if let Some((unconfirmed, _)) = stored::load::<Confirm>(state, Collection::Config, CONFIRM)?
+        {
+            let left = unconfirmed.deadline_ms.saturating_sub(self.local.store.now().0) / 1000;
             warnings.push(format!(
-                "goes back to version {} in {left} s unless confirmed",
-                waiting.previous_version
+                "rolls back to version {} in {left} s unless confirmed",
+                unconfirmed.previous_version
             ));
         }
         let info = vec![format!(
-            "version {} runs: {} groups, {} pools",
+            "running version {}: {} groups, {} pools",
             stored::version(state),
             state.groups().count(),
             state.pools().count()
@@ -131,24 +132,24 @@ impl ConfigStore {
     /// Makes a tree the running configuration.
     ///
     /// # Errors
-    /// [`ApiError::Conflict`] while somebody edits a candidate: its commit would undo this one. Else as a
-    /// commit.
+    /// [`ApiError::Conflict`] while the candidate has changes, since its commit would undo this one. Otherwise the
+    /// errors of [`ConfigStore::commit`].
     pub async fn apply(
         &self,
-        wanted: Wanted,
+        source: TreeSource,
         comment: &str,
-        who: &Who,
+        actor: &Actor,
     ) -> Result<(CommitResponse, Meta), ApiError> {
-        check_words(("comment", comment), None)?;
+        check_comment_and_timeout("comment", comment, "", None)?;
         let state = self.fresh().await?;
-        let subject = demanded(&state, RUNNING, who)?;
+        let subject = check_version(&state, RUNNING, actor)?;
         let running = running_tree(&state)?;
-        let saves = wanted == Wanted::Running;
-        let tree = self.wanted(&state, wanted)?;
+        let is_unchanged = source == TreeSource::Running;
+        let tree = self.resolve(&state, source)?;
         let expect = unchanged_since(&state, CANDIDATE);
         let ops = match candidate(&state) {
-            // A candidate goes on from what runs, which stays the same.
-            _ if saves => vec![],
+            // The running tree does not change, so a candidate stays valid.
+            _ if is_unchanged => vec![],
             Some(candidate) if candidate.tree != running => {
                 return Err(ApiError::conflict(format!(
                     "{} is editing a candidate; commit or discard it first",
@@ -157,23 +158,23 @@ impl ConfigStore {
             }
             Some(_) | None => vec![without_candidate(expect)],
         };
-        let plan = Plan { tree, who, comment, ops, attempt: 0, subject };
-        let (response, meta) = self.carry_out(&state, plan).await?;
+        let plan = Plan { tree, actor, comment, ops, attempt: 0, subject };
+        let (response, meta) = self.execute(&state, plan).await?;
         Ok((self.with_deadline(&state, response)?, meta))
     }
 
-    /// Tells also when the change goes back: what waits for a confirmation goes on waiting.
+    /// Adds the rollback deadline to the response: a direct change does not confirm a pending commit.
     fn with_deadline(
         &self,
         state: &State,
         response: CommitResponse,
     ) -> Result<CommitResponse, ApiError> {
-        let waiting = stored::load::<Confirm>(state, Collection::Config, CONFIRM)?;
-        let confirm_deadline = waiting.map(|(waiting, _)| waiting.deadline_ms / 1000);
+        let unconfirmed = stored::load::<Confirm>(state, Collection::Config, CONFIRM)?;
+        let confirm_deadline = unconfirmed.map(|(unconfirmed, _)| unconfirmed.deadline_ms / 1000);
         Ok(CommitResponse { confirm_deadline, ..response })
     }
 
-    /// Changes single values of what runs; what changes nothing makes no version.
+    /// Sets individual values of the running configuration. Creates no version if nothing changes.
     ///
     /// # Errors
     /// As [`ConfigStore::amend`].
@@ -181,52 +182,55 @@ impl ConfigStore {
         &self,
         values: &[SetRequest],
         comment: &str,
-        who: &Who,
+        actor: &Actor,
     ) -> Result<(CommitResponse, Meta), ApiError> {
         let plan = |state: &State| amendments(&running_tree(state)?, values);
         let state = self.fresh().await?;
         let planned = plan(&state)?;
         if planned.is_empty() {
-            demanded(&state, RUNNING, who)?;
-            return Ok((nothing_changed(stored::version(&state)), stored::unchanged(&state)));
+            check_version(&state, RUNNING, actor)?;
+            return Ok((empty_response(stored::version(&state)), stored::unchanged(&state)));
         }
-        let waiting = Arc::clone(&state);
-        let (response, meta) = self.amend_on(state, Some(planned), comment, who, plan).await?;
-        Ok((self.with_deadline(&waiting, response)?, meta))
+        let before = Arc::clone(&state);
+        let (response, meta) = self.amend_on(state, Some(planned), comment, actor, &plan).await?;
+        Ok((self.with_deadline(&before, response)?, meta))
     }
 
-    /// Remembers what runs, to bring it back at a deadline unless somebody confirms what was changed since.
+    /// Opens a confirmation window: the current configuration is restored at the deadline unless the changes are
+    /// confirmed.
     ///
     /// # Errors
-    /// [`ApiError::Conflict`] while something waits for a confirmation.
+    /// [`ApiError::Conflict`] if a confirmation is already pending.
     pub async fn arm(
         &self,
         request: ArmRequest,
-        who: &Who,
+        actor: &Actor,
     ) -> Result<(ConfirmPending, Meta), ApiError> {
         let ArmRequest { timeout_secs, description } = request;
-        check_words(("description", &description), Some(("timeout_secs", timeout_secs)))?;
+        check_comment_and_timeout("description", &description, "timeout_secs", Some(timeout_secs))?;
         let state = self.fresh().await?;
-        let subject = demanded(&state, RUNNING, who)?;
-        if let Some((waiting, _)) = stored::load::<Confirm>(&state, Collection::Config, CONFIRM)? {
+        let subject = check_version(&state, RUNNING, actor)?;
+        if let Some((unconfirmed, _)) =
+            stored::load::<Confirm>(&state, Collection::Config, CONFIRM)?
+        {
             return Err(ApiError::conflict(format!(
-                "changes of {} wait for their confirmation already; confirm them first",
-                waiting.author
+                "changes by {} are already awaiting confirmation; confirm them first",
+                unconfirmed.author
             )));
         }
         let confirm = Arc::new(Confirm {
             deadline_ms: self.local.store.now().plus_secs(u64::from(timeout_secs)).0,
             previous: running_tree(&state)?,
             previous_version: stored::version(&state),
-            author: who.username().to_owned(),
+            author: actor.username().to_owned(),
             description,
             window: true,
         });
         let key = DocKey::Named(CONFIRM.to_owned());
-        let document = (&confirm, confirm.text());
+
         let ops = vec![
             check(RUNNING, unchanged_since(&state, RUNNING)),
-            stored::put(&state, Collection::Config, key, document, Expect::Absent)?,
+            stored::put(&state, Collection::Config, key, &confirm, confirm.text(), Expect::Absent)?,
         ];
         let pending = ConfirmPending {
             deadline: confirm.deadline_ms / 1000,
@@ -234,33 +238,35 @@ impl ConfigStore {
             author: confirm.author.clone(),
             description: confirm.description.clone(),
         };
-        let act = Act::new("config.window_opened", "config/running")
+        let audit = AuditEvent::new("config.window_opened", "config/running")
             .after(json!({ "deadline": pending.deadline, "description": pending.description }));
-        let revision = self.commit_as(who, Write::from(ops).about(subject), act).await?;
+        let revision = self.commit_as(actor, Write::from(ops).about(subject), audit).await?;
         Ok((pending, Meta::at(revision)))
     }
 
-    /// Keeps what runs; its version, or nothing when nothing waits.
+    /// Confirms the running configuration; returns its version, or `None` if no confirmation is pending.
     ///
     /// # Errors
-    /// The log's refusal.
-    pub async fn keep(&self, who: &Who) -> Result<(Option<u64>, Meta), ApiError> {
+    /// Fails if the Raft write fails.
+    pub async fn confirm_pending(&self, actor: &Actor) -> Result<(Option<u64>, Meta), ApiError> {
         let state = self.fresh().await?;
-        let subject = demanded(&state, RUNNING, who)?;
-        let waiting = stored::load::<Confirm>(&state, Collection::Config, CONFIRM)?;
-        let Some((_, revision)) = waiting else { return Ok((None, Meta::at(state.applied()))) };
-        let (kept, meta) = self.confirm(&state, revision, subject, who).await?;
-        Ok((Some(kept.version), meta))
+        let subject = check_version(&state, RUNNING, actor)?;
+        let unconfirmed = stored::load::<Confirm>(&state, Collection::Config, CONFIRM)?;
+        let Some((_, revision)) = unconfirmed else { return Ok((None, Meta::at(state.applied()))) };
+        let (confirmed, meta) = self.confirm(&state, revision, subject, actor).await?;
+        Ok((Some(confirmed.version), meta))
     }
 }
 
-/// The values that differ from the tree's; an empty text is the same as none.
+/// Returns amendments for the values that differ from the tree. An empty string equals an absent value.
 fn amendments(tree: &Tree, values: &[SetRequest]) -> Result<Vec<Amendment>, ApiError> {
     let mut all = Vec::new();
     for SetRequest { path, value } in values {
         let keys = keys(path).map_err(|e| ApiError::invalid("path", e.to_string()))?;
-        let there = tree.at(&keys);
-        if there != Some(&value.clone().into()) && (there.is_some() || value.as_str() != Some("")) {
+        let current = tree.at(&keys);
+        if current != Some(&value.clone().into())
+            && (current.is_some() || value.as_str() != Some(""))
+        {
             let keys: Vec<&str> = keys.iter().map(String::as_str).collect();
             all.push(Amendment::put(&keys, value)?);
         }
@@ -268,7 +274,7 @@ fn amendments(tree: &Tree, values: &[SetRequest]) -> Result<Vec<Amendment>, ApiE
     Ok(all)
 }
 
-/// Drops a candidate in which nothing is changed, or nothing can be read; there may be none.
+/// Returns the operation that deletes an unchanged or unreadable candidate, or asserts that there is none.
 pub(super) fn without_candidate(expect: Expect) -> DocumentOp {
     match expect {
         Expect::Absent => check(CANDIDATE, expect),

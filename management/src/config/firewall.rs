@@ -1,14 +1,15 @@
-//! The packet filter of the configuration on its way to the kernel, and changes of single parts of it.
+//! Pre-commit check of the firewall against the kernel, and direct edits of the running firewall.
 
 use super::commit::Compiled;
-use super::store::demanded;
+use super::store::check_version;
 use super::stored;
 use super::{Amendment, ConfigStore};
-use crate::audit::Who;
+use crate::audit::Actor;
 use crate::caller::Meta;
 use api::ApiError;
 use api::types::FieldError;
 use api::types::firewall::{ById, FirewallConfig};
+use futures::future::BoxFuture;
 use gateway::kernel::geoip;
 use gateway::peer::NodeContext;
 use gateway::settings;
@@ -20,44 +21,44 @@ use raft_store::State;
 use serde::Serialize;
 use std::sync::{Mutex, PoisonError};
 
-/// What the kernel of this node would refuse; nothing on a witness.
-pub(super) async fn refused_by_kernel(
+/// Returns the errors that this node's kernel finds in the firewall; none on a witness.
+pub(super) async fn firewall_errors(
     local: &NodeContext,
     state: &State,
     compiled: &Compiled,
 ) -> Vec<FieldError> {
     let Some(plane) = &local.dataplane else { return Vec::new() };
-    // The kernel has taken them before.
+    // The kernel has already accepted an unchanged firewall.
     let (wanted, running) = (&compiled.config.firewall, settings::running(state));
     if *wanted == running.config.firewall {
         return Vec::new();
     }
     let is_same_file = wanted.countries_file == running.config.firewall.countries_file;
     let new = if is_same_file { &compiled.new_firewall } else { wanted };
-    // What is wrong with the words was told before, and rules are taken or refused one by one.
+    // Syntax errors were reported earlier. Rules are independent, so checking the new ones is enough.
     let Some(firewall) = new.plan().ok().filter(|firewall| !firewall.is_empty()) else {
         return Vec::new();
     };
     let checked = async {
-        known_countries(&firewall, wanted.countries_file()).await?;
+        check_countries(&firewall, wanted.countries_file()).await?;
         plane.check_firewall(&firewall, &cluster_access(state)).await.map_err(|e| e.to_string())
     };
     checked.await.err().map(|why| FieldError::new("firewall", why)).into_iter().collect()
 }
 
-/// Refuses rules about a country of which this node knows no address.
-async fn known_countries(firewall: &Firewall, file: &str) -> Result<(), String> {
+/// Rejects rules for a country that has no address in this node's GeoIP database.
+async fn check_countries(firewall: &Firewall, file: &str) -> Result<(), String> {
     for country in firewall.countries() {
         if !geoip::open(file).await?.knows(country) {
             return Err(format!(
-                "{file} has no address in {country}: is that its code in ISO 3166?"
+                "{file} has no address in {country}: check the ISO 3166 country code"
             ));
         }
     }
     Ok(())
 }
 
-/// The places where two packet filters differ.
+/// Returns the amendments that turn the firewall `before` into `after`.
 fn amendments(before: &FirewallConfig, after: &FirewallConfig) -> Result<Vec<Amendment>, ApiError> {
     let mut all = Vec::new();
     if before.block_logging != after.block_logging {
@@ -65,7 +66,7 @@ fn amendments(before: &FirewallConfig, after: &FirewallConfig) -> Result<Vec<Ame
     }
     if before.max_states != after.max_states {
         let keys = ["firewall", "max_states"];
-        let put = |most| Amendment::put(&keys, &most);
+        let put = |max| Amendment::put(&keys, &max);
         all.push(after.max_states.map_or_else(|| Ok(Amendment::remove(&keys)), put)?);
     }
     items("rules", &before.rules, &after.rules, &mut all)?;
@@ -93,36 +94,51 @@ fn items<T: PartialEq + Serialize>(
 }
 
 impl ConfigStore {
-    /// Changes the packet filter that runs; what changes nothing makes no version.
+    /// Edits the running firewall. Creates no version if nothing changes.
     ///
     /// # Errors
-    /// As [`ConfigStore::amend`], and what `edit` refuses.
+    /// The errors of [`ConfigStore::amend`] and of `edit`.
     pub async fn change_firewall<T: Send>(
         &self,
-        what: &str,
-        who: &Who,
+        comment: &str,
+        actor: &Actor,
         edit: impl Fn(&mut FirewallConfig) -> Result<T, ApiError> + Send + Sync,
     ) -> Result<(T, Meta), ApiError> {
-        let answer = Mutex::new(None);
-        let plan = |state: &State| {
+        let result = Mutex::new(None);
+        let edit = |firewall: &mut FirewallConfig| {
+            let value = edit(firewall)?;
+            *result.lock().unwrap_or_else(PoisonError::into_inner) = Some(value);
+            Ok(())
+        };
+        let meta = self.edit_firewall(comment, actor, &edit).await?;
+        let result = result.into_inner().unwrap_or_else(PoisonError::into_inner);
+        result
+            .map(|value| (value, meta))
+            .ok_or_else(|| settings::unreadable("no change was planned"))
+    }
+
+    /// Non-generic body of [`ConfigStore::change_firewall`], boxed so that it is compiled once.
+    fn edit_firewall<'a>(
+        &'a self,
+        comment: &'a str,
+        actor: &'a Actor,
+        edit: &'a (dyn Fn(&mut FirewallConfig) -> Result<(), ApiError> + Sync),
+    ) -> BoxFuture<'a, Result<Meta, ApiError>> {
+        let plan = move |state: &State| {
             let running = settings::running(state);
             let before = &running.config.firewall;
             let mut after = before.clone();
-            let told = edit(&mut after)?;
-            *answer.lock().unwrap_or_else(PoisonError::into_inner) = Some(told);
+            edit(&mut after)?;
             amendments(before, &after)
         };
-        let state = self.fresh().await?;
-        let planned = plan(&state)?;
-        let meta = if planned.is_empty() {
-            demanded(&state, RUNNING, who)?;
-            stored::unchanged(&state)
-        } else {
-            self.amend_on(state, Some(planned), what, who, &plan).await?.1
-        };
-        let answer = answer.into_inner().unwrap_or_else(PoisonError::into_inner);
-        answer
-            .map(|answer| (answer, meta))
-            .ok_or_else(|| settings::unreadable("no change was planned"))
+        Box::pin(async move {
+            let state = self.fresh().await?;
+            let planned = plan(&state)?;
+            if planned.is_empty() {
+                check_version(&state, RUNNING, actor)?;
+                return Ok(stored::unchanged(&state));
+            }
+            Ok(self.amend_on(state, Some(planned), comment, actor, &plan).await?.1)
+        })
     }
 }

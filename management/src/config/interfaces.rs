@@ -1,4 +1,4 @@
-//! Settings of interfaces before they run: only their own node knows what its machine can have.
+//! Pre-commit checks of interface settings and static routes. Only the node itself can check them against its host.
 
 use api::types::config::{path, route_key};
 use api::types::{Configuration, FieldError};
@@ -13,41 +13,42 @@ use raft_store::State;
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 
-/// Nodes with settings that are no members, unless they had some before: a member may go without its settings.
-pub(super) fn strangers(config: &Configuration, state: &State) -> Vec<FieldError> {
+/// Rejects settings for nodes that are not members. Existing settings pass, so that a member can be removed before its
+/// settings.
+pub(super) fn unknown_nodes(config: &Configuration, state: &State) -> Vec<FieldError> {
     let before = settings::running(state);
     let before = &before.config.nodes;
     let is_known =
         |name: &String| before.contains_key(name) || state.nodes().any(|node| node.name == *name);
-    let strangers = config.nodes.keys().filter(|name| !is_known(name));
+    let unknown = config.nodes.keys().filter(|name| !is_known(name));
     let error = |name: &String| {
-        let place = path(&["nodes", name]);
-        FieldError::new(place, format!("there is no member named {name:?}"))
+        let location = path(&["nodes", name]);
+        FieldError::new(location, format!("there is no member named {name:?}"))
     };
-    strangers.map(error).collect()
+    unknown.map(error).collect()
 }
 
-/// The member other than `node` that has this address for itself.
+/// Returns the member other than `node` whose Raft address is `address`.
 pub(super) fn owner<'a>(state: &'a State, node: &str, address: IpAddr) -> Option<&'a Node> {
     state.nodes().find(|other| other.name != node && other.raft_addr.ip() == address)
 }
 
-/// Addresses of nodes that are those of other members, unless the node had them before. Also holds for a node that is
-/// away: with such an address it would cut the other one off when it is back.
-pub(super) fn taken_addresses(config: &Configuration, state: &State) -> Vec<FieldError> {
+/// Rejects new interface addresses that belong to other members. This also covers offline nodes, which would cut off
+/// the other member when they return.
+pub(super) fn address_conflicts(config: &Configuration, state: &State) -> Vec<FieldError> {
     let before = &settings::running(state).config;
     let mut errors = Vec::new();
     for node in config.nodes.keys() {
-        let had: BTreeSet<_> =
+        let existing: BTreeSet<_> =
             before.links_of(node).into_iter().flat_map(|link| link.addresses).collect();
         for link in config.links_of(node) {
             for (i, net) in link.addresses.iter().enumerate() {
-                if !had.contains(net)
+                if !existing.contains(net)
                     && let Some(owner) = owner(state, node, net.addr())
                 {
-                    let place = path(&["nodes", node, "interfaces", &link.name]);
+                    let location = path(&["nodes", node, "interfaces", &link.name]);
                     let message = format!("is the address of member {:?}", owner.name);
-                    errors.push(FieldError::new(format!("{place}.addresses[{i}]"), message));
+                    errors.push(FieldError::new(format!("{location}.addresses[{i}]"), message));
                 }
             }
         }
@@ -55,9 +56,9 @@ pub(super) fn taken_addresses(config: &Configuration, state: &State) -> Vec<Fiel
     errors
 }
 
-/// What this machine refuses of its interfaces and of static routes. What it refused before keeps no other commit out: a
-/// card may have gone since.
-pub(super) async fn refused_interfaces(
+/// Returns this host's errors for its interface settings and static routes. Errors that the running configuration
+/// already has, for example after a NIC was removed, do not block a commit.
+pub(super) async fn interface_errors(
     local: &NodeContext,
     state: &State,
     config: &Configuration,
@@ -100,13 +101,13 @@ pub(super) async fn refused_interfaces(
     };
     let mut errors: Vec<_> = refused.into_iter().map(error).collect();
     if local.config.role == NodeRole::Data {
-        errors.extend(refused_routes(before, config, &members));
+        errors.extend(route_errors(before, config, &members));
     }
     errors
 }
 
-/// Static routes that would lead packets for other members elsewhere, unless they were there before.
-fn refused_routes(
+/// Rejects new static routes that would divert traffic for other members.
+fn route_errors(
     before: &Configuration,
     config: &Configuration,
     members: &[OtherMember],

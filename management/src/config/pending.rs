@@ -1,4 +1,4 @@
-//! What was changed and is not in force yet, as a stream.
+//! Summary of uncommitted changes, as a value and as a stream.
 
 use super::store::ConfigStore;
 use super::stored::{self, CANDIDATE, CONFIRM, Confirm, running_tree};
@@ -15,30 +15,30 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 use tokio::sync::watch;
 
-/// The shortest time between two looks: a busy log has thousands of entries a second.
-const PAUSE: Duration = Duration::from_millis(200);
+/// Minimum time between two checks: a busy Raft log has thousands of entries per second.
+const CHECK_INTERVAL: Duration = Duration::from_millis(200);
 
 impl ConfigStore {
-    /// The differences between running and candidate, in short.
+    /// Summarizes the differences between the running and the candidate configuration.
     ///
     /// # Errors
-    /// [`ApiError::Internal`] when a stored tree cannot be read.
+    /// [`ApiError::Internal`] if a stored tree cannot be parsed.
     pub fn pending(&self, state: &State) -> Result<Pending, ApiError> {
         let running = running_tree(state)?;
         let candidate = stored::candidate(state);
         let confirm = stored::load::<Confirm>(state, Collection::Config, CONFIRM)?;
         let changes =
             candidate.as_ref().map(|c| tree::differences(&running, &c.tree)).unwrap_or_default();
-        let places: Vec<&[String]> = changes.iter().map(|change| &*change.keys).collect();
-        let in_firewall = |place: &[String]| place.first().is_some_and(|key| key == "firewall");
-        let is_nat = |place: &[String]| place.get(1).is_some_and(|key| key == "nat");
+        let paths: Vec<&[String]> = changes.iter().map(|change| &*change.keys).collect();
+        let in_firewall = |path: &[String]| path.first().is_some_and(|key| key == "firewall");
+        let is_nat = |path: &[String]| path.get(1).is_some_and(|key| key == "nat");
         let sections: BTreeSet<String> =
-            places.iter().filter_map(|place| place.first().cloned()).collect();
+            paths.iter().filter_map(|path| path.first().cloned()).collect();
         Ok(Pending {
-            firewall: places.iter().any(|place| in_firewall(place) && !is_nat(place)),
-            nat: places.iter().any(|place| in_firewall(place) && is_nat(place)),
-            // The servers that subscribers are told.
-            dns: places.iter().any(|place| place.iter().any(|key| key == "dns")),
+            firewall: paths.iter().any(|path| in_firewall(path) && !is_nat(path)),
+            nat: paths.iter().any(|path| in_firewall(path) && is_nat(path)),
+            // Includes the DNS servers that pools assign to subscribers.
+            dns: paths.iter().any(|path| path.iter().any(|key| key == "dns")),
             pending: !changes.is_empty(),
             sections: sections.into_iter().collect(),
             count: changes.len(),
@@ -48,36 +48,36 @@ impl ConfigStore {
         })
     }
 
-    /// [`ConfigStore::pending`] now, and after each change of it, until the node stops.
+    /// Streams [`ConfigStore::pending`]: the current value, then each change, until the node stops.
     #[must_use]
     pub fn follow_pending(self) -> BoxStream<'static, Pending> {
-        let follow = Follow {
+        let watcher = Watcher {
             applied: self.local.store.applied(),
             raft: self.local.store.status(),
             config: self,
             seen: None,
-            told: None,
+            last_sent: None,
         };
-        let states = futures::stream::unfold(follow, async |mut follow| {
-            let pending = follow.next().await?;
-            Some((pending, follow))
+        let states = futures::stream::unfold(watcher, async |mut watcher| {
+            let pending = watcher.next().await?;
+            Some((pending, watcher))
         });
         states.boxed()
     }
 }
 
-/// When the documents that matter were written.
-type Seen = [Option<Revision>; 3];
+/// Revisions of the candidate, running and confirmation documents.
+type Revisions = [Option<Revision>; 3];
 
-struct Follow {
+struct Watcher {
     config: ConfigStore,
     applied: watch::Receiver<Revision>,
     raft: watch::Receiver<RaftStatus>,
-    seen: Option<Seen>,
-    told: Option<Pending>,
+    seen: Option<Revisions>,
+    last_sent: Option<Pending>,
 }
 
-impl Follow {
+impl Watcher {
     async fn next(&mut self) -> Option<Pending> {
         loop {
             self.applied.borrow_and_update();
@@ -86,10 +86,10 @@ impl Follow {
             let seen = Some([CANDIDATE, RUNNING, CONFIRM].map(written));
             if seen != self.seen {
                 self.seen = seen;
-                // Nobody can read a tree that this node cannot.
+                // End the stream if this node cannot parse the tree.
                 let pending = self.config.pending(&state).ok()?;
-                if self.told.as_ref() != Some(&pending) {
-                    self.told = Some(pending.clone());
+                if self.last_sent.as_ref() != Some(&pending) {
+                    self.last_sent = Some(pending.clone());
                     return Some(pending);
                 }
             }
@@ -97,7 +97,7 @@ impl Follow {
                 changed = self.applied.changed() => changed.ok()?,
                 _ = self.raft.wait_for(|_| false) => return None,
             }
-            clock::until(Some(clock::now() + PAUSE)).await;
+            clock::until(Some(clock::now() + CHECK_INTERVAL)).await;
         }
     }
 }

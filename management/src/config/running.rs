@@ -1,9 +1,9 @@
-//! All that runs as one tree, as operators see it.
+//! Builds the complete running configuration as one tree.
 //!
-//! It is made of the one before: what has not changed since is neither put into JSON again nor copied, so that whoever
-//! compares the two, or edits a copy, has to do with the differences alone.
+//! The tree is built incrementally from the previous one. Unchanged subtrees are shared instead of serialized or
+//! copied, so the cost of a diff or an edit depends only on the size of the change.
 
-use super::compile::{show_groups, show_pool};
+use super::compile::{group_configs, pool_config};
 use super::tree::{Members, Tree, delete, set};
 use api::types::Configuration;
 use api::types::config::{GroupConfig, ReservationConfig};
@@ -17,9 +17,9 @@ use serde_json::Result;
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
 
-/// What runs, and what it was made of.
+/// The running tree and the inputs that it was built from.
 #[derive(Default)]
-pub(super) struct Shown {
+pub(super) struct RunningTree {
     running: Arc<Running>,
     groups: BTreeMap<String, GroupConfig>,
     group_names: BTreeMap<GroupId, String>,
@@ -27,22 +27,22 @@ pub(super) struct Shown {
     pub(super) tree: Tree,
 }
 
-/// The one that was asked for last.
-static LAST: Mutex<Option<Arc<Shown>>> = Mutex::new(None);
+/// The most recently built tree.
+static LAST: Mutex<Option<Arc<RunningTree>>> = Mutex::new(None);
 
-/// All that runs now, secrets included.
+/// Returns the running tree, including secrets.
 ///
 /// # Errors
-/// That something of it is no JSON.
+/// Fails if a value cannot be serialized as JSON.
 pub(super) fn tree(state: &State) -> Result<Tree> {
     let last = LAST.lock().unwrap_or_else(PoisonError::into_inner).clone();
-    let shown = Shown::new(state, &last.unwrap_or_default())?;
-    let tree = shown.tree.clone();
-    *LAST.lock().unwrap_or_else(PoisonError::into_inner) = Some(Arc::new(shown));
+    let built = RunningTree::new(state, &last.unwrap_or_default())?;
+    let tree = built.tree.clone();
+    *LAST.lock().unwrap_or_else(PoisonError::into_inner) = Some(Arc::new(built));
     Ok(tree)
 }
 
-impl Shown {
+impl RunningTree {
     pub(super) fn new(state: &State, before: &Self) -> Result<Self> {
         let running = settings::running(state);
         let mut tree = if Arc::ptr_eq(&running, &before.running) {
@@ -50,39 +50,39 @@ impl Shown {
         } else {
             settings(&running.config, before)?
         };
-        let groups = show_groups(state);
-        let shown = match before.tree.at(&["groups"]) {
-            Some(shown) if groups == before.groups => shown.clone(),
+        let groups = group_configs(state);
+        let section = match before.tree.at(&["groups"]) {
+            Some(section) if groups == before.groups => section.clone(),
             Some(_) | None => Tree::of(&groups)?,
         };
-        put(&mut tree, &["groups"], shown);
+        put(&mut tree, &["groups"], section);
         let group_names = state.groups().map(|group| (group.id, group.name.clone())).collect();
         let has_same_names = group_names == before.group_names;
         let pools: BTreeMap<_, _> =
             state.shared_pools().map(|pool| (pool.name.clone(), Arc::clone(pool))).collect();
-        let mut shown = Members::new();
+        let mut section = Members::new();
         for (name, pool) in &pools {
-            let known = before.pools.get(name).zip(before.tree.at(&["pools", name]));
-            let tree = match known {
+            let previous = before.pools.get(name).zip(before.tree.at(&["pools", name]));
+            let tree = match previous {
                 Some((old, tree)) if has_same_names && Arc::ptr_eq(old, pool) => tree.clone(),
-                known => pool_tree(state, pool, known)?,
+                previous => pool_tree(state, pool, previous)?,
             };
-            shown.insert(Arc::from(name.as_str()), tree);
+            section.insert(Arc::from(name.as_str()), tree);
         }
-        put(&mut tree, &["pools"], shown.into());
+        put(&mut tree, &["pools"], section.into());
         Ok(Self { running, groups, group_names, pools, tree })
     }
 }
 
-/// Puts a section at its place; there is none where it would hold nothing.
+/// Sets the section at the path `keys`, or removes it if it is empty.
 fn put(tree: &mut Tree, keys: &[&str], section: Tree) {
     let is_empty = section.members().is_none_or(Members::is_empty);
-    // The way is one of sections, and what is not there need not go.
+    // The path leads through sections only, and deleting an absent key is harmless.
     let _ = if is_empty { delete(tree, keys) } else { set(tree, keys, section) };
 }
 
-/// All but groups and pools.
-fn settings(config: &Configuration, before: &Shown) -> Result<Tree> {
+/// Builds the tree of everything except groups and pools.
+fn settings(config: &Configuration, before: &RunningTree) -> Result<Tree> {
     let firewall = FirewallConfig { rules: ById::new(), ..config.firewall.clone() };
     let mut tree = Tree::of(&Configuration { firewall, ..config.clone() })?;
     let old = before
@@ -94,18 +94,18 @@ fn settings(config: &Configuration, before: &Shown) -> Result<Tree> {
 }
 
 fn pool_tree(state: &State, pool: &Pool, before: Option<(&Arc<Pool>, &Tree)>) -> Result<Tree> {
-    let mut tree = Tree::of(&show_pool(state, pool))?;
+    let mut tree = Tree::of(&pool_config(state, pool))?;
     let old = before.and_then(|(old, tree)| Some((&old.reservations, tree.at(&["reservations"])?)));
-    let show = |reservation: &_| Tree::of(&ReservationConfig::from(reservation));
-    put(&mut tree, &["reservations"], members(old, &pool.reservations, show)?);
+    let to_tree = |reservation: &_| Tree::of(&ReservationConfig::from(reservation));
+    put(&mut tree, &["reservations"], members(old, &pool.reservations, to_tree)?);
     Ok(tree)
 }
 
-/// What a map is as a section: what is as it was before keeps the tree that it had.
+/// Converts a map to a section, reusing the subtrees of unchanged entries.
 fn members<K: Ord + ToString, V: PartialEq>(
     before: Option<(&OrdMap<K, V>, &Tree)>,
     now: &OrdMap<K, V>,
-    show: impl Fn(&V) -> Result<Tree>,
+    to_tree: impl Fn(&V) -> Result<Tree>,
 ) -> Result<Tree> {
     let none = OrdMap::new();
     let (before, mut members) = match before {
@@ -116,7 +116,7 @@ fn members<K: Ord + ToString, V: PartialEq>(
         match item {
             DiffItem::Remove(key, _) => members.remove(&*key.to_string()),
             DiffItem::Add(key, value) | DiffItem::Update { new: (key, value), .. } => {
-                members.insert(Arc::from(key.to_string()), show(value)?)
+                members.insert(Arc::from(key.to_string()), to_tree(value)?)
             }
         };
     }

@@ -1,35 +1,34 @@
-//! Secrets of the configuration: never shown, and kept when what is shown comes back.
+//! Masks configuration secrets in responses, and restores them when a masked tree is sent back.
 
 use super::tree::{Difference, Tree, differences, set};
 use api::types::config::path;
 use api::types::{Configuration, FieldError};
 use serde_json::Value;
 
-/// What stands for a secret in every answer.
+/// Placeholder for a secret in every response.
 pub(super) const MASK: &str = "********";
 
-/// The tree with [`MASK`] in the place of each secret.
+/// Returns the tree with each secret replaced by [`MASK`].
 #[must_use]
 pub(super) fn mask(tree: &Tree) -> Value {
     mask_at(&[], tree)
 }
 
-/// The same for a value that a tree has at a place.
+/// Like [`mask`], for the subtree at the path `keys`.
 pub(super) fn mask_at(keys: &[String], value: &Tree) -> Value {
-    let mut shown = Value::from(value);
-    visit(&mut shown, keys, &mut |_, value| *value = Value::from(MASK));
-    shown
+    let mut masked = Value::from(value);
+    visit(&mut masked, keys, &mut |_, value| *value = Value::from(MASK));
+    masked
 }
 
-/// Puts the secrets of `old` where `tree` has [`MASK`], so that a tree which was read, edited and
-/// sent back keeps them.
+/// Replaces each [`MASK`] in `tree` with the secret from `old`, so that a read-modify-write cycle keeps the secrets.
 ///
 /// # Errors
-/// The paths where there is nothing to keep.
+/// The paths at which `old` has no secret.
 pub(super) fn keep(tree: &mut Tree, old: &Tree) -> Result<(), Vec<FieldError>> {
     let mut errors = Vec::new();
     let mut kept = Vec::new();
-    // What is the same in both has its secrets.
+    // Unchanged subtrees still have their secrets.
     for Difference { keys, after, .. } in differences(old, tree) {
         let Some(after) = after else { continue };
         visit(&mut after.into(), &keys, &mut |keys, value| {
@@ -37,30 +36,30 @@ pub(super) fn keep(tree: &mut Tree, old: &Tree) -> Result<(), Vec<FieldError>> {
                 return;
             }
             match old.at(keys) {
-                Some(known) => kept.push((keys.to_vec(), known.clone())),
+                Some(secret) => kept.push((keys.to_vec(), secret.clone())),
                 None => {
-                    let message = format!("{MASK} stands for a secret that is not there yet");
+                    let message = format!("{MASK} is a placeholder, but no secret is set here");
                     errors.push(FieldError::new(path(keys), message));
                 }
             }
         });
     }
-    for (keys, known) in kept {
-        set(tree, &keys, known)
+    for (keys, secret) in kept {
+        set(tree, &keys, secret)
             .map_err(|error| vec![FieldError::new(path(&keys), error.to_string())])?;
     }
     if errors.is_empty() { Ok(()) } else { Err(errors) }
 }
 
-/// Calls `at` for each value that the schema calls a password, in what a tree has at a place.
+/// Calls `at` for each value with the schema format `password` in the subtree at the path `keys`.
 fn visit(value: &mut Value, keys: &[String], at: &mut impl FnMut(&[String], &mut Value)) {
     let mut schema = resolve(root());
     for key in keys {
-        // Below a secret, all is one.
+        // Everything below a secret is part of it.
         if schema.is_some_and(is_secret) {
             break;
         }
-        schema = schema.and_then(|schema| resolve(within(schema, key)?));
+        schema = schema.and_then(|schema| resolve(child_schema(schema, key)?));
     }
     if let Some(schema) = schema {
         walk(value, schema, &mut keys.to_vec(), at);
@@ -75,7 +74,7 @@ fn is_secret(schema: &Value) -> bool {
     schema.get("format").and_then(Value::as_str) == Some("password")
 }
 
-/// What a reference stands for.
+/// Resolves a `$ref`.
 fn resolve(schema: &'static Value) -> Option<&'static Value> {
     match schema.get("$ref").and_then(Value::as_str) {
         Some(reference) => Configuration::schema().pointer(&reference[1..]),
@@ -83,8 +82,8 @@ fn resolve(schema: &'static Value) -> Option<&'static Value> {
     }
 }
 
-/// The schema of a key of a section, or of an item of a list.
-fn within(schema: &'static Value, key: &str) -> Option<&'static Value> {
+/// Returns the schema of an object's member or an array's item.
+fn child_schema(schema: &'static Value, key: &str) -> Option<&'static Value> {
     let named = schema.get("properties").and_then(|all| all.get(key));
     named.or_else(|| schema.get("additionalProperties")).or_else(|| schema.get("items"))
 }
@@ -103,7 +102,7 @@ fn walk(
         return;
     }
     let mut inner = |key: String, value: &mut Value| {
-        let Some(schema) = within(schema, &key) else { return };
+        let Some(schema) = child_schema(schema, &key) else { return };
         keys.push(key);
         walk(value, schema, keys, at);
         keys.pop();
@@ -125,20 +124,20 @@ mod tests {
     use serde_json::json;
 
     #[test]
-    fn what_was_shown_can_be_sent_back_and_keeps_its_secrets() {
+    fn a_masked_tree_keeps_its_secrets_when_sent_back() {
         let tree = json!({
             "api": {"freeradius": {"token": "a-long-secret-token"}, "purenas": {"key": "k"}},
             "system": {"name": "south"},
         });
         let tree = Tree::from(tree);
-        let shown = mask(&tree);
-        assert_eq!(shown["api"]["freeradius"]["token"], MASK);
-        assert_eq!(shown["api"]["purenas"]["key"], MASK);
-        assert_eq!(shown["system"]["name"], "south");
-        let mut back = Tree::from(shown.clone());
+        let masked = mask(&tree);
+        assert_eq!(masked["api"]["freeradius"]["token"], MASK);
+        assert_eq!(masked["api"]["purenas"]["key"], MASK);
+        assert_eq!(masked["system"]["name"], "south");
+        let mut back = Tree::from(masked.clone());
         keep(&mut back, &tree).unwrap();
         assert_eq!(back, tree);
-        let mut fresh = Tree::from(shown);
+        let mut fresh = Tree::from(masked);
         let errors = keep(&mut fresh, &json!({}).into()).unwrap_err();
         let paths: Vec<_> = errors.iter().map(|e| e.path.as_str()).collect();
         assert_eq!(paths, ["api.freeradius.token", "api.purenas.key"]);

@@ -1,4 +1,5 @@
-//! Daemons beside ours before a commit: whether they would start with their settings, and on which nodes they are.
+//! Pre-commit checks of managed services: whether their daemons accept the new settings, and on which nodes they are
+//! installed.
 
 use super::commit::{DRY_RUN_TIMEOUT, compiled};
 use super::store::ConfigStore;
@@ -13,8 +14,8 @@ use gateway::settings;
 use model::{Node, NodeRole};
 use raft_store::State;
 
-/// What the daemons of this machine would not start with.
-pub(super) async fn refused_by_companions(
+/// Returns the settings that this host's daemons reject.
+pub(super) async fn service_errors(
     local: &NodeContext,
     state: &State,
     config: &Configuration,
@@ -30,11 +31,11 @@ pub(super) async fn refused_by_companions(
     errors
 }
 
-/// The data nodes that lack a daemon whose settings change.
+/// Returns a warning for each reconfigured daemon that some data nodes do not have installed.
 ///
 /// # Errors
-/// [`ApiError::NotInstalled`] when all of them do: nothing would come of the change.
-pub(super) async fn lacking_companions(
+/// [`ApiError::NotInstalled`] if no node has it, so that the change would have no effect.
+pub(super) async fn missing_daemons(
     local: &NodeContext,
     state: &State,
     config: &Configuration,
@@ -47,38 +48,38 @@ pub(super) async fn lacking_companions(
     let ask = async |node: &Node| {
         let services: Result<Vec<ServiceInfo>, _> =
             local.ask(node.id, &Request::Services, DRY_RUN_TIMEOUT).await;
-        // One that is silent is told of as not checked.
+        // The commit reports an unresponsive node as unchecked.
         (node.name.clone(), services.unwrap_or_default())
     };
     let nodes = join_all(data.map(ask)).await;
-    let mut lacking = Vec::new();
+    let mut warnings = Vec::new();
     for Change { daemon, .. } in changes {
-        let (mut there, mut gone) = (0, Vec::new());
+        let (mut installed, mut missing_on) = (0, Vec::new());
         for (node, services) in &nodes {
             match services.iter().find(|service| service.name == daemon.name) {
-                Some(service) if service.installed => there += 1,
-                Some(_) => gone.push(node.as_str()),
+                Some(service) if service.installed => installed += 1,
+                Some(_) => missing_on.push(node.as_str()),
                 None => {}
             }
         }
-        if gone.is_empty() {
+        if missing_on.is_empty() {
             continue;
         }
-        if there == 0 {
+        if installed == 0 {
             return Err(daemon.not_installed());
         }
         let (program, package) = (daemon.program(), daemon.tool.package);
-        let nodes = gone.join(" and ");
+        let nodes = missing_on.join(" and ");
         let why =
             format!("{program} is missing on {nodes}: install the Debian package {package} there");
-        lacking.push(FieldError::new(daemon.section, why));
+        warnings.push(FieldError::new(daemon.section, why));
     }
-    Ok(lacking)
+    Ok(warnings)
 }
 
 impl ConfigStore {
-    /// The data nodes that lack what the candidate lets run.
-    pub async fn lacking(&self, state: &State) -> Vec<FieldError> {
+    /// Returns warnings about data nodes that lack a daemon which the candidate configures.
+    pub async fn missing_services(&self, state: &State) -> Vec<FieldError> {
         let (Some(candidate), Ok(running)) = (stored::candidate(state), running_tree(state)) else {
             return Vec::new();
         };
@@ -90,7 +91,7 @@ impl ConfigStore {
             return Vec::new();
         }
         let Ok(compiled) = compiled(&candidate.tree, state) else { return Vec::new() };
-        let lacking = lacking_companions(&self.local, state, &compiled.config).await;
-        lacking.unwrap_or_else(|error| vec![FieldError::new("", error.to_string())])
+        let warnings = missing_daemons(&self.local, state, &compiled.config).await;
+        warnings.unwrap_or_else(|error| vec![FieldError::new("", error.to_string())])
     }
 }

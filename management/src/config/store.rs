@@ -1,6 +1,6 @@
-//! Reading and editing the trees.
+//! Reads and edits the running and candidate configurations.
 
-use super::affected::judged;
+use super::affected::validate;
 use super::commit::dry_run;
 use super::stored::{
     CANDIDATE, CONFIRM, Candidate, Confirm, candidate, load, put, running_tree, unchanged_since,
@@ -8,7 +8,7 @@ use super::stored::{
 };
 use super::tree::Tree;
 use super::{archive, secrets, stored, tree};
-use crate::audit::{Act, Journal, Who, Write};
+use crate::audit::{Actor, AuditEvent, Journal, Write};
 use crate::caller::Meta;
 use crate::errors::propose_error;
 use crate::version::Subject;
@@ -27,10 +27,11 @@ use serde_json::{Value, json};
 use sha2::{Digest as _, Sha256};
 use std::sync::Arc;
 
-/// How often an edit is tried again when another edit came between.
+/// Maximum number of attempts when edits conflict.
 pub(super) const TRIES: u64 = 8;
 
-/// What the versions of a tree are those of: its own document, or that of what runs while there is none.
+/// Returns the document that versions the tree `key`, and its revision. Falls back to the running document if the tree
+/// has none.
 fn subject(state: &State, key: &str) -> (Subject, Revision) {
     let of = |key| Some(state.document(Collection::Config, key)?.modified);
     let own = of(key).map(|revision| (key, revision));
@@ -38,55 +39,55 @@ fn subject(state: &State, key: &str) -> (Subject, Revision) {
     (Subject::document(Collection::Config, key), revision)
 }
 
-/// The same, unless the caller named another version than the present one.
-pub(super) fn demanded(state: &State, key: &str, who: &Who) -> Result<Subject, ApiError> {
-    let (subject, present) = subject(state, key);
-    who.demand(&subject, present)?;
+/// Returns the document that versions the tree `key`, after checking `If-Match` against its revision.
+pub(super) fn check_version(state: &State, key: &str, actor: &Actor) -> Result<Subject, ApiError> {
+    let (subject, current) = subject(state, key);
+    actor.check_precondition(&subject, current)?;
     Ok(subject)
 }
 
-/// Secrets out of differences: what was and what comes are both hidden.
+/// Returns the differences between two trees, with old and new secrets masked.
 pub(super) fn masked_changes(before: &Tree, after: &Tree) -> Vec<ConfigChange> {
-    let shown = |tree::Difference { keys, before, after }| ConfigChange {
+    let masked = |tree::Difference { keys, before, after }| ConfigChange {
         path: config::path(&keys),
         before: before.map(|value| secrets::mask_at(&keys, value)),
         after: after.map(|value| secrets::mask_at(&keys, value)),
     };
-    tree::differences(before, after).into_iter().map(shown).collect()
+    tree::differences(before, after).into_iter().map(masked).collect()
 }
 
-/// Digest of a tree as it is shown: one of a secret could be guessed.
+/// Returns the digest of the masked tree. A digest that covered secrets would allow guessing them.
 pub(super) fn hash(tree: &Tree) -> String {
     hex::encode(Sha256::digest(secrets::mask(tree).to_string()))
 }
 
-/// The configuration as this node can read and propose it.
+/// Reads the cluster configuration and proposes changes to it.
 #[derive(Clone)]
 pub struct ConfigStore {
     pub(super) local: NodeContext,
 }
 
 impl ConfigStore {
-    /// Over the store of this node.
+    /// Creates a handle on this node's store.
     #[must_use]
     pub fn new(local: NodeContext) -> Self {
         Self { local }
     }
 
-    /// What runs, secrets masked.
+    /// Returns the running configuration with secrets masked.
     ///
     /// # Errors
-    /// [`ApiError::Internal`] when a stored tree cannot be read.
+    /// [`ApiError::Internal`] if a stored tree cannot be parsed.
     pub fn view(&self, state: &State) -> Result<(ConfigView, Meta), ApiError> {
         let tree = running_tree(state)?;
         let is_edited = candidate(state).is_some_and(|candidate| candidate.tree != tree);
         self.view_of(state, &tree, is_edited, RUNNING)
     }
 
-    /// The candidate, secrets masked; what runs when there is none.
+    /// Returns the candidate with secrets masked, or the running configuration if there is none.
     ///
     /// # Errors
-    /// [`ApiError::Internal`] when a stored tree cannot be read.
+    /// [`ApiError::Internal`] if a stored tree cannot be parsed.
     pub fn view_candidate(&self, state: &State) -> Result<(ConfigView, Meta), ApiError> {
         let running = running_tree(state)?;
         let edited = candidate(state);
@@ -116,17 +117,17 @@ impl ConfigStore {
         Ok((view, Meta::at(state.applied()).of(subject(state, key).1)))
     }
 
-    /// The differences between running and candidate, and what a commit would refuse.
+    /// Returns the differences between running and candidate, and the errors that a commit would report.
     ///
     /// # Errors
-    /// [`ApiError::Internal`] when a stored tree cannot be read.
+    /// [`ApiError::Internal`] if a stored tree cannot be parsed.
     pub fn compare(&self, state: &State) -> Result<(CompareResponse, Meta), ApiError> {
         let running = running_tree(state)?;
         let edited = candidate(state);
         let candidate = edited.as_ref().map_or_else(|| running.clone(), |c| c.tree.clone());
         let changes = masked_changes(&running, &candidate);
         let editors = edited.filter(|_| !changes.is_empty()).map(|edited| edited.editors.clone());
-        let (warnings, errors) = judged(&candidate, state);
+        let (warnings, errors) = validate(&candidate, state);
         let response = CompareResponse {
             count: changes.len(),
             text: config::text(&changes),
@@ -141,15 +142,15 @@ impl ConfigStore {
     /// Sets one value of the candidate.
     ///
     /// # Errors
-    /// The path, a value that cannot be there, or the log's refusal.
+    /// Fails if the path or value is invalid, or the Raft write fails.
     pub async fn set(
         &self,
         request: &SetRequest,
-        who: &Who,
+        actor: &Actor,
     ) -> Result<(EditResponse, Meta), ApiError> {
         let keys =
             config::keys(&request.path).map_err(|e| ApiError::invalid("path", e.to_string()))?;
-        self.edit(who, "config.set", |tree, old| {
+        self.edit(actor, "config.set", &|tree, old| {
             tree::set(tree, &keys, config::typed(&keys, request.value.clone()).into())
                 .map_err(|e| ApiError::invalid("path", e.to_string()))?;
             secrets::keep(tree, old).map_err(|errors| ApiError::Invalid { errors })
@@ -161,8 +162,12 @@ impl ConfigStore {
     ///
     /// # Errors
     /// As [`ConfigStore::set`].
-    pub async fn replace(&self, new: &Value, who: &Who) -> Result<(EditResponse, Meta), ApiError> {
-        self.edit(who, "config.load", |tree, old| {
+    pub async fn replace(
+        &self,
+        new: &Value,
+        actor: &Actor,
+    ) -> Result<(EditResponse, Meta), ApiError> {
+        self.edit(actor, "config.load", &|tree, old| {
             *tree = config::typed(&[], new.clone()).into();
             secrets::keep(tree, old).map_err(|errors| ApiError::Invalid { errors })
         })
@@ -172,15 +177,15 @@ impl ConfigStore {
     /// Removes one key of the candidate.
     ///
     /// # Errors
-    /// As [`ConfigStore::set`], or that there is no such key.
+    /// As [`ConfigStore::set`]; [`ApiError::NotFound`] if the key does not exist.
     pub async fn delete(
         &self,
         request: &DeleteRequest,
-        who: &Who,
+        actor: &Actor,
     ) -> Result<(EditResponse, Meta), ApiError> {
         let keys =
             config::keys(&request.path).map_err(|e| ApiError::invalid("path", e.to_string()))?;
-        self.edit(who, "config.delete", |tree, _| {
+        self.edit(actor, "config.delete", &|tree, _| {
             tree::delete(tree, &keys).map_err(|e| match e {
                 tree::TreeError::Absent(path) => ApiError::not_found(format!("key {path}")),
                 other @ (tree::TreeError::Path(_) | tree::TreeError::NotASection(_)) => {
@@ -198,7 +203,7 @@ impl ConfigStore {
     pub async fn rollback(
         &self,
         request: &RollbackRequest,
-        who: &Who,
+        actor: &Actor,
     ) -> Result<(EditResponse, Meta), ApiError> {
         let state = self.local.store.state();
         let archived = match (request.version, request.back) {
@@ -211,25 +216,25 @@ impl ConfigStore {
                 archive::tree_back(&state, back)?
             }
         };
-        self.edit(who, "config.rollback", |tree, _| {
+        self.edit(actor, "config.rollback", &|tree, _| {
             *tree = archived.clone();
             Ok(())
         })
         .await
     }
 
-    /// Drops the candidate.
+    /// Discards the candidate.
     ///
     /// # Errors
-    /// The log's refusal.
-    pub async fn discard(&self, who: &Who) -> Result<(DiscardResponse, Meta), ApiError> {
+    /// Fails if the Raft write fails.
+    pub async fn discard(&self, actor: &Actor) -> Result<(DiscardResponse, Meta), ApiError> {
         let state = self.fresh().await?;
-        let subject = demanded(&state, CANDIDATE, who)?;
+        let subject = check_version(&state, CANDIDATE, actor)?;
         let expect = unchanged_since(&state, CANDIDATE);
         if expect == Expect::Absent {
             return Ok((DiscardResponse { count: 0 }, Meta::at(state.applied())));
         }
-        // What nobody can read goes, too.
+        // An unreadable candidate is deleted too.
         let (changes, author) = match candidate(&state) {
             Some(edited) => {
                 (masked_changes(&running_tree(&state)?, &edited.tree), edited.author.clone())
@@ -237,22 +242,23 @@ impl ConfigStore {
             None => (Vec::new(), String::new()),
         };
         let delete = document::delete(Collection::Config, CANDIDATE, Expect::Any);
-        let before = json!({ "author": author, "changes": told(&changes)? });
-        let act = Act::new("config.discard", "config/candidate").before(before);
-        let revision = self.commit_as(who, Write::from(vec![delete]).about(subject), act).await?;
+        let before = json!({ "author": author, "changes": changes_json(&changes)? });
+        let audit = AuditEvent::new("config.discard", "config/candidate").before(before);
+        let revision =
+            self.commit_as(actor, Write::from(vec![delete]).about(subject), audit).await?;
         Ok((DiscardResponse { count: changes.len() }, Meta::at(revision)))
     }
 
-    /// Changes the candidate; tries again when another editor was faster.
+    /// Edits the candidate, retrying after a concurrent edit.
     async fn edit(
         &self,
-        who: &Who,
+        actor: &Actor,
         action: &'static str,
-        change: impl Fn(&mut Tree, &Tree) -> Result<(), ApiError>,
+        change: &(dyn Fn(&mut Tree, &Tree) -> Result<(), ApiError> + Sync),
     ) -> Result<(EditResponse, Meta), ApiError> {
         for attempt in 0..TRIES {
             let state = self.fresh().await?;
-            let subject = demanded(&state, CANDIDATE, who)?;
+            let subject = check_version(&state, CANDIDATE, actor)?;
             let running = running_tree(&state)?;
             let old = candidate(&state).map_or_else(|| running.clone(), |old| old.tree.clone());
             let mut tree = old.clone();
@@ -260,22 +266,22 @@ impl ConfigStore {
             tree::check_depth(&old, &tree)?;
             let changes = masked_changes(&running, &tree);
             let errors = dry_run(&tree, &state).err().unwrap_or_default();
-            let act =
-                Act::new(action, "config/candidate").after(told(&masked_changes(&old, &tree))?);
-            let author = who.username().to_owned();
-            // A candidate that differs in nothing is begun anew.
-            let former = stored::candidate(&state).filter(|former| former.tree != running);
-            let mut editors = former.map(|former| former.editors.clone()).unwrap_or_default();
+            let audit = AuditEvent::new(action, "config/candidate")
+                .after(changes_json(&masked_changes(&old, &tree))?);
+            let author = actor.username().to_owned();
+            // A candidate without changes starts a new list of editors.
+            let previous = stored::candidate(&state).filter(|previous| previous.tree != running);
+            let mut editors = previous.map(|previous| previous.editors.clone()).unwrap_or_default();
             if !editors.contains(&author) {
                 editors.push(author.clone());
             }
             let candidate = Arc::new(Candidate { tree, author, editors });
             let key = DocKey::Named(CANDIDATE.to_owned());
             let expect = unchanged_since(&state, CANDIDATE);
-            let document = (&candidate, candidate.text());
-            let op = put(&state, Collection::Config, key, document, expect)?;
+
+            let op = put(&state, Collection::Config, key, &candidate, candidate.text(), expect)?;
             let write = Write::from(vec![op]).attempt(attempt).about(subject);
-            match self.commit_as(who, write, act).await {
+            match self.commit_as(actor, write, audit).await {
                 Ok(revision) => {
                     let response = EditResponse { count: changes.len(), changes, errors };
                     return Ok((response, Meta::at(revision)));
@@ -284,36 +290,36 @@ impl ConfigStore {
                 Err(other) => return Err(other),
             }
         }
-        Err(ApiError::conflict("others keep changing the candidate; try again"))
+        Err(ApiError::conflict("too many concurrent edits of the candidate; try again"))
     }
 
-    /// A state that holds everything that was committed before now.
+    /// Returns the state after a linearizable read barrier.
     pub(super) async fn fresh(&self) -> Result<Arc<State>, ApiError> {
         let store = &self.local.store;
         store.read_index().await.map_err(|e| propose_error(&e))?;
         Ok(store.state())
     }
 
-    /// The same, for a change of what runs, unless its caller named another version than the present one.
-    pub async fn fresh_for(&self, who: &Who) -> Result<Arc<State>, ApiError> {
+    /// Returns an up-to-date state, after checking `If-Match` against the running version.
+    pub async fn fresh_for(&self, actor: &Actor) -> Result<Arc<State>, ApiError> {
         let state = self.fresh().await?;
-        demanded(&state, RUNNING, who)?;
+        check_version(&state, RUNNING, actor)?;
         Ok(state)
     }
 
-    /// Writes with an audit record in the same entry; the revision it made.
+    /// Commits a write with its audit record; returns the new revision.
     pub(super) async fn commit_as(
         &self,
-        who: &Who,
+        actor: &Actor,
         write: impl Into<Write> + Send,
-        act: Act,
+        audit: AuditEvent,
     ) -> Result<Revision, ApiError> {
-        let committed = Journal::new(&self.local).commit(who, write, act).await?;
+        let committed = Journal::new(&self.local).commit(actor, write, audit).await?;
         Ok(committed.revision)
     }
 }
 
-/// Differences as an audit record holds them.
-pub(super) fn told(changes: &[ConfigChange]) -> Result<Value, ApiError> {
+/// Serializes changes for an audit record.
+pub(super) fn changes_json(changes: &[ConfigChange]) -> Result<Value, ApiError> {
     serde_json::to_value(changes).map_err(unreadable)
 }

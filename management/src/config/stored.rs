@@ -1,6 +1,5 @@
-//! The documents of the configuration: how they are read, and written as their difference from one that is there.
+//! Configuration documents: parsing, and writing as a patch against an existing document.
 
-use super::shown;
 use super::tree::Tree;
 use crate::caller::Meta;
 use api::ApiError;
@@ -15,21 +14,21 @@ use std::sync::Arc;
 
 pub(super) const CANDIDATE: &str = "candidate";
 pub(super) const CONFIRM: &str = "confirm";
-/// Largest tree, in octets.
-const TREE_OCTETS_MAX: usize = 2 << 20;
+/// Maximum size of a serialized tree.
+const TREE_BYTES_MAX: usize = 2 << 20;
 
-/// A tree that is being edited.
+/// The candidate configuration.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) struct Candidate {
     #[serde(skip_serializing)]
     pub(super) tree: Tree,
     pub(super) author: String,
-    /// Everybody who has changed it; nobody in one of an earlier build.
+    /// All users who edited it; empty if an older build wrote it.
     #[serde(default)]
     pub(super) editors: Vec<String>,
 }
 
-/// A commit that goes back at its deadline, unless confirmed.
+/// A pending commit, which is rolled back at its deadline unless confirmed.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) struct Confirm {
     pub(super) deadline_ms: u64,
@@ -37,23 +36,23 @@ pub(super) struct Confirm {
     pub(super) previous: Tree,
     pub(super) previous_version: u64,
     pub(super) author: String,
-    /// Why there is a deadline.
+    /// The operator's comment.
     #[serde(default)]
     pub(super) description: String,
-    /// A window that only a confirmation closes, not the next commit.
+    /// Whether this is a confirmation window, which a later commit does not confirm.
     #[serde(default)]
     pub(super) window: bool,
 }
 
 impl Candidate {
     pub(super) fn text(&self) -> Vec<u8> {
-        self.tree.beside("tree", self)
+        self.tree.embed("tree", self)
     }
 }
 
 impl Confirm {
     pub(super) fn text(&self) -> Vec<u8> {
-        self.previous.beside("previous", self)
+        self.previous.embed("previous", self)
     }
 }
 
@@ -68,26 +67,25 @@ pub(super) fn load<T: DeserializeOwned + Any + Send + Sync>(
     Ok(Some((value.map_err(unreadable)?, document.modified)))
 }
 
-/// The tree that is being edited. One that cannot be read counts as none: nobody could commit it either, and the next edit
-/// replaces it.
+/// Returns the candidate. An unreadable one counts as absent: it cannot be committed, and the next edit replaces it.
 pub(super) fn candidate(state: &State) -> Option<Arc<Candidate>> {
     let document = state.document(Collection::Config, CANDIDATE)?;
     parsed::read(&document.value, |_| document::read(document).ok_or(())).ok()
 }
 
-/// The running tree with its secrets.
+/// Returns the running tree, including secrets.
 ///
 /// # Errors
-/// [`ApiError::OutOfService`] when a newer build has written more than this one understands: what is built on it would
-/// take that away.
+/// [`ApiError::OutOfService`] if a newer build wrote settings that this one does not understand; an edit would drop
+/// them.
 pub(super) fn running_tree(state: &State) -> Result<Tree, ApiError> {
-    if let Some(words) = running(state).complaint() {
-        return Err(ApiError::OutOfService { message: words });
+    if let Some(message) = running(state).complaint() {
+        return Err(ApiError::OutOfService { message });
     }
-    shown::tree(state).map_err(unreadable)
+    super::running::tree(state).map_err(unreadable)
 }
 
-/// Revision of a document of the configuration, to expect it unchanged.
+/// Returns the precondition that the document `key` is unchanged since `state`.
 pub(super) fn unchanged_since(state: &State, key: &str) -> Expect {
     state
         .document(Collection::Config, key)
@@ -98,34 +96,35 @@ pub(super) fn version(state: &State) -> u64 {
     state.document(Collection::Config, RUNNING).map_or(0, |document| document.modified.0)
 }
 
-/// What stands beside an answer about what runs.
+/// Returns the response metadata for a read of the running configuration.
 #[must_use]
 pub fn meta_of_running(state: &State) -> Meta {
     Meta::at(state.applied()).of(Revision(version(state)))
 }
 
-/// What stands beside the answer to a change that changes nothing: the revision that made what runs.
+/// Returns the response metadata for a write without effect: the revision of the running configuration.
 pub fn unchanged(state: &State) -> Meta {
     Meta::at(Revision(version(state)))
 }
 
-/// Writes a document that holds a tree, as its text. What the log gets is the difference from what it replaces, or from the newest
-/// archived version.
+/// Returns the operation that writes `document`, serialized as `value`. Where it saves space, the operation is a patch
+/// against the replaced document or the newest archived version.
 ///
 /// # Errors
-/// That the tree is too large.
+/// [`ApiError::Oversized`] if the tree is too large.
 pub(super) fn put<T: Any + Send + Sync>(
     state: &State,
     collection: Collection,
     key: DocKey,
-    (document, value): (&Arc<T>, Vec<u8>),
+    document: &Arc<T>,
+    value: Vec<u8>,
     expect: Expect,
 ) -> Result<DocumentOp, ApiError> {
-    if value.len() > TREE_OCTETS_MAX {
+    if value.len() > TREE_BYTES_MAX {
         let message = format!(
-            "the whole configuration would have {} KiB, {} KiB are possible",
+            "the configuration would be {} KiB; the limit is {} KiB",
             value.len().div_ceil(1024),
-            TREE_OCTETS_MAX / 1024
+            TREE_BYTES_MAX / 1024
         );
         return Err(ApiError::Oversized { message });
     }
@@ -143,7 +142,7 @@ pub(super) fn put<T: Any + Send + Sync>(
     Ok(DocumentOp::Put { collection, key, value, expect })
 }
 
-/// What a new document is probably much like.
+/// Returns the existing document that is likely the best base for a patch.
 fn base<'a>(
     state: &'a State,
     collection: Collection,

@@ -1,6 +1,6 @@
 use super::commit::{self, compiled};
 use super::compile;
-use super::confirm::as_of_today;
+use super::confirm::for_current_members;
 use super::stored::running_tree;
 use super::tree::Tree;
 use api::types::{Configuration, FieldError};
@@ -16,7 +16,7 @@ use std::collections::BTreeMap;
 
 mod affected;
 mod archive;
-mod news;
+mod delta;
 
 fn node(id: u64) -> Node {
     let addr = format!("10.255.0.{id}:1").parse().unwrap();
@@ -83,20 +83,20 @@ fn commands(tree: &Value, state: &State) -> Vec<Command> {
     compiled(&tree.clone().into(), state).unwrap().commands
 }
 
-fn shown(state: &State) -> Configuration {
+fn running_config(state: &State) -> Configuration {
     Configuration::check(&Value::from(&running_tree(state).unwrap())).unwrap()
 }
 
-/// Applies what the tree asks for, and shows what the state then is.
+/// Applies the tree's commands; returns the resulting running configuration.
 fn commit(state: &mut State, tree: &Value) -> Configuration {
     let config = Configuration::check(tree).unwrap();
     for command in compile::commands(&config, &BTreeMap::new(), state).unwrap() {
         assert_eq!(run(state, command.clone()), Reply::Done, "{command:?}");
     }
-    shown(state)
+    running_config(state)
 }
 
-/// Puts what runs besides groups and pools.
+/// Writes the running document, which holds everything except groups and pools.
 fn write(state: &mut State, config: &Value) {
     let op = DocumentOp::Put {
         collection: Collection::Config,
@@ -109,15 +109,15 @@ fn write(state: &mut State, config: &Value) {
 }
 
 #[test]
-fn groups_and_pools_come_out_of_the_state_as_they_went_in() {
+fn groups_and_pools_round_trip_through_the_state() {
     let mut state = cluster();
     let want = Configuration::check(&tree()).unwrap();
     assert_eq!(commit(&mut state, &tree()), want);
-    assert_eq!(commands(&tree(), &state), [], "what is there already needs no command");
+    assert_eq!(commands(&tree(), &state), [], "an unchanged tree needs no commands");
 }
 
 #[test]
-fn a_pool_moves_to_another_group_whose_old_one_goes_in_the_same_commit() {
+fn one_commit_moves_a_pool_and_removes_its_old_group() {
     let mut state = cluster();
     commit(&mut state, &tree());
     let numbers: Vec<_> = state.groups().map(|g| (g.name.clone(), g.id)).collect();
@@ -125,14 +125,14 @@ fn a_pool_moves_to_another_group_whose_old_one_goes_in_the_same_commit() {
     next["groups"]["north"]["services"] = json!(["pppoe"]);
     next["pools"]["home"]["group"] = json!("north");
     next["groups"].as_object_mut().unwrap().remove("south");
-    let shown = commit(&mut state, &next);
-    assert_eq!(shown, Configuration::check(&next).unwrap());
+    let running_config = commit(&mut state, &next);
+    assert_eq!(running_config, Configuration::check(&next).unwrap());
     let north = state.group_by_name("north").unwrap().id;
     assert!(numbers.contains(&("north".into(), north)), "a group keeps its number");
 }
 
 #[test]
-fn a_dry_run_tells_what_only_the_state_knows() {
+fn a_dry_run_reports_unknown_members() {
     let mut state = cluster();
     commit(&mut state, &tree());
     assert_eq!(dry_run(&tree(), &state), Ok(()));
@@ -155,14 +155,14 @@ fn no_node_is_given_the_address_of_another_member() {
 }
 
 #[test]
-fn no_pool_leads_packets_for_a_member_to_subscribers_unless_it_did_before() {
+fn a_pool_must_not_newly_contain_a_member_address() {
     let mut state = cluster();
     let mut tree = tree();
     let home = &mut tree["pools"]["home"];
     home["range"] = json!("10.255.0.100-10.255.0.200");
     home["gateway"] = json!("10.255.0.254");
     let errors = dry_run(&tree, &state).unwrap_err();
-    let want = "its network holds 10.255.0.1, the address of member \"bng1\"";
+    let want = "its network contains 10.255.0.1, the address of member \"bng1\"";
     assert_eq!((errors[0].path.as_str(), errors[0].message.as_str()), ("pools.home", want));
     assert_eq!(errors.len(), 2, "{errors:?}");
     commit(&mut state, &tree);
@@ -171,7 +171,7 @@ fn no_pool_leads_packets_for_a_member_to_subscribers_unless_it_did_before() {
 }
 
 #[test]
-fn a_tree_comes_back_without_what_belonged_to_members_that_have_gone() {
+fn a_rollback_drops_the_settings_of_removed_members() {
     let mut state = cluster();
     let mut before = tree();
     let eth3 = |addresses: Value| json!({"interfaces": {"eth3": {"addresses": addresses}}});
@@ -183,21 +183,21 @@ fn a_tree_comes_back_without_what_belonged_to_members_that_have_gone() {
         "bng1": eth3(json!(["192.0.2.5/24"])), "bng2": eth3(json!(["192.0.2.6/24"])),
     });
     let before = Tree::from(before);
-    let today = Value::from(&as_of_today(&before, &state).unwrap());
-    assert_eq!(Configuration::check(&today), Configuration::check(&want));
+    let adapted = Value::from(&for_current_members(&before, &state).unwrap());
+    assert_eq!(Configuration::check(&adapted), Configuration::check(&want));
 
     assert_eq!(run(&mut state, Command::RemoveNode(NodeId(2))), Reply::Done);
-    let today = Value::from(&as_of_today(&before, &state).unwrap());
-    assert_eq!(today["nodes"].as_object().unwrap().len(), 1);
-    assert_eq!(dry_run(&today, &state), Ok(()));
+    let adapted = Value::from(&for_current_members(&before, &state).unwrap());
+    assert_eq!(adapted["nodes"].as_object().unwrap().len(), 1);
+    assert_eq!(dry_run(&adapted, &state), Ok(()));
 }
 
 #[test]
 fn the_running_configuration_joins_document_and_state() {
     let mut state = cluster();
     commit(&mut state, &tree());
-    assert_eq!(shown(&state).pppoe.lcp_echo_interval, 30, "defaults before any commit");
+    assert_eq!(running_config(&state).pppoe.lcp_echo_interval, 30, "defaults before any commit");
     write(&mut state, &json!({"pppoe": {"lcp_echo_interval": 10}}));
-    let running = shown(&state);
+    let running = running_config(&state);
     assert_eq!((running.pppoe.lcp_echo_interval, running.pools.len()), (10, 1));
 }

@@ -1,4 +1,4 @@
-//! A JSON tree as an operator edits it: set, delete, differences.
+//! Persistent JSON tree with set, delete and diff by path.
 
 use api::ApiError;
 use api::types::config::{PathError, path};
@@ -9,16 +9,15 @@ use serde_json::Value;
 use std::fmt;
 use std::sync::{Arc, OnceLock};
 
-/// A section with more members than that remembers how it is written, whatever it holds: a commit writes the tree several times.
+/// Sections with more members always cache their JSON text, because a commit serializes the tree several times.
 const LARGE: usize = 64;
-/// Most sections and lists within each other: as many as a path has keys.
+/// Maximum nesting depth of sections and lists; equal to the maximum number of keys in a path.
 const DEPTH_MAX: usize = 16;
 
-/// What a section holds, by name.
+/// Members of a section, by name.
 pub(super) type Members = OrdMap<Arc<str>, Tree>;
 
-/// A JSON value whose copies share what they have in common: a copy costs nothing, and neither does comparing what two
-/// of them share.
+/// A JSON value with structural sharing: cloning is cheap, and comparisons skip shared subtrees.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Tree {
     /// An object.
@@ -27,7 +26,8 @@ pub(super) enum Tree {
     Value(Value),
 }
 
-/// An object. One that holds no other, such as a rule, remembers how it is written: there may be thousands of them. So does what holds those.
+/// A JSON object. Leaf sections such as rules, of which there may be thousands, and large sections cache their JSON
+/// text.
 #[derive(Clone, Default)]
 pub(super) struct Section {
     members: Members,
@@ -64,9 +64,9 @@ impl Section {
 }
 
 fn write_key(key: &str, out: &mut Vec<u8>) {
-    // Nearly all keys are ids, names and addresses: nothing of them is written as something else. Without a branch, many octets are looked at at once.
-    let is_plain = |octet: u8| (octet >= b' ') & (octet != b'"') & (octet != b'\\');
-    if key.bytes().fold(true, |all, octet| all & is_plain(octet)) {
+    // Almost all keys are IDs, names and addresses, which need no escaping. The branch-free test vectorizes.
+    let is_plain = |byte: u8| (byte >= b' ') & (byte != b'"') & (byte != b'\\');
+    if key.bytes().fold(true, |all, byte| all & is_plain(byte)) {
         out.push(b'"');
         out.extend_from_slice(key.as_bytes());
         out.push(b'"');
@@ -76,7 +76,7 @@ fn write_key(key: &str, out: &mut Vec<u8>) {
 }
 
 fn write_plain<T: Serialize + ?Sized>(value: &T, out: &mut Vec<u8>) {
-    serde_json::to_writer(out, value).expect("memory takes any JSON");
+    serde_json::to_writer(out, value).expect("writing JSON to a Vec cannot fail");
 }
 
 impl Default for Tree {
@@ -137,20 +137,20 @@ impl<'de> Deserialize<'de> for Tree {
 }
 
 impl Tree {
-    /// What a value is in JSON.
+    /// Converts a value to a tree.
     ///
     /// # Errors
-    /// That it is no JSON.
+    /// Fails if the value cannot be serialized as JSON.
     pub(super) fn of<T: Serialize>(value: &T) -> serde_json::Result<Self> {
         serde_json::to_value(value).map(Self::from)
     }
 
-    /// What is at a path.
+    /// Returns the subtree at a path.
     pub(super) fn at<K: AsRef<str>>(&self, keys: &[K]) -> Option<&Self> {
         keys.iter().try_fold(self, |at, key| at.members()?.get(key.as_ref()))
     }
 
-    /// What a section holds.
+    /// Returns the members if this is a section.
     pub(super) fn members(&self) -> Option<&Members> {
         match self {
             Self::Section(section) => Some(&section.members),
@@ -158,7 +158,7 @@ impl Tree {
         }
     }
 
-    /// Writes it as JSON.
+    /// Appends the tree's JSON text to `out`.
     pub(super) fn write(&self, out: &mut Vec<u8>) {
         match self {
             Self::Section(section) => {
@@ -180,16 +180,16 @@ impl Tree {
         }
     }
 
-    /// An object in JSON that has this tree under a name, and then what `rest` has.
-    pub(super) fn beside(&self, name: &str, rest: &impl Serialize) -> Vec<u8> {
+    /// Serializes a JSON object with this tree as the field `name`, followed by the fields of `rest`.
+    pub(super) fn embed(&self, name: &str, rest: &impl Serialize) -> Vec<u8> {
         let mut out = Vec::new();
         self.write(&mut out);
-        beside(name, &out, rest)
+        embed(name, &out, rest)
     }
 }
 
-/// The same of a tree that is written already.
-pub(super) fn beside(name: &str, tree: &[u8], rest: &impl Serialize) -> Vec<u8> {
+/// Like [`Tree::embed`], for a tree that is already serialized.
+pub(super) fn embed(name: &str, tree: &[u8], rest: &impl Serialize) -> Vec<u8> {
     let mut all = Vec::with_capacity(tree.len() + 1024);
     all.push(b'{');
     write_plain(name, &mut all);
@@ -197,7 +197,7 @@ pub(super) fn beside(name: &str, tree: &[u8], rest: &impl Serialize) -> Vec<u8> 
     all.extend_from_slice(tree);
     let begin = all.len();
     write_plain(rest, &mut all);
-    // Its brace gives way to a comma, or to nothing when it is empty.
+    // Replace the opening brace of `rest` with a comma, or drop it if `rest` is empty.
     if all.get(begin + 1) == Some(&b'}') {
         all.remove(begin);
     } else if let Some(brace) = all.get_mut(begin) {
@@ -206,13 +206,13 @@ pub(super) fn beside(name: &str, tree: &[u8], rest: &impl Serialize) -> Vec<u8> 
     all
 }
 
-/// Why an edit is refused.
+/// Failure of an edit.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub(super) enum TreeError {
-    /// The path cannot be read, or names the whole tree.
+    /// The path is malformed or empty.
     #[error(transparent)]
     Path(#[from] PathError),
-    /// Something on the way is no object.
+    /// The path leads through a value that is not an object.
     #[error("{0} is a value, not a section")]
     NotASection(String),
     /// There is no such key.
@@ -220,51 +220,51 @@ pub(super) enum TreeError {
     Absent(String),
 }
 
-/// Puts a value at a path; sections on the way are made.
+/// Sets the value at a path, creating missing sections.
 ///
 /// # Errors
-/// [`TreeError::NotASection`] when the way leads through a value; the tree is as it was then.
+/// [`TreeError::NotASection`] if the path leads through a value; the tree is then unchanged.
 pub(super) fn set<K: AsRef<str>>(
     tree: &mut Tree,
     keys: &[K],
     value: Tree,
 ) -> Result<(), TreeError> {
-    let Some((last, way)) = keys.split_last() else { return Err(PathError::Empty.into()) };
-    check_way(tree, way)?;
+    let Some((last, parents)) = keys.split_last() else { return Err(PathError::Empty.into()) };
+    check_parents(tree, parents)?;
     let mut at = tree;
-    for key in way {
+    for key in parents {
         at = section(at).entry(Arc::from(key.as_ref())).or_default();
     }
     section(at).insert(Arc::from(last.as_ref()), value);
     Ok(())
 }
 
-/// Takes the value at a path away.
+/// Removes the value at a path.
 ///
 /// # Errors
 /// [`TreeError::Absent`] or [`TreeError::NotASection`].
 pub(super) fn delete<K: AsRef<str>>(tree: &mut Tree, keys: &[K]) -> Result<(), TreeError> {
-    let Some((last, way)) = keys.split_last() else { return Err(PathError::Empty.into()) };
-    check_way(tree, way)?;
+    let Some((last, parents)) = keys.split_last() else { return Err(PathError::Empty.into()) };
+    check_parents(tree, parents)?;
     let mut at = tree;
-    for key in way {
+    for key in parents {
         at = section(at).get_mut(key.as_ref()).ok_or_else(|| TreeError::Absent(path(keys)))?;
     }
     section(at).remove(last.as_ref()).map(|_| ()).ok_or_else(|| TreeError::Absent(path(keys)))
 }
 
-fn check_way<K: AsRef<str>>(tree: &Tree, way: &[K]) -> Result<(), TreeError> {
+fn check_parents<K: AsRef<str>>(tree: &Tree, parents: &[K]) -> Result<(), TreeError> {
     let mut at = Some(tree);
-    for depth in 0..=way.len() {
+    for depth in 0..=parents.len() {
         if matches!(at, Some(Tree::Value(_))) {
-            return Err(TreeError::NotASection(path(&way[..depth])));
+            return Err(TreeError::NotASection(path(&parents[..depth])));
         }
-        at = at.and_then(|value| value.at(&[way.get(depth)?]));
+        at = at.and_then(|value| value.at(&[parents.get(depth)?]));
     }
     Ok(())
 }
 
-/// The object that `check_way` has seen, or that was made on the way.
+/// Returns a section's members for editing and clears its cached text. The caller has run `check_parents`.
 fn section(tree: &mut Tree) -> &mut Members {
     if let Tree::Value(_) = tree {
         *tree = Tree::default();
@@ -274,24 +274,24 @@ fn section(tree: &mut Tree) -> &mut Members {
             section.text = Arc::default();
             &mut section.members
         }
-        Tree::Value(_) => unreachable!("an object was put there"),
+        Tree::Value(_) => unreachable!("replaced by a section above"),
     }
 }
 
-/// Refuses what makes a tree deeper than any configuration: nobody could read it again.
+/// Rejects changes nested deeper than [`DEPTH_MAX`]: such a tree might not parse again.
 pub(super) fn check_depth(before: &Tree, after: &Tree) -> Result<(), ApiError> {
     for Difference { mut keys, after, .. } in differences(before, after) {
         let is_below = keys.len() > DEPTH_MAX;
         keys.truncate(DEPTH_MAX);
         if after.is_some_and(|after| is_below || is_too_deep(&after.into(), &mut keys)) {
-            let message = format!("is nested deeper than the {DEPTH_MAX} levels that are possible");
+            let message = format!("is nested deeper than the limit of {DEPTH_MAX} levels");
             return Err(ApiError::invalid(path(&keys), message));
         }
     }
     Ok(())
 }
 
-/// The keys are then those of the place.
+/// Returns whether `value` is nested too deeply; `keys` then holds the offending path.
 fn is_too_deep(value: &Value, keys: &mut Vec<String>) -> bool {
     let inner: Vec<(String, &Value)> = match value {
         Value::Object(object) => object.iter().map(|(key, value)| (key.clone(), value)).collect(),
@@ -313,10 +313,10 @@ fn is_too_deep(value: &Value, keys: &mut Vec<String>) -> bool {
     false
 }
 
-/// A place where two trees differ.
+/// A path at which two trees differ.
 pub(super) struct Difference<'a> {
     pub(super) keys: Vec<String>,
-    pub before: Option<&'a Tree>,
+    pub(super) before: Option<&'a Tree>,
     pub(super) after: Option<&'a Tree>,
 }
 
@@ -334,7 +334,7 @@ fn compare<'a>(
     keys: &mut Vec<String>,
     all: &mut Vec<Difference<'a>>,
 ) {
-    // What is not there holds as little as an empty section.
+    // Treat an absent subtree as an empty section.
     let members = |tree: Option<&'a Tree>| tree.map_or(Some(None), |tree| tree.members().map(Some));
     let (old, new) = match (members(before), members(after)) {
         (Some(old), Some(new)) if old.into_iter().chain(new).any(|members| !members.is_empty()) => {
@@ -386,7 +386,7 @@ mod tests {
     }
 
     #[test]
-    fn a_set_makes_its_sections_and_never_replaces_a_value_by_one() {
+    fn set_creates_sections_but_never_replaces_a_value_with_one() {
         let mut tree = t(json!({"a": {"b": 1}}));
         set(&mut tree, &k("c.d.e"), t(json!([1]))).unwrap();
         set(&mut tree, &k("a.b"), t(json!(2))).unwrap();
@@ -398,7 +398,7 @@ mod tests {
     }
 
     #[test]
-    fn a_delete_takes_what_is_there_and_says_what_is_not() {
+    fn delete_removes_a_key_or_reports_it_absent() {
         let mut tree = t(json!({"a": {"b": 1, "c": 2}}));
         delete(&mut tree, &k("a.b")).unwrap();
         assert_eq!(tree, t(json!({"a": {"c": 2}})));
@@ -429,14 +429,14 @@ mod tests {
                     None => delete(&mut rebuilt, &k(&change.path)).unwrap(),
                 }
             }
-            // A section whose last value went may stay as an empty one.
+            // A section may remain empty after its last value is deleted.
             assert_eq!(differences(&rebuilt, &after).len(), usize::from(after == t(json!({}))));
         }
         assert_eq!(masked_changes(&t(json!({"a": 1})), &t(json!({"a": 1}))), []);
     }
 
     #[test]
-    fn a_copy_with_one_change_shares_the_rest_and_is_written_as_any_other() {
+    fn an_edited_copy_diffs_and_serializes_correctly() {
         let item =
             |n: usize| (format!("i{n:04}"), json!({ "text": "x".repeat(n % 7), "list": [n] }));
         let value = json!({ "all": (0..500).map(item).collect::<serde_json::Map<_, _>>() });
@@ -452,7 +452,7 @@ mod tests {
         let rest = json!({ "author": "ann" });
         let whole = json!({ "tree": value, "author": "ann" });
         for (rest, whole) in [(rest, whole), (json!({}), json!({ "tree": value }))] {
-            let text = tree.beside("tree", &rest);
+            let text = tree.embed("tree", &rest);
             assert_eq!(serde_json::from_slice::<Value>(&text).unwrap(), whole);
         }
         let mut other = tree.clone();
@@ -461,12 +461,12 @@ mod tests {
         let paths: Vec<_> = differences(&tree, &other).into_iter().map(|d| path(&d.keys)).collect();
         assert_eq!(paths, ["all.i0300.text", "all.i0400.list", "all.i0400.text"]);
         assert!(written(&other).contains("\"text\":\"new\""));
-        // Nothing is shared with a tree that was read anew.
+        // A freshly parsed tree shares nothing.
         assert_eq!(differences(&t(value), &other).len(), 3);
     }
 
     #[test]
-    fn a_tree_that_nobody_could_read_again_is_refused_with_the_place() {
+    fn excessive_nesting_is_rejected_with_its_path() {
         let nested = |levels: usize| (0..levels).fold(json!(1), |inner, _| json!([inner]));
         let check = |tree: Value| check_depth(&t(json!({ "system": 1 })), &t(tree));
         assert_eq!(check(json!({ "system": nested(DEPTH_MAX - 1) })), Ok(()));

@@ -1,4 +1,4 @@
-//! What one machine has against the uplinks of a configuration.
+//! Pre-commit check of the multi-WAN settings on this host.
 
 use api::types::FieldError;
 use api::types::config::{UplinksConfig, path};
@@ -7,8 +7,8 @@ use gateway::routing::uplinks::interface_of;
 use gateway::settings::running;
 use raft_store::State;
 
-/// New gateways by which private addresses would leave.
-pub(super) fn refused_uplinks(
+/// Rejects new or changed gateways through which private source addresses would leave.
+pub(super) fn uplink_errors(
     local: &NodeContext,
     state: &State,
     new: &UplinksConfig,
@@ -17,9 +17,9 @@ pub(super) fn refused_uplinks(
     let changed = new
         .gateways
         .iter()
-        .filter(|(id, one)| running.config.uplinks.gateways.get(*id) != Some(one));
+        .filter(|(id, gateway)| running.config.uplinks.gateways.get(*id) != Some(gateway));
     let refused =
-        changed.filter_map(|(id, one)| Some((id, interface_of(one, local, state).err()?)));
+        changed.filter_map(|(id, gateway)| Some((id, interface_of(gateway, local, state).err()?)));
     refused
         .map(|(id, why)| FieldError::new(path(&["uplinks", "gateways", id, "interface"]), why))
         .collect()

@@ -1,4 +1,4 @@
-//! What one machine has against the tunnels of a configuration.
+//! Pre-commit check of the VPN settings on this host.
 
 use api::types::FieldError;
 use api::types::config::VpnConfig;
@@ -7,8 +7,8 @@ use gateway::peer::NodeContext;
 use gateway::settings::{cluster_access, running};
 use raft_store::State;
 
-/// Tunnels that would take the way to a member, or that lack their tools here.
-pub(super) async fn refused_tunnels(
+/// Rejects tunnels that would divert traffic for a member, or whose tools are not installed here.
+pub(super) async fn vpn_errors(
     local: &NodeContext,
     state: &State,
     vpn: &VpnConfig,
@@ -20,7 +20,7 @@ pub(super) async fn refused_tunnels(
     let networks: Vec<_> = members.iter().map(|at| ((*at).into(), "a member".to_owned())).collect();
     let mut errors = vpn.diverts(&networks);
     if vpn.address.is_some_and(|address| members.contains(&address.into())) {
-        errors.push(FieldError::new("vpn.address", "is a member's own"));
+        errors.push(FieldError::new("vpn.address", "is the address of a cluster member"));
     }
     if local.has_kernel()
         && vpn.enabled().next().is_some()

@@ -1,4 +1,5 @@
-//! The names of DHCP clients. A name belongs to who had it first, and one that somebody else has made is never touched. RFC 4703.
+//! DNS names of DHCP clients, with conflict resolution per RFC 4703: a name belongs to its first client, and names
+//! created by others are never modified.
 
 use super::server::Server;
 use super::wire::{self, A, AAAA, ALL, DHCID, PTR, Record};
@@ -8,14 +9,14 @@ use sha2::{Digest as _, Sha256};
 use std::collections::{BTreeMap, VecDeque};
 use std::net::Ipv4Addr;
 
-/// Longest part of a name, in octets. RFC 1035 §2.3.4.
+/// Maximum length of a label. RFC 1035 §2.3.4.
 const LABEL_OCTETS_MAX: usize = 63;
-/// Names by which other machines find their proxy or router.
+/// Names that hosts use to discover their proxy or router.
 const RESERVED: [&str; 3] = ["wpad", "isatap", "localhost"];
-/// Changes that wait: twice all sessions. The oldest give way.
-const WAITING_MAX: usize = 200_000;
+/// Queue limit: twice the maximum number of sessions. The oldest updates are dropped first.
+const QUEUE_MAX: usize = 200_000;
 
-/// What a lease has in the zones.
+/// The DNS data of a lease.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Entry {
     label: String,
@@ -23,7 +24,7 @@ pub(super) struct Entry {
     mac: MacAddr,
 }
 
-/// The first part of what a client calls itself, as a part of a name.
+/// Sanitizes the first label of a client's hostname; `None` if it is empty or reserved.
 fn label(hostname: &str) -> Option<String> {
     let plain = |c: char| if c.is_ascii_alphanumeric() { c.to_ascii_lowercase() } else { '-' };
     let first = hostname.split('.').next()?.chars().map(plain).take(LABEL_OCTETS_MAX);
@@ -31,7 +32,7 @@ fn label(hostname: &str) -> Option<String> {
     (!label.is_empty() && !RESERVED.contains(&label.as_str())).then_some(label)
 }
 
-/// What tells whose a name is: a digest of hardware address and name. RFC 4701 §3.3, §3.5.
+/// Returns the DHCID data that identifies a name's owner: a digest of MAC address and name. RFC 4701 §3.3, §3.5.
 fn dhcid(mac: MacAddr, name: &str) -> Vec<u8> {
     const ETHERNET: u8 = 1;
     let digest = Sha256::digest([&[ETHERNET][..], &mac.0, &wire::name(name)].concat());
@@ -45,7 +46,7 @@ impl Entry {
         Some(Self { label, address: session.address, mac: session.attachment.mac })
     }
 
-    /// The name of its address, if the reverse zone has that.
+    /// Returns the PTR name of the address, if it is in the reverse zone.
     fn reverse(&self, config: &DdnsConfig) -> Option<String> {
         let [a, b, c, d] = self.address.octets();
         let name = format!("{d}.{c}.{b}.{a}.in-addr.arpa");
@@ -53,27 +54,29 @@ impl Entry {
         (!zone.is_empty() && is_within(&name, zone)).then_some(name)
     }
 
-    /// RFC 4703 §5.3, §5.4.
+    /// Adds the A, DHCID and PTR records. RFC 4703 §5.3, §5.4.
     async fn add(&self, server: &mut Server, config: &DdnsConfig) -> Result<(), String> {
         let (zone, ttl) = (&config.forward_zone, config.ttl);
         let name = format!("{}.{zone}", self.label);
         let (id, address) =
             (dhcid(self.mac, &name), Record::add(&name, A, ttl, &self.address.octets()));
         let new = [address.clone(), Record::add(&name, DHCID, ttl, &id)];
-        let again = [Record::clear(&name, A), address];
+        let replace = [Record::clear(&name, A), address];
         let is_ours = server.update(zone, &[Record::lacks(&name, ALL)], &new).await?
-            || server.update(zone, &[Record::has(&name, DHCID, &id)], &again).await?;
+            || server.update(zone, &[Record::has(&name, DHCID, &id)], &replace).await?;
         if !is_ours {
-            tracing::debug!(name, mac = %self.mac, "a client gets no name: somebody else has it");
-        } else if let Some(back) = self.reverse(config) {
-            let pointer =
-                [Record::clear(&back, PTR), Record::add(&back, PTR, ttl, &wire::name(&name))];
+            tracing::debug!(name, mac = %self.mac, "DNS name not registered: it belongs to another client");
+        } else if let Some(ptr_name) = self.reverse(config) {
+            let pointer = [
+                Record::clear(&ptr_name, PTR),
+                Record::add(&ptr_name, PTR, ttl, &wire::name(&name)),
+            ];
             server.update(&config.reverse_zone_v4, &[], &pointer).await?;
         }
         Ok(())
     }
 
-    /// RFC 4703 §5.5.
+    /// Removes the records if this client owns them. RFC 4703 §5.5.
     async fn remove(&self, server: &mut Server, config: &DdnsConfig) -> Result<(), String> {
         let zone = &config.forward_zone;
         let name = format!("{}.{zone}", self.label);
@@ -83,82 +86,82 @@ impl Entry {
             let is_bare = [ours, Record::lacks(&name, A), Record::lacks(&name, AAAA)];
             server.update(zone, &is_bare, &[Record::clear(&name, ALL)]).await?;
         }
-        if let Some(back) = self.reverse(config) {
-            let pointer = Record::remove(&back, PTR, &wire::name(&name));
+        if let Some(ptr_name) = self.reverse(config) {
+            let pointer = Record::remove(&ptr_name, PTR, &wire::name(&name));
             server.update(&config.reverse_zone_v4, &[], &[pointer]).await?;
         }
         Ok(())
     }
 }
 
-/// A change of the zones. Each can be made twice.
+/// An idempotent DNS update.
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum Job {
     Add(Entry),
     Remove(Entry),
 }
 
-/// The names that leases have, and what the server is still to be told.
+/// The DNS names of all leases and the queue of unsent updates.
 #[derive(Debug, Default)]
 pub(super) struct Names {
-    known: BTreeMap<SessionId, Entry>,
-    /// In order, each with the time from which it waits.
-    waiting: VecDeque<(Tick, Job)>,
+    entries: BTreeMap<SessionId, Entry>,
+    /// Unsent updates, oldest first, with the time at which each was queued.
+    queue: VecDeque<(Tick, Job)>,
 }
 
 impl Names {
     fn push(&mut self, job: Job, now: Tick) {
-        if self.waiting.len() == WAITING_MAX {
-            self.waiting.pop_front();
+        if self.queue.len() == QUEUE_MAX {
+            self.queue.pop_front();
         }
-        self.waiting.push_back((now, job));
+        self.queue.push_back((now, job));
     }
 
-    /// Notes what a session has now; most changes, such as renewals, leave that as it is.
+    /// Sets a session's entry and queues the updates. Most session changes, such as renewals, need none.
     pub(super) fn set(&mut self, id: SessionId, entry: Option<Entry>, now: Tick) {
-        if self.known.get(&id) == entry.as_ref() {
+        if self.entries.get(&id) == entry.as_ref() {
             return;
         }
-        if let Some(former) = self.known.remove(&id) {
-            self.push(Job::Remove(former), now);
+        if let Some(old) = self.entries.remove(&id) {
+            self.push(Job::Remove(old), now);
         }
         if let Some(entry) = entry {
-            self.known.insert(id, entry.clone());
+            self.entries.insert(id, entry.clone());
             self.push(Job::Add(entry), now);
         }
     }
 
-    /// Notes what all sessions have, and has the server told all of it anew, after what is to go.
+    /// Replaces all entries and queues all of them again, after the pending removals.
     pub(super) fn set_all(&mut self, all: BTreeMap<SessionId, Entry>, now: Tick) {
-        self.waiting.retain(|(_, job)| matches!(job, Job::Remove(_)));
-        for (id, former) in std::mem::take(&mut self.known) {
-            if all.get(&id) != Some(&former) {
-                self.push(Job::Remove(former), now);
+        self.queue.retain(|(_, job)| matches!(job, Job::Remove(_)));
+        for (id, old) in std::mem::take(&mut self.entries) {
+            if all.get(&id) != Some(&old) {
+                self.push(Job::Remove(old), now);
             }
         }
         all.into_iter().for_each(|(id, entry)| self.set(id, Some(entry), now));
     }
 
-    /// Forgets what another node has surely done.
+    /// Drops updates queued before `time`, which the active node has sent by now.
     pub(super) fn forget_before(&mut self, time: Tick) {
-        let done = self.waiting.partition_point(|(since, _)| *since < time);
-        self.waiting.drain(..done);
+        let done = self.queue.partition_point(|(since, _)| *since < time);
+        self.queue.drain(..done);
     }
 
-    /// Makes so many changes at most; returns whether more wait. One that fails stays the next.
-    pub(super) async fn tell(
+    /// Sends up to `max` updates; returns whether more may be queued. A failed update stays at the front.
+    pub(super) async fn send(
         &mut self,
-        most: usize,
+        max: usize,
         server: &mut Server,
         config: &DdnsConfig,
     ) -> Result<bool, String> {
-        for _ in 0..most {
-            match self.waiting.front() {
+        for _ in 0..max {
+            match self.queue.front() {
                 Some((_, Job::Add(entry))) => entry.add(server, config).await?,
                 Some((_, Job::Remove(entry))) => entry.remove(server, config).await?,
                 None => return Ok(false),
             }
-            self.waiting.pop_front();
+            self.queue.pop_front();
         }
         Ok(true)
     }
@@ -170,7 +173,7 @@ mod tests {
     use base64::Engine as _;
 
     #[test]
-    fn the_identifier_is_that_of_the_standards_example() {
+    fn dhcid_matches_the_rfc_4701_example() {
         // RFC 4701 §3.6.
         let id = dhcid(MacAddr([1, 2, 3, 4, 5, 6]), "client.example.com");
         let id = base64::engine::general_purpose::STANDARD.encode(id);
@@ -178,7 +181,7 @@ mod tests {
     }
 
     #[test]
-    fn what_clients_call_themselves_becomes_one_part_of_a_name_or_none() {
+    fn hostnames_are_sanitized_to_one_label() {
         let long = "x".repeat(200);
         for (hostname, want) in [
             ("FRITZ!Box 7590", Some("fritz-box-7590")),
@@ -194,7 +197,7 @@ mod tests {
     }
 
     #[test]
-    fn a_node_that_takes_over_removes_what_has_ended_of_late_and_adds_all_that_is_there() {
+    fn a_takeover_removes_recently_ended_leases_and_adds_all_current_ones() {
         let entry = |label: &str| Entry {
             label: label.to_owned(),
             address: Ipv4Addr::LOCALHOST,
@@ -207,11 +210,11 @@ mod tests {
             names.set(SessionId(id), label.map(entry), at(ms));
         }
         names.set(SessionId(3), Some(entry("stays")), at(5));
-        assert_eq!(names.waiting.len(), 4, "a renewal is no change");
+        assert_eq!(names.queue.len(), 4, "a renewal queues no update");
         names.set(SessionId(2), None, at(6));
         names.forget_before(at(5));
         names.set_all([(SessionId(3), entry("stays"))].into(), at(7));
-        let jobs: Vec<_> = names.waiting.into_iter().map(|(_, job)| job).collect();
+        let jobs: Vec<_> = names.queue.into_iter().map(|(_, job)| job).collect();
         assert_eq!(jobs, [Job::Remove(entry("late")), Job::Add(entry("stays"))]);
     }
 }

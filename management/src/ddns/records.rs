@@ -1,4 +1,4 @@
-//! The names of the gateway itself. What has become of each is a document, so that every node can tell.
+//! Dynamic DNS records of the gateway itself. Each record's outcome is replicated, so that any node can report it.
 
 use super::is_writer;
 use super::server::Server;
@@ -19,42 +19,42 @@ use std::time::Duration;
 use tracing::warn;
 
 const KEY: &str = "ddns-outcome/";
-/// Time between two looks at what is due.
-const LOOK: Duration = Duration::from_secs(1);
-/// How long a web service may take, and the most that it may say, in octets.
-const ECHO_WITHIN: Duration = Duration::from_secs(5);
-const ECHO_OCTETS_MAX: usize = 64;
+/// Interval between checks for due records.
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
+/// Timeout and maximum response size of the IP echo service.
+const ECHO_TIMEOUT: Duration = Duration::from_secs(5);
+const ECHO_BYTES_MAX: usize = 64;
 
-/// What has become of a record; nothing before the first try.
+/// Returns the outcome of a record's last update; `None` before the first attempt.
 pub fn outcome_of(state: &State, id: &str) -> Option<DdnsOutcome> {
     state.document(Collection::Config, &format!("{KEY}{id}")).and_then(document::read)
 }
 
-/// Forgets that, so that a record is tried at once.
+/// Deletes a record's outcome, which triggers an immediate update.
 pub async fn forget(local: &NodeContext, id: &str) -> Result<(), ApiError> {
     let op = document::delete(Collection::Config, &format!("{KEY}{id}"), Expect::Any);
     Journal::new(local).write(vec![op]).await
 }
 
-/// What a web service says of who asks it.
-async fn echoed(url: &str) -> Result<Vec<IpAddr>, reqwest::Error> {
-    let mut answer =
-        web_client(ECHO_WITHIN, ECHO_WITHIN)?.get(url).send().await?.error_for_status()?;
+/// Requests this host's public address from an IP echo service.
+async fn public_address(url: &str) -> Result<Vec<IpAddr>, reqwest::Error> {
+    let mut response =
+        web_client(ECHO_TIMEOUT, ECHO_TIMEOUT)?.get(url).send().await?.error_for_status()?;
     let mut text = Vec::new();
-    while text.len() <= ECHO_OCTETS_MAX
-        && let Some(more) = answer.chunk().await?
+    while text.len() <= ECHO_BYTES_MAX
+        && let Some(more) = response.chunk().await?
     {
         text.extend(more);
     }
     Ok(String::from_utf8_lossy(&text).trim().parse().into_iter().collect())
 }
 
-async fn of_interface(name: &str) -> Result<Vec<IpAddr>, dataplane::DataplaneError> {
+async fn interface_addresses(name: &str) -> Result<Vec<IpAddr>, dataplane::DataplaneError> {
     let links = Interfaces::open()?.there().await?;
     let all = links.iter().filter(|link| link.name == name).flat_map(|link| link.addresses.keys());
-    let stays_on_link =
+    let is_link_local =
         |address: &IpAddr| matches!(address, IpAddr::V6(a) if a.is_unicast_link_local());
-    Ok(all.map(ipnet::IpNet::addr).filter(|address| !stays_on_link(address)).collect())
+    Ok(all.map(ipnet::IpNet::addr).filter(|address| !is_link_local(address)).collect())
 }
 
 async fn address(
@@ -62,28 +62,28 @@ async fn address(
     record: &DdnsRecordConfig,
     is_v4: bool,
 ) -> Result<IpAddr, String> {
-    let (place, found) = match record.source {
+    let (source, found) = match record.source {
         DdnsSource::Explicit => ("explicit_ip", Ok(record.explicit_ip.into_iter().collect())),
         DdnsSource::Interface => {
             let name = record.interface.as_deref().unwrap_or_default();
-            (name, of_interface(name).await.map_err(|error| error.to_string()))
+            (name, interface_addresses(name).await.map_err(|error| error.to_string()))
         }
         DdnsSource::AutoPublic => {
             let url = if is_v4 { &config.ip_echo_url_v4 } else { &config.ip_echo_url_v6 };
-            (url.as_str(), echoed(url).await.map_err(|error| error.to_string()))
+            (url.as_str(), public_address(url).await.map_err(|error| error.to_string()))
         }
     };
     let found = found?.into_iter().find(|address| address.is_ipv4() == is_v4);
-    found.ok_or_else(|| format!("{place} gives no IPv{} address", if is_v4 { 4 } else { 6 }))
+    found.ok_or_else(|| format!("{source} has no IPv{} address", if is_v4 { 4 } else { 6 }))
 }
 
-/// Finds the addresses of a record and tells the server, to which the same ones are no change.
+/// Determines a record's addresses and sends them to the server. Sending the same addresses again changes nothing.
 async fn write(
     local: &NodeContext,
     config: &DdnsConfig,
     record: &DdnsRecordConfig,
 ) -> Result<Vec<IpAddr>, String> {
-    let mut server = Server::of(config, &local.store).ok_or("there is no server")?;
+    let mut server = Server::of(config, &local.store).ok_or("no DNS server is configured")?;
     let (mut addresses, mut changes) = (Vec::new(), Vec::new());
     for is_v4 in record.record_type.versions() {
         let address = address(config, record, *is_v4).await?;
@@ -96,10 +96,10 @@ async fn write(
     Ok(addresses)
 }
 
-async fn keep(local: &NodeContext, config: &DdnsConfig, id: &str, record: &DdnsRecordConfig) {
+async fn refresh(local: &NodeContext, config: &DdnsConfig, id: &str, record: &DdnsRecordConfig) {
     let written = write(local, config, record).await;
-    let known = outcome_of(&local.store.state(), id);
-    let before = known.clone().unwrap_or_default();
+    let stored = outcome_of(&local.store.state(), id);
+    let before = stored.clone().unwrap_or_default();
     let now = match written {
         Ok(addresses) if addresses == before.addresses => DdnsOutcome { error: None, ..before },
         Ok(addresses) => {
@@ -107,7 +107,7 @@ async fn keep(local: &NodeContext, config: &DdnsConfig, id: &str, record: &DdnsR
         }
         Err(why) => DdnsOutcome { error: Some(why), ..before },
     };
-    if known.as_ref() == Some(&now) {
+    if stored.as_ref() == Some(&now) {
         return;
     }
     if let Some(why) = &now.error {
@@ -115,20 +115,20 @@ async fn keep(local: &NodeContext, config: &DdnsConfig, id: &str, record: &DdnsR
             event = "TANDEM-DDNS-FAILED",
             name = record.hostname,
             why,
-            "a name is not up to date"
+            "dynamic DNS update failed"
         );
     }
     let op = document::put(Collection::Config, &format!("{KEY}{id}"), &now, Expect::Any);
-    // The next look tries again.
+    // Retried at the next poll.
     let _ = Journal::new(local).write(vec![op]).await;
 }
 
-/// Runs on every data node until the store stops, and writes on one.
+/// Updates the records while this node is the writer. Runs on every data node until the store stops.
 pub(super) async fn run(local: NodeContext) {
-    // The configuration by which all were written last, and when that is due again.
+    // The configuration of the last full update, and the time of the next.
     let mut last = None;
     while local.store.status().has_changed().is_ok() {
-        clock::until(Some(clock::now() + LOOK)).await;
+        clock::until(Some(clock::now() + POLL_INTERVAL)).await;
         let state = local.store.state();
         if !is_writer(&local, &state) {
             last = None;
@@ -136,18 +136,18 @@ pub(super) async fn run(local: NodeContext) {
         }
         let running = running(&state);
         let config = &running.config.ddns;
-        let is_known = |(seen, due): &(DdnsConfig, Tick)| seen == config && clock::now() < *due;
-        let all_are_due = !last.as_ref().is_some_and(is_known);
+        let is_current = |(seen, due): &(DdnsConfig, Tick)| seen == config && clock::now() < *due;
+        let all_are_due = !last.as_ref().is_some_and(is_current);
         for (id, record) in config.records.iter().filter(|(_, record)| record.enabled) {
             if all_are_due || outcome_of(&state, id).is_none() {
-                keep(&local, config, id, record).await;
+                refresh(&local, config, id, record).await;
             }
         }
         if all_are_due {
             let ids =
                 state.documents(Collection::Config).filter_map(|(key, _)| key.strip_prefix(KEY));
             for id in ids.filter(|id| !config.records.contains_key(*id)).collect::<Vec<_>>() {
-                // So does the next time.
+                // Retried at the next full update.
                 let _ = forget(&local, id).await;
             }
             let due = clock::now() + Duration::from_secs(config.poll_interval_secs.into());

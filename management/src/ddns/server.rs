@@ -1,4 +1,4 @@
-//! The name server that takes updates.
+//! TCP client for DNS UPDATE.
 
 use super::wire::{Key, NXRRSET, Record, Update, YXDOMAIN, YXRRSET};
 use api::types::config::DdnsConfig;
@@ -9,34 +9,34 @@ use std::time::Duration;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 
-/// How long it may take for one update.
-const PATIENCE: Duration = Duration::from_secs(5);
+/// Timeout of one update.
+const TIMEOUT: Duration = Duration::from_secs(5);
 
-/// One connection for several updates; it is made at the first one.
+/// Connection to the DNS server, opened by the first update and then reused.
 pub(super) struct Server {
     address: SocketAddr,
     key: Key,
-    /// For the time of signatures.
+    /// Source of the time for signatures.
     store: Store,
     stream: Option<TcpStream>,
 }
 
 impl Server {
-    /// `None` while the configuration names none.
+    /// Returns `None` if no server or key is configured.
     pub(super) fn of(config: &DdnsConfig, store: &Store) -> Option<Self> {
         let (name, algorithm) = (config.tsig_key.clone(), config.tsig_algorithm);
         let key = Key { name, algorithm, secret: config.key()? };
         Some(Self { address: config.server()?, key, store: store.clone(), stream: None })
     }
 
-    pub(super) fn hang_up(&mut self) {
+    pub(super) fn disconnect(&mut self) {
         self.stream = None;
     }
 
-    /// Returns whether the prerequisites held, so that the changes are made.
+    /// Sends an update; returns whether its prerequisites held, so that it was applied.
     ///
     /// # Errors
-    /// Why the server did not look at them, for people.
+    /// A message for the operator if the server is unreachable or rejects the update.
     pub(super) async fn update(
         &mut self,
         zone: &str,
@@ -44,27 +44,29 @@ impl Server {
         changes: &[Record],
     ) -> Result<bool, String> {
         let update = Update { zone, requires, changes };
-        let why = match tokio::time::timeout(PATIENCE, self.exchange(&update)).await {
+        let why = match tokio::time::timeout(TIMEOUT, self.exchange(&update)).await {
             Ok(Ok(0)) => return Ok(true),
             Ok(Ok(YXDOMAIN | YXRRSET | NXRRSET)) => return Ok(false),
-            Ok(Ok(code)) => format!("it refuses (code {code}): may this key change the zone?"),
+            Ok(Ok(code)) => {
+                format!("rejected with RCODE {code}; check that the key may update the zone")
+            }
             Ok(Err(error)) => error.to_string(),
-            Err(_) => format!("it does not answer within {} s", PATIENCE.as_secs()),
+            Err(_) => format!("no response within {} s", TIMEOUT.as_secs()),
         };
-        Err(format!("{} takes no update of {zone}: {why}", self.address))
+        Err(format!("update of {zone} at {} failed: {why}", self.address))
     }
 
     async fn exchange(&mut self, update: &Update<'_>) -> Result<u8, Box<dyn Error + Send + Sync>> {
-        // It is kept only when all went well.
+        // The connection is reused only after a successful exchange.
         let mut stream = match self.stream.take() {
             Some(stream) => stream,
             None => TcpStream::connect(self.address).await?,
         };
         let (message, mac) = self.key.sign(rand::random(), update, self.store.now().as_secs());
         stream.write_all(&message).await?;
-        let mut answer = vec![0; stream.read_u16().await?.into()];
-        stream.read_exact(&mut answer).await?;
-        let code = self.key.code(&answer, &mac)?;
+        let mut response = vec![0; stream.read_u16().await?.into()];
+        stream.read_exact(&mut response).await?;
+        let code = self.key.code(&response, &mac)?;
         self.stream = Some(stream);
         Ok(code)
     }

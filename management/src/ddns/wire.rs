@@ -1,11 +1,11 @@
-//! Signed updates of a zone, and the answers to them. RFC 2136, RFC 8945.
+//! Codec for DNS UPDATE (RFC 2136) with TSIG signatures (RFC 8945).
 
 use api::types::config::TsigAlgorithm;
 use hmac::{Hmac, Mac as _};
 use sha2::{Sha256, Sha512};
 use std::net::IpAddr;
 
-/// Types of records.
+/// Record types.
 pub(super) const A: u16 = 1;
 const SOA: u16 = 6;
 pub(super) const PTR: u16 = 12;
@@ -20,15 +20,15 @@ const ANY: u16 = 255;
 /// Opcode UPDATE in the flags of a header.
 const UPDATE: u16 = 5 << 11;
 const HEADER_OCTETS: usize = 12;
-/// By how many seconds the clocks may differ. RFC 8945 §10.
+/// Permitted clock skew. RFC 8945 §10.
 const FUDGE_S: u16 = 300;
 
-/// Codes of answers that say that a prerequisite does not hold: the name is there, records are there, they are not.
+/// RCODEs for failed prerequisites: the name exists, the RRset exists, the RRset does not exist.
 pub(super) const YXDOMAIN: u8 = 6;
 pub(super) const YXRRSET: u8 = 7;
 pub(super) const NXRRSET: u8 = 8;
 
-/// A checked name in small letters, without compression. RFC 4034 §6.2.
+/// Encodes a validated name in canonical form: lower case, uncompressed. RFC 4034 §6.2.
 pub(super) fn name(text: &str) -> Vec<u8> {
     let mut octets = Vec::new();
     for label in text.split('.').filter(|label| !label.is_empty()) {
@@ -39,7 +39,7 @@ pub(super) fn name(text: &str) -> Vec<u8> {
     octets
 }
 
-/// Type and data of the record of an address.
+/// Returns the record type and RDATA for an address.
 pub(super) fn address(address: IpAddr) -> (u16, Vec<u8>) {
     match address {
         IpAddr::V4(address) => (A, address.octets().to_vec()),
@@ -47,18 +47,18 @@ pub(super) fn address(address: IpAddr) -> (u16, Vec<u8>) {
     }
 }
 
-fn counted(octets: &[u8]) -> Vec<u8> {
+fn length_prefixed(octets: &[u8]) -> Vec<u8> {
     [&u16::try_from(octets.len()).unwrap_or(u16::MAX).to_be_bytes(), octets].concat()
 }
 
-/// A prerequisite or a change: both are written as records. RFC 2136 §2.4, §2.5.
+/// An encoded prerequisite or update; both have the form of a resource record. RFC 2136 §2.4, §2.5.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Record(Vec<u8>);
 
 impl Record {
     fn new(owner: &str, kind: u16, class: u16, ttl: u32, data: &[u8]) -> Self {
         let fixed = [&kind.to_be_bytes()[..], &class.to_be_bytes(), &ttl.to_be_bytes()].concat();
-        Self([name(owner), fixed, counted(data)].concat())
+        Self([name(owner), fixed, length_prefixed(data)].concat())
     }
 
     /// Requires that a name has no record of this type.
@@ -66,7 +66,7 @@ impl Record {
         Self::new(owner, kind, NONE, 0, &[])
     }
 
-    /// Requires that it has just this one.
+    /// Requires that the name's RRset of this type is exactly this record.
     pub(super) fn has(owner: &str, kind: u16, data: &[u8]) -> Self {
         Self::new(owner, kind, IN, 0, data)
     }
@@ -79,13 +79,13 @@ impl Record {
         Self::new(owner, kind, NONE, 0, data)
     }
 
-    /// Removes all of a type.
+    /// Deletes the RRset of a type.
     pub(super) fn clear(owner: &str, kind: u16) -> Self {
         Self::new(owner, kind, ANY, 0, &[])
     }
 }
 
-/// Changes that a server makes together, if all prerequisites hold.
+/// An UPDATE message. The server applies its changes atomically if all prerequisites hold.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Update<'a> {
     pub(super) zone: &'a str,
@@ -93,29 +93,29 @@ pub(super) struct Update<'a> {
     pub(super) changes: &'a [Record],
 }
 
-/// Why an answer says nothing of an update.
+/// A response that cannot be verified, or that reports a TSIG error.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub(super) enum WireError {
-    #[error("its answer is malformed, or not to this update")]
+    #[error("the response is malformed or does not match the request")]
     Malformed,
-    #[error("its answer (code {0}) is not signed: does it know the zone and the key?")]
+    #[error("unsigned response (RCODE {0}); check that the server has the zone and the key")]
     Unsigned(u8),
-    #[error("it knows no key of this name and algorithm")]
+    #[error("the server has no key with this name and algorithm (BADKEY)")]
     Key,
-    #[error("it has another secret for this key")]
+    #[error("the server has a different secret for this key (BADSIG)")]
     Secret,
-    #[error("its clock and the cluster's differ by more than five minutes")]
+    #[error("the server's and the cluster's clocks differ by more than five minutes (BADTIME)")]
     Time,
 }
 
-/// What signs.
+/// A TSIG key.
 pub(super) struct Key {
     pub(super) name: String,
     pub(super) algorithm: TsigAlgorithm,
     pub(super) secret: Vec<u8>,
 }
 
-/// Takes octets from the front.
+/// Cursor over a message.
 struct Reader<'a>(&'a [u8]);
 
 impl<'a> Reader<'a> {
@@ -127,7 +127,7 @@ impl<'a> Reader<'a> {
         self.take(2)?.try_into().ok().map(u16::from_be_bytes)
     }
 
-    fn counted(&mut self) -> Option<&'a [u8]> {
+    fn length_prefixed(&mut self) -> Option<&'a [u8]> {
         self.number().and_then(|octets| self.take(octets.into()))
     }
 
@@ -141,29 +141,29 @@ impl<'a> Reader<'a> {
         }
     }
 
-    /// Type and data of a record.
+    /// Reads a record; returns its type and RDATA.
     fn record(&mut self) -> Option<(u16, &'a [u8])> {
         self.skip_name()?;
         let kind = self.number()?;
         self.take(6)?;
-        Some((kind, self.counted()?))
+        Some((kind, self.length_prefixed()?))
     }
 }
 
-/// An answer, taken apart at its signature. RFC 8945 §4.2.
+/// A response, split into the message and its TSIG fields. RFC 8945 §4.2.
 struct Signed<'a> {
-    /// As it was before it was signed.
+    /// The message without the TSIG record.
     message: Vec<u8>,
     /// Time and fudge.
     times: &'a [u8],
     mac: &'a [u8],
-    /// The error, and what goes with it.
+    /// The Error, Other Len and Other Data fields.
     rest: &'a [u8],
 }
 
-/// `Some(None)` for a message without a signature.
-fn signed(answer: &[u8]) -> Option<Option<Signed<'_>>> {
-    let mut reader = Reader(answer.get(4..)?);
+/// Parses a response. Returns `None` if it is malformed and `Some(None)` if it is unsigned.
+fn signed(response: &[u8]) -> Option<Option<Signed<'_>>> {
+    let mut reader = Reader(response.get(4..)?);
     let [zones, required, changed, additional] = [(); 4].map(|()| reader.number());
     for _ in 0..zones? {
         reader.skip_name()?;
@@ -173,12 +173,12 @@ fn signed(answer: &[u8]) -> Option<Option<Signed<'_>>> {
     for _ in 0..u32::from(required?) + u32::from(changed?) + u32::from(others) {
         reader.record()?;
     }
-    let mut message = answer[..answer.len() - reader.0.len()].to_vec();
+    let mut message = response[..response.len() - reader.0.len()].to_vec();
     message[HEADER_OCTETS - 2..HEADER_OCTETS].copy_from_slice(&others.to_be_bytes());
     let (TSIG, data) = reader.record()? else { return Some(None) };
     let mut data = Reader(data);
     data.skip_name()?;
-    let (times, mac, _id) = (data.take(8)?, data.counted()?, data.number()?);
+    let (times, mac, _id) = (data.take(8)?, data.length_prefixed()?, data.number()?);
     Some(Some(Signed { message, times, mac, rest: data.0 }))
 }
 
@@ -190,7 +190,8 @@ impl Key {
         })
     }
 
-    /// The MAC of a message with what stands before it, and the variables of its signature. RFC 8945 §4.3.
+    /// Computes the MAC over a message and its TSIG variables. For a response, `message` starts with the request's MAC.
+    /// RFC 8945 §4.3.
     fn mac(&self, message: &[u8], times: &[u8], rest: &[u8]) -> Vec<u8> {
         let class_and_ttl = [0, 255, 0, 0, 0, 0];
         let all =
@@ -208,7 +209,7 @@ impl Key {
         }
     }
 
-    /// Returns the message with its length before it, as TCP wants it, and its MAC.
+    /// Encodes and signs an update; returns it with the TCP length prefix, and its MAC.
     pub(super) fn sign(&self, id: u16, update: &Update<'_>, now_s: u64) -> (Vec<u8>, Vec<u8>) {
         let Update { zone, requires, changes } = update;
         let count = |records: &[Record]| u16::try_from(records.len()).unwrap_or(u16::MAX);
@@ -220,16 +221,17 @@ impl Key {
         let times = [&now_s.to_be_bytes()[2..], &FUDGE_S.to_be_bytes()].concat();
         let no_error = [0; 4];
         let mac = self.mac(&message, &times, &no_error);
-        let data = [&self.algorithm()[..], &times, &counted(&mac), &id.to_be_bytes(), &no_error];
+        let data =
+            [&self.algorithm()[..], &times, &length_prefixed(&mac), &id.to_be_bytes(), &no_error];
         message.extend(Record::new(&self.name, TSIG, ANY, 0, &data.concat()).0);
         message[HEADER_OCTETS - 1] = 1;
-        (counted(&message), mac)
+        (length_prefixed(&message), mac)
     }
 
-    /// Returns the code of the answer to the update that had this MAC; no other can have a signature that fits it.
-    pub(super) fn code(&self, answer: &[u8], asked: &[u8]) -> Result<u8, WireError> {
-        let signature = signed(answer).ok_or(WireError::Malformed)?;
-        let code = answer[3] & 0x0f;
+    /// Verifies a response against the MAC of its request, and returns its RCODE.
+    pub(super) fn code(&self, response: &[u8], request_mac: &[u8]) -> Result<u8, WireError> {
+        let signature = signed(response).ok_or(WireError::Malformed)?;
+        let code = response[3] & 0x0f;
         let Signed { message, times, mac, rest } = signature.ok_or(WireError::Unsigned(code))?;
         match Reader(rest).number().ok_or(WireError::Malformed)? {
             0 => {}
@@ -238,9 +240,10 @@ impl Key {
             18 => return Err(WireError::Time),
             _ => return Err(WireError::Malformed),
         }
-        // Each MAC is compared once, so the time of this tells nobody anything.
-        let is_right = self.mac(&[counted(asked), message].concat(), times, rest) == mac;
-        is_right.then_some(code).ok_or(WireError::Malformed)
+        // Each MAC is compared only once, so the timing leaks nothing useful.
+        let is_valid =
+            self.mac(&[length_prefixed(request_mac), message].concat(), times, rest) == mac;
+        is_valid.then_some(code).ok_or(WireError::Malformed)
     }
 }
 
@@ -252,12 +255,12 @@ mod tests {
         Key { name: "Lab".into(), algorithm: TsigAlgorithm::HmacSha256, secret: b"secret".to_vec() }
     }
 
-    /// An update, and the answer of Knot DNS 3.2 to it.
+    /// A captured update and the response of Knot DNS 3.2.
     const NOW_S: u64 = 1_798_224_661;
-    const ASKED: &str = "0007280000010001000100010364796e076578616d706c65000006000101610364796e076578616d706c650000ff00fe00000000000001610364796e076578616d706c6500000100010000003c0004c0000201036c61620000fa00ff00000000003d0b686d61632d7368613235360000006b2ebb15012c0020cfb6236d9bbbfa76b1dc4666955b64e36140135fbfd8303fbd7b64f98dbb6e43000700000000";
-    const ANSWER: &str = "0007a80000010000000000010364796e076578616d706c650000060001036c61620000fa00ff00000000003d0b686d61632d7368613235360000006b2ebb15012c0020909ea680a1654ddaf0004ce0df1729a808dc2c5f221414c5169fd5f289e4d563000700000000";
+    const REQUEST: &str = "0007280000010001000100010364796e076578616d706c65000006000101610364796e076578616d706c650000ff00fe00000000000001610364796e076578616d706c6500000100010000003c0004c0000201036c61620000fa00ff00000000003d0b686d61632d7368613235360000006b2ebb15012c0020cfb6236d9bbbfa76b1dc4666955b64e36140135fbfd8303fbd7b64f98dbb6e43000700000000";
+    const RESPONSE: &str = "0007a80000010000000000010364796e076578616d706c650000060001036c61620000fa00ff00000000003d0b686d61632d7368613235360000006b2ebb15012c0020909ea680a1654ddaf0004ce0df1729a808dc2c5f221414c5169fd5f289e4d563000700000000";
 
-    fn asked() -> (Vec<u8>, Vec<u8>) {
+    fn request() -> (Vec<u8>, Vec<u8>) {
         let requires = [Record::lacks("a.dyn.example", ALL)];
         let changes = [Record::add("a.dyn.example", A, 60, &[192, 0, 2, 1])];
         key().sign(
@@ -268,20 +271,23 @@ mod tests {
     }
 
     #[test]
-    fn a_real_server_has_taken_this_update_and_signed_its_answer() {
-        let (message, mac) = asked();
-        assert_eq!(hex::encode(&message[2..]), ASKED);
-        assert_eq!(key().code(&hex::decode(ANSWER).unwrap(), &mac), Ok(0));
-        assert_eq!(key().code(&hex::decode(ANSWER).unwrap(), &[0; 32]), Err(WireError::Malformed));
+    fn matches_an_exchange_captured_from_knot() {
+        let (message, mac) = request();
+        assert_eq!(hex::encode(&message[2..]), REQUEST);
+        assert_eq!(key().code(&hex::decode(RESPONSE).unwrap(), &mac), Ok(0));
+        assert_eq!(
+            key().code(&hex::decode(RESPONSE).unwrap(), &[0; 32]),
+            Err(WireError::Malformed)
+        );
     }
 
     #[test]
-    fn an_answer_that_is_cut_or_changed_anywhere_never_says_something_else() {
-        let (answer, (_, mac)) = (hex::decode(ANSWER).unwrap(), asked());
-        for at in 0..answer.len() {
-            assert!(key().code(&answer[..at], &mac).is_err(), "cut at {at}");
+    fn a_truncated_or_corrupted_response_never_yields_another_rcode() {
+        let (response, (_, mac)) = (hex::decode(RESPONSE).unwrap(), request());
+        for at in 0..response.len() {
+            assert!(key().code(&response[..at], &mac).is_err(), "cut at {at}");
             for octet in 0..=u8::MAX {
-                let mut other = answer.clone();
+                let mut other = response.clone();
                 other[at] = octet;
                 assert!(key().code(&other, &mac).unwrap_or(0) == 0, "{octet} at {at}");
             }

@@ -1,42 +1,46 @@
-//! Readings that a dashboard draws second by second, and what it shows beside them.
+//! Interface, disk and memory statistics for dashboards.
 
-use super::{Carried, kib_field};
+use super::{InterfaceCounters, kib_field};
 use std::path::Path;
 
-/// Octets of a sector, whatever the disk's own are; see the kernel's `Documentation/block/stat.rst`.
+/// Sector size in bytes of `/proc/diskstats`, regardless of the disk; see the kernel's `Documentation/block/stat.rst`.
 const SECTOR: u64 = 512;
 
-/// What all disks have read and written since the machine started.
+/// I/O counters of all disks since boot.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct DiskCounts {
+    /// Completed reads.
     pub reads: u64,
+    /// Completed writes.
     pub writes: u64,
+    /// Bytes read.
     pub bytes_read: u64,
+    /// Bytes written.
     pub bytes_written: u64,
 }
 
-/// What each interface but loopback has carried since it was made.
-pub fn carried_by_interface() -> Vec<(String, Carried)> {
+/// Returns the counters of each interface except loopback.
+pub fn interface_counters() -> Vec<(String, InterfaceCounters)> {
     interfaces(&std::fs::read_to_string("/proc/net/dev").unwrap_or_default()).collect()
 }
 
-pub(super) fn interfaces(net_dev: &str) -> impl Iterator<Item = (String, Carried)> {
+pub(super) fn interfaces(net_dev: &str) -> impl Iterator<Item = (String, InterfaceCounters)> {
     let lines = net_dev.lines().filter_map(|line| line.split_once(':'));
     lines.filter_map(|(name, counts)| {
         let counts: Vec<u64> = counts.split_whitespace().filter_map(|n| n.parse().ok()).collect();
         let count = |column: usize| counts.get(column).copied().unwrap_or(0);
-        let carried = Carried {
+        let counters = InterfaceCounters {
             bytes_in: count(0),
             packets_in: count(1),
             bytes_out: count(8),
             packets_out: count(9),
         };
         let name = name.trim();
-        (name != "lo" && !counts.is_empty()).then(|| (name.to_owned(), carried))
+        (name != "lo" && !counts.is_empty()).then(|| (name.to_owned(), counters))
     })
 }
 
-/// What the disks have done. Partitions and devices on top of others would count it twice.
+/// Returns the I/O counters of physical disks. Partitions and stacked devices would count twice.
 pub fn disk_counts() -> DiskCounts {
     let is_disk = |name: &str| Path::new("/sys/block").join(name).join("device").exists();
     disks(&std::fs::read_to_string("/proc/diskstats").unwrap_or_default(), is_disk)
@@ -59,7 +63,7 @@ fn disks(diskstats: &str, is_disk: impl Fn(&str) -> bool) -> DiskCounts {
     sum
 }
 
-/// Mount points and types of the file systems on devices of the machine, each device once.
+/// Returns the mount point and file system type of each mounted block device, once per device.
 pub fn file_systems() -> Vec<(String, String)> {
     mounted(&std::fs::read_to_string("/proc/self/mounts").unwrap_or_default())
 }
@@ -79,24 +83,29 @@ fn mounted(mounts: &str) -> Vec<(String, String)> {
     found
 }
 
-/// Servers that the machine asks for names; see resolv.conf(5).
+/// Returns the host's DNS servers; see resolv.conf(5).
 pub fn name_servers() -> Vec<String> {
     let text = std::fs::read_to_string("/etc/resolv.conf").unwrap_or_default();
     let servers = text.lines().filter_map(|line| line.strip_prefix("nameserver"));
     servers.map(|address| address.trim().to_owned()).collect()
 }
 
-/// How the machine uses its memory, in octets.
+/// Memory usage of the host by category, in bytes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct MemoryUse {
+    /// Recently used memory.
     pub active: u64,
+    /// Memory that is reclaimed first.
     pub inactive: u64,
-    /// Of the kernel, which cannot be given back.
+    /// Unreclaimable kernel memory.
     pub wired: u64,
+    /// Page cache and buffers.
     pub cached: u64,
+    /// Unused memory.
     pub free: u64,
 }
 
+/// Returns the host's memory usage by category.
 pub fn memory_use() -> MemoryUse {
     memory(&std::fs::read_to_string("/proc/meminfo").unwrap_or_default())
 }
@@ -117,7 +126,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_disks_did_is_counted_once() {
+    fn disk_io_is_counted_once() {
         let stats = "   8       0 sda 10 1 16 5 20 2 32 6 0 7 8\n   8       1 sda1 9 1 16 5 20 2 32 6 0 7 8\n 253 0 dm-0 9 0 9 0 9 0 9 0 0 0 0\n";
         let want = DiskCounts { reads: 10, writes: 20, bytes_read: 8192, bytes_written: 16_384 };
         assert_eq!(disks(stats, |name| name == "sda"), want);
@@ -132,7 +141,7 @@ mod tests {
     }
 
     #[test]
-    fn memory_is_read_by_its_use() {
+    fn memory_is_parsed_by_category() {
         let text = "MemFree: 1 kB\nBuffers: 2 kB\nCached: 3 kB\nActive: 4 kB\nActive(anon): 9 kB\nInactive: 5 kB\nSUnreclaim: 6 kB\nKernelStack: 7 kB\nPageTables: 8 kB\n";
         let want = MemoryUse {
             active: 4 << 10,

@@ -1,4 +1,4 @@
-//! Frames for those who watch the node.
+//! Frames of the live status stream.
 
 use super::Live;
 use crate::phase::Phase;
@@ -10,10 +10,10 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use tokio::sync::broadcast::error::RecvError;
 
-/// What a node does, second by second: its history first. Ends when the node stops.
+/// Stream of per-second frames that starts with the history. Ends when the node stops.
 pub(crate) type LiveStream = BoxStream<'static, Arc<LiveFrame>>;
 
-/// The history, then all that is sent. A reader that is too slow misses frames.
+/// Returns a stream of the history and all later frames. A slow client misses frames.
 pub fn follow(live: &Live, phase: &Phase) -> LiveStream {
     let first = LiveFrame::Node(NodeFrame::History { data: live.history() });
     let rest = futures::stream::unfold(live.frames.subscribe(), async |mut frames| {
@@ -28,16 +28,17 @@ pub fn follow(live: &Live, phase: &Phase) -> LiveStream {
     futures::stream::iter([Arc::new(first)]).chain(rest).take_until(phase.ends()).boxed()
 }
 
-/// What events are made of.
+/// Snapshot of the cluster state; events are the differences between two snapshots.
 pub struct View {
     node: String,
     leader: Option<String>,
-    /// Owner and epoch of each group, by name.
+    /// Active node and epoch of each group, by name.
     groups: BTreeMap<String, (Option<String>, u64)>,
-    unfit: Option<String>,
+    ineligible: Option<String>,
 }
 
 impl View {
+    /// Takes a snapshot.
     pub fn of(member: &Member) -> Self {
         let local = &member.local;
         let leader = local.store.status().borrow().leader;
@@ -50,11 +51,11 @@ impl View {
                 .groups()
                 .map(|g| (g.name.clone(), (g.owner.and_then(name), g.epoch.0)))
                 .collect(),
-            unfit: local.fitness.refusal(),
+            ineligible: local.fitness.refusal(),
         }
     }
 
-    /// What happened since `before`. Of several changes in between, the last one is told; the epoch shows how many
+    /// Returns the events since `before`. Several changes in between yield only the last; the epoch shows how many
     /// there were.
     pub fn since(&self, before: &Self) -> Vec<LiveFrame> {
         let mut events = Vec::new();
@@ -67,11 +68,11 @@ impl View {
                 events.push(ClusterEvent::RoleChanged { group: group.clone(), owner, epoch });
             }
         }
-        if self.unfit != before.unfit {
+        if self.ineligible != before.ineligible {
             events.push(ClusterEvent::HealthChanged {
                 node: self.node.clone(),
-                healthy: self.unfit.is_none(),
-                reason: self.unfit.clone(),
+                healthy: self.ineligible.is_none(),
+                reason: self.ineligible.clone(),
             });
         }
         events.into_iter().map(Into::into).collect()
@@ -82,28 +83,28 @@ impl View {
 mod tests {
     use super::*;
 
-    fn view(leader: &str, owner: &str, epoch: u64, unfit: Option<&str>) -> View {
+    fn view(leader: &str, owner: &str, epoch: u64, ineligible: Option<&str>) -> View {
         View {
             node: "n1".into(),
             leader: Some(leader.into()),
             groups: [("south".to_owned(), (Some(owner.to_owned()), epoch))].into(),
-            unfit: unfit.map(str::to_owned),
+            ineligible: ineligible.map(str::to_owned),
         }
     }
 
     #[test]
-    fn each_change_is_told_once() {
+    fn each_change_yields_one_event() {
         let before = view("n3", "n1", 4, None);
-        let told = |now: View| {
+        let events_since = |now: View| {
             let frames = now.since(&before);
             let text = frames.iter().map(|frame| serde_json::to_string(frame).unwrap());
             text.collect::<Vec<_>>()
         };
-        assert_eq!(told(view("n3", "n1", 4, None)), [] as [&str; 0]);
+        assert_eq!(events_since(view("n3", "n1", 4, None)), [] as [&str; 0]);
         let moved = r#"{"channel":"cluster","event":{"type":"role_changed","group":"south","owner":"n2","epoch":5}}"#;
-        assert_eq!(told(view("n3", "n2", 5, None)), [moved]);
-        let sick = r#"{"channel":"cluster","event":{"type":"health_changed","node":"n1","healthy":false,"reason":"slow"}}"#;
+        assert_eq!(events_since(view("n3", "n2", 5, None)), [moved]);
+        let unhealthy = r#"{"channel":"cluster","event":{"type":"health_changed","node":"n1","healthy":false,"reason":"slow"}}"#;
         let leads = r#"{"channel":"cluster","event":{"type":"leader_changed","leader":"n2"}}"#;
-        assert_eq!(told(view("n2", "n1", 4, Some("slow"))), [leads, sick]);
+        assert_eq!(events_since(view("n2", "n1", 4, Some("slow"))), [leads, unhealthy]);
     }
 }

@@ -1,15 +1,15 @@
-//! Series over time, in a fixed amount of memory. No clock: the caller says what time it is.
+//! Downsampled time series in bounded memory. The caller supplies the time.
 
 use std::collections::VecDeque;
 
-/// How many series there are.
+/// Number of series.
 pub(super) const SERIES: usize = super::NAMES.len();
 
-/// Name, seconds of a point, and points that are kept: 30 minutes, 6 hours, a week, 30 days.
+/// Name, resolution in seconds, and capacity of each tier. They cover 30 minutes, 6 hours, 7 days and 30 days.
 const TIERS: [(&str, u64, usize); 4] =
     [("live", 1, 1800), ("short", 10, 2160), ("mid", 60, 10_080), ("long", 300, 8640)];
 
-/// A value over an interval.
+/// Aggregate of one series over an interval.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 pub(super) struct Span {
     pub(super) mean: f64,
@@ -17,16 +17,16 @@ pub(super) struct Span {
     pub(super) max: f64,
 }
 
-/// All series in one interval that begins at a second.
+/// Aggregates of all series for the interval that starts at `at_s`.
 #[derive(Clone, Debug, PartialEq)]
 struct Row {
     at_s: u64,
     spans: [Span; SERIES],
 }
 
-/// An interval that is not over.
+/// The interval that is still being aggregated.
 #[derive(Clone, Debug)]
-struct Open {
+struct OpenRow {
     row: Row,
     samples: u32,
 }
@@ -35,23 +35,23 @@ struct Open {
 struct Tier {
     name: &'static str,
     interval_s: u64,
-    kept: usize,
+    capacity: usize,
     rows: VecDeque<Row>,
-    open: Option<Open>,
+    open: Option<OpenRow>,
 }
 
 impl Tier {
     fn add(&mut self, at_s: u64, values: &[f64; SERIES]) {
         let begins = at_s - at_s % self.interval_s;
         if let Some(open) = self.open.take_if(|open| open.row.at_s != begins) {
-            if self.rows.len() == self.kept {
+            if self.rows.len() == self.capacity {
                 self.rows.pop_front();
             }
             self.rows.push_back(open.row);
         }
         let Some(open) = &mut self.open else {
             let spans = values.map(|value| Span { mean: value, min: value, max: value });
-            self.open = Some(Open { row: Row { at_s: begins, spans }, samples: 1 });
+            self.open = Some(OpenRow { row: Row { at_s: begins, spans }, samples: 1 });
             return;
         };
         open.samples += 1;
@@ -63,9 +63,9 @@ impl Tier {
     }
 }
 
-/// What a query gives: points with the second in which each begins, oldest first.
+/// Result of a query: points with their start times, oldest first.
 #[derive(Debug, PartialEq)]
-pub(super) struct Found {
+pub(super) struct QueryResult {
     pub(super) tier: &'static str,
     pub(super) interval_s: u64,
     pub(super) points: Vec<(u64, Span)>,
@@ -80,10 +80,10 @@ pub(super) struct Recorder {
 
 impl Default for Recorder {
     fn default() -> Self {
-        let tier = |(name, interval_s, kept)| Tier {
+        let tier = |(name, interval_s, capacity)| Tier {
             name,
             interval_s,
-            kept,
+            capacity,
             rows: VecDeque::new(),
             open: None,
         };
@@ -92,7 +92,7 @@ impl Default for Recorder {
 }
 
 impl Recorder {
-    /// Takes the values of one second. Seconds must not go back.
+    /// Adds the values of one second. `at_s` must not decrease.
     pub(super) fn add(&mut self, at_s: u64, values: [f64; SERIES]) {
         for tier in &mut self.tiers {
             tier.add(at_s, &values);
@@ -100,23 +100,29 @@ impl Recorder {
         self.newest = Some((at_s, values));
     }
 
-    /// The newest values with their second.
+    /// Returns the latest values and their time.
     pub(super) fn newest(&self) -> Option<(u64, [f64; SERIES])> {
         self.newest
     }
 
-    /// The last `count` seconds that are over, oldest first.
+    /// Returns the last `count` completed seconds, oldest first.
     pub(super) fn seconds(&self, count: usize) -> impl Iterator<Item = (u64, [f64; SERIES])> {
         let rows = &self.tiers[0].rows;
         let means = |row: &Row| (row.at_s, row.spans.map(|span| span.mean));
         rows.iter().skip(rows.len().saturating_sub(count)).map(means)
     }
 
-    /// One series over the last `range_s` seconds, at most the newest `limit` points, from the finest tier that
-    /// reaches back so far.
-    pub(super) fn find(&self, series: usize, now_s: u64, range_s: u64, limit: usize) -> Found {
+    /// Returns the newest `limit` points of a series in the last `range_s` seconds, from the finest tier that covers
+    /// the range.
+    pub(super) fn find(
+        &self,
+        series: usize,
+        now_s: u64,
+        range_s: u64,
+        limit: usize,
+    ) -> QueryResult {
         let reach = |tier: &&Tier| {
-            tier.interval_s * u64::try_from(tier.kept).unwrap_or(u64::MAX) >= range_s
+            tier.interval_s * u64::try_from(tier.capacity).unwrap_or(u64::MAX) >= range_s
         };
         let tier = self.tiers.iter().find(reach).unwrap_or(&self.tiers[3]);
         let from = now_s.saturating_sub(range_s);
@@ -124,7 +130,7 @@ impl Recorder {
         let newest = tier.rows.iter().rev().take_while(|row| row.at_s >= from);
         let mut points: Vec<_> = newest.take(limit).filter_map(point).collect();
         points.reverse();
-        Found { tier: tier.name, interval_s: tier.interval_s, points }
+        QueryResult { tier: tier.name, interval_s: tier.interval_s, points }
     }
 }
 
@@ -137,7 +143,7 @@ mod tests {
     }
 
     #[test]
-    fn the_finest_tier_that_reaches_back_answers_and_tells_extremes() {
+    fn queries_use_the_finest_covering_tier_and_report_min_and_max() {
         let mut recorder = Recorder::default();
         for second in 0..7200_u32 {
             recorder.add(u64::from(second), values(second));
@@ -163,14 +169,14 @@ mod tests {
     }
 
     #[test]
-    fn memory_is_bounded_and_a_gap_is_no_point() {
+    fn memory_is_bounded_and_gaps_yield_no_points() {
         let mut recorder = Recorder::default();
         // Two months, ten seconds apart: more than any tier keeps.
         for n in 0..525_600_u64 {
             recorder.add(n * 10, [0.0; SERIES]);
         }
-        for (tier, (name, _, kept)) in recorder.tiers.iter().zip(TIERS) {
-            assert_eq!(tier.rows.len(), kept, "{name}");
+        for (tier, (name, _, capacity)) in recorder.tiers.iter().zip(TIERS) {
+            assert_eq!(tier.rows.len(), capacity, "{name}");
         }
         assert_eq!(recorder.find(0, 5_255_990, 60, 100).points.len(), 6);
         assert_eq!(recorder.seconds(3).count(), 3);

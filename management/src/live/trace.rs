@@ -1,15 +1,20 @@
-//! The last minutes of interfaces and disks, for AiFw's dashboard. It draws them from counters, interface by interface.
+//! Recent per-second host samples for AiFw's dashboard, which plots raw counters per interface.
 
-use crate::host::{self, Carried, DiskCounts};
+use crate::host::{self, DiskCounts, InterfaceCounters};
 use std::collections::VecDeque;
 
-/// What counted up on a machine until one second, and how busy it was.
+/// The host's counters and load at one second.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Trace {
+    /// CPU utilization.
     pub cpu_percent: f64,
+    /// Used memory in bytes.
     pub memory_used: u64,
+    /// Used memory as a share of the total.
     pub memory_percent: f64,
-    pub interfaces: Vec<(String, Carried)>,
+    /// Counters by interface name.
+    pub interfaces: Vec<(String, InterfaceCounters)>,
+    /// Disk I/O counters.
     pub disks: DiskCounts,
 }
 
@@ -20,13 +25,13 @@ impl Trace {
             cpu_percent,
             memory_used: memory.used,
             memory_percent: memory.used_percent,
-            interfaces: host::carried_by_interface(),
+            interfaces: host::interface_counters(),
             disks: host::disk_counts(),
         }
     }
 }
 
-/// One for each second, the oldest first.
+/// Ring buffer with one sample per second, oldest first.
 #[derive(Debug, Default)]
 pub(super) struct Traces(VecDeque<Trace>);
 
@@ -42,7 +47,7 @@ impl Traces {
         self.0.iter().cloned().collect()
     }
 
-    /// The last two seconds, the newer one first.
+    /// Returns the last two samples, newest first.
     pub(super) fn newest(&self) -> [Trace; 2] {
         let mut back = self.0.iter().rev().cloned();
         let newest = back.next().unwrap_or_default();

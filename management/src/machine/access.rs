@@ -1,18 +1,19 @@
-//! How people get to the machine: its SSH server and its console.
+//! SSH server and system console settings of the host.
 
 use super::jobs;
 use api::ApiError;
 use api::types::updates::{ConsoleKind, ConsoleSettings, SshSettings};
 use gateway::peer::NodeContext;
 
-/// What the job for the console writes.
+/// GRUB drop-in that the console job writes.
 const GRUB: &str = "/etc/default/grub.d/tandem.cfg";
 
-/// As sshd itself understands its files, some of which only root may read.
+/// Returns sshd's effective settings. Needs a root job, because only root can read some of its files.
 pub async fn ssh(local: &NodeContext) -> Result<SshSettings, ApiError> {
     jobs::run(local, "look", &[]).await?;
-    let said = jobs::said("ssh");
-    let value = |key: &str| said.lines().find_map(|line| line.strip_prefix(key)?.strip_prefix(' '));
+    let output = jobs::output("ssh");
+    let value =
+        |key: &str| output.lines().find_map(|line| line.strip_prefix(key)?.strip_prefix(' '));
     Ok(SshSettings {
         enabled: value("state") == Some("active"),
         port: value("port").and_then(|port| port.parse().ok()).unwrap_or(22),
@@ -21,14 +22,14 @@ pub async fn ssh(local: &NodeContext) -> Result<SshSettings, ApiError> {
     })
 }
 
-/// What the next start has: as it was set here, or else as this one.
+/// Returns the console for the next boot: the configured one, or else the current one.
 pub fn console() -> ConsoleSettings {
     let read = |path| std::fs::read_to_string(path);
-    console_in(&read(GRUB).or_else(|_| read("/proc/cmdline")).unwrap_or_default())
+    parse_console(&read(GRUB).or_else(|_| read("/proc/cmdline")).unwrap_or_default())
 }
 
-/// Reads the words `console=` of a kernel's command line.
-fn console_in(line: &str) -> ConsoleSettings {
+/// Parses the `console=` parameters of a kernel command line.
+fn parse_console(line: &str) -> ConsoleSettings {
     let named = || line.split([' ', '"', '\n']).filter_map(|word| word.strip_prefix("console="));
     let serial = named().find(|device| device.starts_with("ttyS"));
     let speed = serial.and_then(|device| {
@@ -39,7 +40,7 @@ fn console_in(line: &str) -> ConsoleSettings {
         (Some(_), true) => ConsoleKind::Dual,
         (Some(_), false) => ConsoleKind::Serial,
     };
-    // A port without a speed has the kernel's.
+    // A serial port without a speed uses the kernel's default.
     ConsoleSettings { kind, baud: speed.unwrap_or(if serial.is_some() { 9600 } else { 115_200 }) }
 }
 
@@ -48,7 +49,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_console_is_read_off_the_kernels_words() {
+    fn the_console_is_parsed_from_the_kernel_command_line() {
         for (line, kind, baud) in [
             ("root=/dev/sda1 quiet", ConsoleKind::Video, 115_200),
             ("console=ttyS0", ConsoleKind::Serial, 9600),
@@ -58,7 +59,7 @@ mod tests {
                 57_600,
             ),
         ] {
-            assert_eq!(console_in(line), ConsoleSettings { kind, baud }, "{line}");
+            assert_eq!(parse_console(line), ConsoleSettings { kind, baud }, "{line}");
         }
     }
 }

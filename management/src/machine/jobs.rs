@@ -1,4 +1,5 @@
-//! What only root can do. systemd runs it as a unit of the package, whose name says the whole order (`deploy/machine/job`).
+//! Privileged host jobs. systemd runs each as root in an instance of the package's template unit; the instance name
+//! encodes the command (see `deploy/machine/job`).
 
 use api::ApiError;
 use api::types::updates::MachineJob;
@@ -7,21 +8,21 @@ use gateway::peer::NodeContext;
 use gateway::services::{has_units, systemctl};
 use std::time::Duration;
 
-/// Where jobs leave what they have to say.
-const FOLDER: &str = "/var/lib/tandem-machine";
-/// How long a caller waits for one.
-const PATIENCE: Duration = Duration::from_secs(20);
+/// Directory for job output.
+const OUTPUT_DIR: &str = "/var/lib/tandem-machine";
+/// Maximum time that a caller waits for a job.
+const WAIT_MAX: Duration = Duration::from_secs(20);
 
-fn unit(order: &str) -> String {
-    format!("tandem-machine@{order}.service")
+fn unit(command: &str) -> String {
+    format!("tandem-machine@{command}.service")
 }
 
-/// A file that jobs have written; empty where there is none.
-pub fn said(name: &str) -> String {
-    std::fs::read_to_string(format!("{FOLDER}/{name}")).unwrap_or_default()
+/// Returns a job output file; empty if it does not exist.
+pub fn output(name: &str) -> String {
+    std::fs::read_to_string(format!("{OUTPUT_DIR}/{name}")).unwrap_or_default()
 }
 
-/// The last ones, the newest first.
+/// Returns the recent jobs, newest first.
 pub fn history() -> Vec<MachineJob> {
     let job = |line: &str| {
         let mut fields = line.splitn(4, '\t');
@@ -33,46 +34,47 @@ pub fn history() -> Vec<MachineJob> {
             details: fields.next()?.to_owned(),
         })
     };
-    said("history").lines().rev().filter_map(job).collect()
+    output("history").lines().rev().filter_map(job).collect()
 }
 
-/// Refuses orders to a machine that is not this node's, or has no jobs.
-pub fn possible(local: &NodeContext) -> Result<(), ApiError> {
+/// Fails unless this node runs as the packaged service, which provides the job unit.
+pub fn check_available(local: &NodeContext) -> Result<(), ApiError> {
     if local.has_kernel() && has_units() {
         return Ok(());
     }
     let node = &local.config.name;
     Err(ApiError::conflict(format!(
-        "node {node} does not run as the package's bngd.service, so the machine below it is not its own"
+        "node {node} does not run as the packaged bngd.service, so it cannot manage its host"
     )))
 }
 
-/// Whether a job of these orders runs now; `*` stands for any words.
-pub async fn is_running(order: &str) -> bool {
+/// Returns whether a job that matches `command` is running; `*` is a wildcard.
+pub async fn is_running(command: &str) -> bool {
     has_units()
-        && systemctl(&["list-units", "--no-legend", "--state=activating", &unit(order)])
+        && systemctl(&["list-units", "--no-legend", "--state=activating", &unit(command)])
             .await
             .is_ok_and(|units| !units.trim().is_empty())
 }
 
-/// Has the machine do something: an action, and words of letters, digits, `.` and `:`. Returns what came of it; `None` while it goes on.
+/// Runs `action` with arguments made of letters, digits, `.` and `:`. Returns the job's output, or `None` if it is
+/// still running after 20 seconds.
 pub async fn run(
     local: &NodeContext,
     action: &str,
-    words: &[String],
+    args: &[String],
 ) -> Result<Option<String>, ApiError> {
-    possible(local)?;
-    let order: Vec<_> = [action].into_iter().chain(words.iter().map(String::as_str)).collect();
-    let (unit, begin) = (unit(&order.join("_")), clock::wall().as_secs());
-    let Ok(started) = tokio::time::timeout(PATIENCE, systemctl(&["start", &unit])).await else {
+    check_available(local)?;
+    let command: Vec<_> = [action].into_iter().chain(args.iter().map(String::as_str)).collect();
+    let (unit, start_s) = (unit(&command.join("_")), clock::wall().as_secs());
+    let Ok(started) = tokio::time::timeout(WAIT_MAX, systemctl(&["start", &unit])).await else {
         return Ok(None);
     };
-    let job = history().into_iter().find(|job| job.action == action && job.at >= begin);
+    let job = history().into_iter().find(|job| job.action == action && job.at >= start_s);
     match started {
         Ok(_) => Ok(Some(job.map(|job| job.details).unwrap_or_default())),
         Err(why) => {
             let why = job.filter(|job| !job.is_done).map_or(why, |job| job.details);
-            Err(ApiError::conflict(format!("the machine of node {}: {why}", local.config.name)))
+            Err(ApiError::conflict(format!("host job failed on node {}: {why}", local.config.name)))
         }
     }
 }

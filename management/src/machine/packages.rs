@@ -1,7 +1,7 @@
-//! The packages of the machine as apt sees them, and the weekly window in which it looks after them.
+//! Package status from apt, and the weekly automatic update window.
 
 use super::{jobs, power};
-use crate::audit::Who;
+use crate::audit::Actor;
 use api::ApiError;
 use api::types::zone::local as local_time;
 use dataplane::{DataplaneError, Tool};
@@ -13,25 +13,26 @@ use std::path::Path;
 use std::time::Duration;
 use tracing::warn;
 
+/// Name of our Debian package.
 pub const PRODUCT: &str = "tandem";
 const APT: Tool = Tool { program: "apt-get", package: "apt" };
 const DPKG: Tool = Tool { program: "dpkg-query", package: "dpkg" };
-const LOOK: Duration = Duration::from_secs(10);
+const POLL_INTERVAL: Duration = Duration::from_secs(10);
 
-/// A package with its version and a newer one.
-pub(crate) type Newer = [String; 3];
+/// Name, installed version and available version of a package.
+pub(crate) type Upgrade = [String; 3];
 
-/// Reads `Inst NAME [OLD] (NEW SOURCE…)`; a package that is new has no old version.
-fn newer(line: &str) -> Option<Newer> {
+/// Parses `Inst NAME [OLD] (NEW SOURCE…)`. Returns `None` for a newly installed package, which has no old version.
+fn parse_upgrade(line: &str) -> Option<Upgrade> {
     let mut words = line.strip_prefix("Inst ")?.split(' ');
     let (name, old) = (words.next()?, words.next()?.strip_prefix('[')?.strip_suffix(']')?);
     Some([name, old, words.next()?.strip_prefix('(')?].map(str::to_owned))
 }
 
-/// What an upgrade would replace.
-pub async fn pending() -> Result<Vec<Newer>, ApiError> {
+/// Returns the packages that an upgrade would replace.
+pub async fn pending() -> Result<Vec<Upgrade>, ApiError> {
     match APT.run(&["--simulate", "--with-new-pkgs", "upgrade"], "").await {
-        Ok(said) => Ok(said.lines().filter_map(newer).collect()),
+        Ok(output) => Ok(output.lines().filter_map(parse_upgrade).collect()),
         Err(DataplaneError::ToolMissing { .. }) => {
             Err(ApiError::NotInstalled { program: APT.program.into(), package: APT.package.into() })
         }
@@ -39,7 +40,7 @@ pub async fn pending() -> Result<Vec<Newer>, ApiError> {
     }
 }
 
-/// The version of our package.
+/// Returns the installed version of our package.
 pub async fn installed() -> Option<String> {
     DPKG.run(&["-W", "-f", "${Version}", PRODUCT], "")
         .await
@@ -47,20 +48,21 @@ pub async fn installed() -> Option<String> {
         .filter(|version| !version.is_empty())
 }
 
-/// The version that an update through the API has replaced, and the level that the log had then.
+/// Returns the version that the last update through the API replaced, and the cluster's feature level at that time.
 pub fn former() -> Option<(String, u32)> {
-    let said = jobs::said("former");
-    let (version, level) = said.trim().split_once(' ')?;
+    let output = jobs::output("former");
+    let (version, level) = output.trim().split_once(' ')?;
     Some((version.to_owned(), level.parse().ok()?))
 }
 
-/// Whether the file of this program was replaced. See proc(5).
+/// Returns whether this program's executable was replaced on disk. See proc(5).
 pub fn is_replaced() -> bool {
     std::fs::read_link("/proc/self/exe")
         .is_ok_and(|path| path.to_string_lossy().ends_with(" (deleted)"))
 }
 
-/// Debian itself says so only where unattended-upgrades is installed.
+/// Returns whether a reboot is required. Also checks for a kernel installed since boot, because Debian flags that only
+/// with unattended-upgrades.
 pub fn needs_reboot() -> bool {
     let booted_s = clock::wall().as_secs().saturating_sub(crate::host::info().uptime.seconds);
     let is_new = |entry: std::fs::DirEntry| {
@@ -71,7 +73,8 @@ pub fn needs_reboot() -> bool {
         || std::fs::read_dir("/boot").into_iter().flatten().flatten().any(is_new)
 }
 
-/// The next step within the window. Each is tried once there, by the machine's own history; only a reboot waits for its turn.
+/// Runs the next step of the update window. The job history limits each step to one attempt per window; only the reboot
+/// is retried until it is this node's turn.
 async fn step(local: &NodeContext) -> Result<(), ApiError> {
     let running = running(&local.store.state());
     let (set, now) = (&running.config.updates, clock::wall());
@@ -90,21 +93,24 @@ async fn step(local: &NodeContext) -> Result<(), ApiError> {
         }
     }
     if set.auto_reboot && last("reboot").is_none() && needs_reboot() {
-        power::take_down(local.clone(), Who::system(), "reboot", false).await?;
+        power::take_down(local.clone(), Actor::system(), "reboot", false).await?;
     }
     Ok(())
 }
 
-/// Runs until the store stops.
+/// Runs the update window until the store stops.
 pub(crate) async fn watch(local: NodeContext) {
-    let mut told = None;
-    while jobs::possible(&local).is_ok() && local.store.status().has_changed().is_ok() {
-        clock::until(Some(clock::now() + LOOK)).await;
+    let mut last_logged = None;
+    while jobs::check_available(&local).is_ok() && local.store.status().has_changed().is_ok() {
+        clock::until(Some(clock::now() + POLL_INTERVAL)).await;
         let problem = step(&local).await.err().map(|error| error.to_string());
-        if let Some(why) = problem.as_ref().filter(|_| problem != told) {
-            warn!(event = "TANDEM-UPDATES-WAIT", why, "a step of the weekly updates is not done");
+        if let Some(why) = problem.as_ref().filter(|_| problem != last_logged) {
+            warn!(
+                event = "TANDEM-UPDATES-WAIT",
+                why, "a step of the weekly update did not complete"
+            );
         }
-        told = problem;
+        last_logged = problem;
     }
 }
 
@@ -116,11 +122,11 @@ mod tests {
     fn only_packages_that_are_replaced_count() {
         let line =
             "Inst libc6 [2.36-9] (2.36-9+deb12u1 Debian:12.1/stable [amd64]) [libc6-dev:amd64 ]";
-        assert_eq!(newer(line).unwrap(), ["libc6", "2.36-9", "2.36-9+deb12u1"]);
+        assert_eq!(parse_upgrade(line).unwrap(), ["libc6", "2.36-9", "2.36-9+deb12u1"]);
         assert_eq!(
-            newer("Inst linux-image-6.1.0-9-amd64 (6.1.27-1 Debian:12/stable [amd64])"),
+            parse_upgrade("Inst linux-image-6.1.0-9-amd64 (6.1.27-1 Debian:12/stable [amd64])"),
             None
         );
-        assert_eq!(newer("Conf libc6 (2.36-9+deb12u1 Debian:12.1/stable [amd64])"), None);
+        assert_eq!(parse_upgrade("Conf libc6 (2.36-9+deb12u1 Debian:12.1/stable [amd64])"), None);
     }
 }

@@ -1,9 +1,10 @@
-//! A node takes itself out of service: drained first, and one node at a time. Whose turn it is stands in the log, so it holds across the reboot.
+//! Reboot, shutdown and restart of a node: drained first, and one node at a time. The lock is stored in the Raft log,
+//! so it survives the reboot.
 
 use super::jobs;
-use crate::audit::{Act, Journal, Who, Write};
+use crate::audit::{Actor, AuditEvent, Journal, Write};
 use crate::errors::propose_error;
-use crate::moves::STATUS_TIMEOUT;
+use crate::switchover::STATUS_TIMEOUT;
 use api::ApiError;
 use gateway::clock;
 use gateway::cluster::ownership::statuses;
@@ -17,47 +18,48 @@ use std::sync::LazyLock;
 use std::time::Duration;
 use tracing::info;
 
-/// Key of the turn in [`Collection::Config`].
+/// Key of the lock in [`Collection::Config`].
 const KEY: &str = "power";
-/// How long groups may take to go.
-const DRAIN: Duration = Duration::from_secs(8);
-/// A node that is still there after so many seconds has not gone down, and gives its turn back.
-const STILL_THERE_S: u64 = 300;
-const LOOK: Duration = Duration::from_secs(1);
+/// Timeout for moving the groups to other nodes.
+const DRAIN_TIMEOUT: Duration = Duration::from_secs(8);
+/// A node that is still running after this time did not go down, and releases the lock.
+const LOCK_TIMEOUT_S: u64 = 300;
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Tells this process from former ones.
+/// Random ID that distinguishes this process from earlier ones.
 static PROCESS: LazyLock<u64> = LazyLock::new(rand::random);
 
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
-struct Turn {
+struct PowerLock {
     node: NodeId,
     process: u64,
-    /// Operators had drained it before, so it stays so.
+    /// Whether an operator had already drained the node, in which case it stays drained.
     was_drained: bool,
 }
 
-/// The turn that is taken, with its revision and age in seconds.
-fn turn(local: &NodeContext, state: &State) -> Option<(Turn, Revision, u64)> {
+/// Returns the lock, if it is held, with its revision and its age in seconds.
+fn held_lock(local: &NodeContext, state: &State) -> Option<(PowerLock, Revision, u64)> {
     let document = state.document(Collection::Config, KEY)?;
     let age_s = local.store.now().as_secs().saturating_sub(document.at.as_secs());
     Some((document::read(document)?, document.modified, age_s))
 }
 
-/// Why the cluster cannot do without this node now.
-async fn objection(local: &NodeContext, state: &State) -> Option<String> {
-    if let Some(other) = turn(local, state).and_then(|(turn, ..)| state.node(turn.node)) {
-        return Some(format!("it is the turn of node {}, until that is back", other.name));
+/// Returns the reason why this node cannot go down now, if any.
+async fn blocker(local: &NodeContext, state: &State) -> Option<String> {
+    if let Some(other) = held_lock(local, state).and_then(|(lock, ..)| state.node(lock.node)) {
+        return Some(format!("node {} is restarting; wait until it is back", other.name));
     }
     let others: Vec<_> = state.nodes().filter(|node| node.id != local.me).collect();
-    let heard = statuses(local, others.iter().map(|node| node.id).collect(), STATUS_TIMEOUT).await;
-    if let Some(silent) = others.iter().find(|node| !heard.contains_key(&node.id)) {
-        return Some(format!("node {} does not answer", silent.name));
+    let responses =
+        statuses(local, others.iter().map(|node| node.id).collect(), STATUS_TIMEOUT).await;
+    if let Some(unresponsive) = others.iter().find(|node| !responses.contains_key(&node.id)) {
+        return Some(format!("node {} does not respond", unresponsive.name));
     }
-    // A node that is alone has nobody to wait for.
+    // A single-node cluster needs no further checks.
     others.first()?;
     let voters = local.store.status().borrow().membership.voters.clone();
     if voters.iter().any(|set| set.contains(&local.me) && set.len() < 3) {
-        return Some("the others have no majority without it".to_owned());
+        return Some("the other nodes would lose quorum".to_owned());
     }
     'groups: for group in state.groups().filter(|group| group.owner == Some(local.me)) {
         for node in &others {
@@ -66,83 +68,86 @@ async fn objection(local: &NodeContext, state: &State) -> Option<String> {
                 continue 'groups;
             }
         }
-        return Some(format!("no other node can take group {}", group.name));
+        return Some(format!("no other node can take over group {}", group.name));
     }
     None
 }
 
-/// Ends the turn of this node, and its maintenance with it.
-async fn give_back(local: &NodeContext, turn: Turn, at: Revision) -> Result<(), ApiError> {
+/// Releases the lock and restores the node's earlier drain state.
+async fn release(local: &NodeContext, lock: PowerLock, at: Revision) -> Result<(), ApiError> {
     let ops = vec![document::delete(Collection::Config, KEY, Expect::Revision(at))];
-    let also = vec![Command::DrainNode { node: turn.node, drained: turn.was_drained }];
-    let act = Act::new("machine.back", format!("machine/{}", local.config.name));
+    let also = vec![Command::DrainNode { node: lock.node, drained: lock.was_drained }];
+    let audit = AuditEvent::new("machine.back", format!("machine/{}", local.config.name));
     Journal::new(local)
-        .commit(&Who::system(), Write { ops, also, ..Write::default() }, act)
+        .commit(&Actor::system(), Write { ops, also, ..Write::default() }, audit)
         .await?;
     Ok(())
 }
 
-/// Hands groups over, then has the machine `reboot`, `shutdown`, or `restart` the daemon, some seconds later.
+/// Drains this node, then schedules `action` a few seconds later: `reboot` or `shutdown` of the host, or `restart` of
+/// the daemon.
 pub async fn take_down(
     local: NodeContext,
-    who: Who,
+    actor: Actor,
     action: &'static str,
     force: bool,
 ) -> Result<(), ApiError> {
-    jobs::possible(&local)?;
+    jobs::check_available(&local)?;
     local.store.read_index().await.map_err(|e| propose_error(&e))?;
     let (state, name) = (local.store.state(), &local.config.name);
-    let stays = |why: &str| {
-        ApiError::conflict(format!(
-            "node {name} stays as it is: {why}; `force` goes on all the same"
-        ))
+    let refusal = |why: &str| {
+        ApiError::conflict(format!("node {name} stays up: {why}; set `force` to override"))
     };
-    if !force && let Some(why) = objection(&local, &state).await {
-        return Err(stays(&why));
+    if !force && let Some(why) = blocker(&local, &state).await {
+        return Err(refusal(&why));
     }
-    let before = turn(&local, &state);
-    let own = before.filter(|(turn, ..)| turn.node == local.me);
-    let was_drained = own.map_or(state.is_drained(local.me), |(turn, ..)| turn.was_drained);
-    let turn = Turn { node: local.me, process: *PROCESS, was_drained };
+    let before = held_lock(&local, &state);
+    let own = before.filter(|(lock, ..)| lock.node == local.me);
+    let was_drained = own.map_or(state.is_drained(local.me), |(lock, ..)| lock.was_drained);
+    let lock = PowerLock { node: local.me, process: *PROCESS, was_drained };
     let expect = before.map_or(Expect::Absent, |(_, at, _)| Expect::Revision(at));
-    let ops = vec![document::put(Collection::Config, KEY, &turn, expect)];
+    let ops = vec![document::put(Collection::Config, KEY, &lock, expect)];
     let also = vec![Command::DrainNode { node: local.me, drained: true }];
-    let act = Act::new("machine.power", format!("machine/{name}"))
+    let audit = AuditEvent::new("machine.power", format!("machine/{name}"))
         .after(json!({ "action": action, "force": force }));
-    let at =
-        match Journal::new(&local).commit(&who, Write { ops, also, ..Write::default() }, act).await
-        {
-            Err(error) if error.is_conflict() => return Err(stays("another node was faster")),
-            committed => committed?.revision,
-        };
+    let at = match Journal::new(&local)
+        .commit(&actor, Write { ops, also, ..Write::default() }, audit)
+        .await
+    {
+        Err(error) if error.is_conflict() => {
+            return Err(refusal("another node started a restart first"));
+        }
+        committed => committed?.revision,
+    };
     let is_alone = state.nodes().count() == 1;
     drop(state);
     let owns = || local.store.state().groups().any(|group| group.owner == Some(local.me));
     let drained = async { local.store.applied().wait_for(|_| is_alone || !owns()).await.is_ok() };
-    let done = match tokio::time::timeout(DRAIN, drained).await {
-        Err(_) if !force => Err(stays("its groups have not moved")),
+    let done = match tokio::time::timeout(DRAIN_TIMEOUT, drained).await {
+        Err(_) if !force => Err(refusal("its groups have not moved")),
         Ok(_) | Err(_) => jobs::run(&local, action, &[]).await.map(drop),
     };
     match &done {
         Ok(()) => {
-            info!(event = "TANDEM-MACHINE-POWER", action, "this node is drained and goes down")
+            info!(event = "TANDEM-MACHINE-POWER", action, "node drained; going down")
         }
-        // Else it is given back later.
-        Err(_) => drop(give_back(&local, turn, at).await),
+        // If this fails, `watch` releases the lock later.
+        Err(_) => drop(release(&local, lock, at).await),
     }
     done
 }
 
-/// Gives the turn back when this node is there again. Runs until the store stops.
+/// Releases this node's lock after its restart. Runs until the store stops.
 pub(crate) async fn watch(local: NodeContext) {
     while local.store.status().has_changed().is_ok() {
-        let own = turn(&local, &local.store.state()).filter(|(turn, ..)| turn.node == local.me);
-        if let Some((turn, at, age_s)) = own
-            && (turn.process != *PROCESS || age_s > STILL_THERE_S)
+        let own =
+            held_lock(&local, &local.store.state()).filter(|(lock, ..)| lock.node == local.me);
+        if let Some((lock, at, age_s)) = own
+            && (lock.process != *PROCESS || age_s > LOCK_TIMEOUT_S)
         {
-            // Without a leader, or with an old part of the log, it is tried again.
-            drop(give_back(&local, turn, at).await);
+            // Fails without a leader or on a stale state; retried at the next poll.
+            drop(release(&local, lock, at).await);
         }
-        clock::until(Some(clock::now() + LOOK)).await;
+        clock::until(Some(clock::now() + POLL_INTERVAL)).await;
     }
 }

@@ -1,4 +1,4 @@
-//! What the replicated store tells of its own work.
+//! Metrics of the Raft store.
 
 use super::{Text, one};
 use raft_store::{LatencySummary, StoreMetrics};
@@ -6,24 +6,28 @@ use raft_store::{LatencySummary, StoreMetrics};
 pub(super) fn write(text: &mut Text, store: &StoreMetrics) {
     text.counter(
         "tandem_log_entries_total",
-        "Entries appended to the log.",
+        "Entries appended to the Raft log.",
         one(store.entries_appended),
     );
-    text.counter("tandem_log_flushes_total", "Flushes of the log to disk.", one(store.flushes));
+    text.counter(
+        "tandem_log_flushes_total",
+        "Flushes of the Raft log to disk.",
+        one(store.flushes),
+    );
     text.counter(
         "tandem_log_flush_microseconds_total",
-        "Time spent in flushes of the log.",
+        "Time spent in flushes of the Raft log.",
         one(microseconds(&store.flush)),
     );
-    text.gauge("tandem_log_bytes", "Size of the log on disk.", one(store.log_octets));
+    text.gauge("tandem_log_bytes", "Size of the Raft log on disk.", one(store.log_octets));
     text.counter(
         "tandem_commits_total",
-        "Proposals of this node that were answered.",
+        "Completed proposals of this node.",
         one(store.commit.count),
     );
     text.counter(
         "tandem_commit_microseconds_total",
-        "Time from proposals of this node to their answers.",
+        "Total latency of this node's proposals.",
         one(microseconds(&store.commit)),
     );
     text.counter(
@@ -39,7 +43,7 @@ pub(super) fn write(text: &mut Text, store: &StoreMetrics) {
     );
     text.counter(
         "tandem_peers_refused_total",
-        "Requests of peers that are not who they must be.",
+        "Peer requests rejected by the identity check.",
         one(store.peers_refused),
     );
 }

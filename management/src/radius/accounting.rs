@@ -1,4 +1,4 @@
-//! One record for each session, made of reports that may come twice, late and to any node.
+//! Merges accounting reports into one record per session. Reports may be duplicated, reordered and sent to any node.
 
 use api::types::radius::{
     AccountingAttributes, AccountingPage, AccountingQuery, AccountingRecord, AccountingReport,
@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 use sha2::{Digest as _, Sha256};
 use std::cmp::Reverse;
 
-/// A session as it is kept, under its `unique_id`.
+/// The stored record of a session, keyed by its `unique_id`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Record {
     start: UnixMs,
@@ -22,9 +22,9 @@ pub(super) struct Record {
     attributes: AccountingAttributes,
 }
 
-/// What a list looks at before it reads all of a record.
+/// The fields that list filters need; cheaper to parse than a full [`Record`].
 #[derive(Deserialize)]
-struct Brief {
+struct FilterFields {
     start: UnixMs,
     #[serde(default)]
     stop: Option<UnixMs>,
@@ -42,38 +42,39 @@ struct Stations {
 }
 
 impl Record {
-    /// The record after one more report, at the cluster's time `now`.
+    /// Merges a report into a record at cluster time `now`.
     ///
-    /// Reports of one session arrive in any order and any number. Counters take the larger value. Texts take
-    /// the later report's, and the time that the session has lasted tells which is later; what an
-    /// earlier one knows in addition is kept. A session that has ended stays ended.
-    pub(super) fn after(known: Option<&Self>, report: &AccountingReport, now: UnixMs) -> Self {
-        let lasted_s = report.usage.session_time.unwrap_or(0);
-        let mut record = known.cloned().unwrap_or_else(|| Self {
+    /// Reports may arrive in any order and more than once. Counters keep the larger value. Attributes come from the
+    /// report with the longer session time; an earlier report only fills gaps. A stopped session stays stopped.
+    pub(super) fn after(stored: Option<&Self>, report: &AccountingReport, now: UnixMs) -> Self {
+        let duration_s = report.usage.session_time.unwrap_or(0);
+        let mut record = stored.cloned().unwrap_or_else(|| Self {
             start: report
                 .start_time
-                .unwrap_or(UnixMs(now.0.saturating_sub(lasted_s.saturating_mul(1000)))),
+                .unwrap_or(UnixMs(now.0.saturating_sub(duration_s.saturating_mul(1000)))),
             update: None,
             stop: None,
             usage: Usage::default(),
             attributes: AccountingAttributes::default(),
         });
         let is_last = report.status == AccountingStatus::Stop;
-        let is_later = lasted_s >= record.usage.session_time.unwrap_or(0)
+        let is_later = duration_s >= record.usage.session_time.unwrap_or(0)
             && (record.stop.is_none() || is_last);
         let mut attributes = report.attributes.clone();
-        for ((_, known), (_, told)) in record.attributes.all().into_iter().zip(attributes.all()) {
-            if told.is_some() && (is_later || known.is_none()) {
-                *known = told.take();
+        for ((_, stored), (_, reported)) in
+            record.attributes.all().into_iter().zip(attributes.all())
+        {
+            if reported.is_some() && (is_later || stored.is_none()) {
+                *stored = reported.take();
             }
         }
-        let (usage, told) = (&mut record.usage, &report.usage);
+        let (usage, reported) = (&mut record.usage, &report.usage);
         let zero = (report.status == AccountingStatus::Start).then_some(0);
-        usage.session_time = usage.session_time.max(told.session_time).max(zero);
-        usage.input_octets = usage.input_octets.max(told.input_octets).max(zero);
-        usage.output_octets = usage.output_octets.max(told.output_octets).max(zero);
+        usage.session_time = usage.session_time.max(reported.session_time).max(zero);
+        usage.input_octets = usage.input_octets.max(reported.input_octets).max(zero);
+        usage.output_octets = usage.output_octets.max(reported.output_octets).max(zero);
         if is_later && report.status != AccountingStatus::Start && record.stop.is_none() {
-            usage.interval = told.interval.or(usage.interval);
+            usage.interval = reported.interval.or(usage.interval);
             record.update = Some(report.update_time.unwrap_or(now));
         }
         if is_last && record.stop.is_none() {
@@ -82,9 +83,9 @@ impl Record {
         record
     }
 
-    fn shown(self, unique_id: &str) -> AccountingRecord {
+    fn into_api(self, unique_id: &str) -> AccountingRecord {
         let digest = Sha256::digest(unique_id);
-        // 48 bits: a number that JavaScript can hold, too.
+        // 48 bits, so that JavaScript represents the ID exactly.
         let id = digest.iter().take(6).fold(0, |id, octet| (id << 8) | u64::from(*octet));
         AccountingRecord {
             id,
@@ -98,9 +99,9 @@ impl Record {
     }
 }
 
-fn fits(record: &Brief, query: &AccountingQuery) -> bool {
-    let same = |wanted: &Option<String>, there: &Option<String>| {
-        wanted.is_none() || wanted.as_ref() == there.as_ref()
+fn matches_query(record: &FilterFields, query: &AccountingQuery) -> bool {
+    let same = |wanted: &Option<String>, actual: &Option<String>| {
+        wanted.is_none() || wanted.as_ref() == actual.as_ref()
     };
     let Stations { username, called_station_id, calling_station_id } = &record.attributes;
     same(&query.username, username)
@@ -111,13 +112,13 @@ fn fits(record: &Brief, query: &AccountingQuery) -> bool {
         && query.is_open.is_none_or(|open| record.stop.is_none() == open)
 }
 
-/// One page of the records that a query asks for, newest first.
+/// Returns a page of the records that match `query`, newest first.
 pub fn page(state: &State, query: &AccountingQuery) -> AccountingPage {
     let mut found: Vec<(Reverse<UnixMs>, &str)> = state
         .documents(Collection::RadiusAccounting)
         .filter_map(|(unique_id, document)| {
-            let record: Brief = serde_json::from_slice(&document.value).ok()?;
-            fits(&record, query).then_some((Reverse(record.start), unique_id))
+            let record: FilterFields = serde_json::from_slice(&document.value).ok()?;
+            matches_query(&record, query).then_some((Reverse(record.start), unique_id))
         })
         .collect();
     found.sort_unstable();
@@ -125,7 +126,7 @@ pub fn page(state: &State, query: &AccountingQuery) -> AccountingPage {
     let records = found.iter().skip(skipped).take(query.page_size).filter_map(|(_, unique_id)| {
         let document = state.document(Collection::RadiusAccounting, unique_id)?;
         let record: Record = serde_json::from_slice(&document.value).ok()?;
-        Some(record.shown(unique_id))
+        Some(record.into_api(unique_id))
     });
     AccountingPage { records: records.collect(), count: found.len() }
 }
@@ -137,7 +138,7 @@ mod tests {
 
     const NOW: UnixMs = UnixMs(1_700_000_000_000);
 
-    fn report(status: AccountingStatus, lasted_s: u64, octets: u64) -> AccountingReport {
+    fn report(status: AccountingStatus, duration_s: u64, octets: u64) -> AccountingReport {
         let is_last = status == AccountingStatus::Stop;
         AccountingReport {
             unique_id: "u".into(),
@@ -147,21 +148,21 @@ mod tests {
             stop_time: None,
             usage: Usage {
                 interval: None,
-                session_time: Some(lasted_s),
+                session_time: Some(duration_s),
                 input_octets: Some(octets),
                 output_octets: Some(2 * octets),
             },
             attributes: AccountingAttributes {
                 username: Some("ann".into()),
                 terminate_cause: is_last.then(|| "User-Request".into()),
-                framed_ip_address: (lasted_s > 0).then(|| "100.64.0.2".into()),
-                connection_info_start: (lasted_s == 0).then(|| "fast".into()),
+                framed_ip_address: (duration_s > 0).then(|| "100.64.0.2".into()),
+                connection_info_start: (duration_s == 0).then(|| "fast".into()),
                 ..AccountingAttributes::default()
             },
         }
     }
 
-    /// All reports, told at the time at which they were made, or later.
+    /// Merges all reports into one record.
     fn fold(reports: &[AccountingReport]) -> Record {
         let mut record = None;
         for report in reports {
@@ -183,28 +184,28 @@ mod tests {
         assert_eq!(want.usage.input_octets, Some(310));
         assert_eq!(want.stop, Some(NOW));
         assert_eq!(want.attributes.terminate_cause.as_deref(), Some("User-Request"));
-        // Only these two tell when something was heard, and not what happened.
+        // Only these two fields depend on the order of arrival.
         (want.start, want.update) = (NOW, None);
         let mut random = rand::rng();
         for _ in 0..200 {
-            let mut told = [reports.as_slice(), &reports, &reports[1..3]].concat();
-            told.shuffle(&mut random);
-            let mut got = fold(&told);
-            assert!(got.start <= NOW && got.start >= UnixMs(NOW.0 - 130_000), "{told:?}");
+            let mut reported = [reports.as_slice(), &reports, &reports[1..3]].concat();
+            reported.shuffle(&mut random);
+            let mut got = fold(&reported);
+            assert!(got.start <= NOW && got.start >= UnixMs(NOW.0 - 130_000), "{reported:?}");
             (got.start, got.update) = (NOW, None);
-            assert_eq!(got, want, "{told:?}");
+            assert_eq!(got, want, "{reported:?}");
         }
     }
 
     #[test]
-    fn counters_never_run_backwards_and_a_beginning_has_some() {
+    fn counters_start_at_zero_and_never_decrease() {
         use AccountingStatus::{Interim, Start};
         let mut first = report(Start, 0, 0);
         first.usage = Usage::default();
         let record = Record::after(None, &first, NOW);
         assert_eq!((record.usage.input_octets, record.usage.session_time), (Some(0), Some(0)));
         let record = Record::after(Some(&record), &report(Interim, 60, 5_000_000_000), NOW);
-        // A counter of 32 bits that has wrapped.
+        // A 32-bit counter that has wrapped.
         let record = Record::after(Some(&record), &report(Interim, 120, 705_032_704), NOW);
         assert_eq!(record.usage.input_octets, Some(5_000_000_000));
         assert_eq!(record.usage.session_time, Some(120));

@@ -1,12 +1,11 @@
-//! Batches of users: more than an entry of the log holds, and still all or none.
+//! Atomic creation of user batches that are too large for one Raft log entry.
 //!
-//! A batch begins with its document, which takes its name. Then come the users, a part in each entry, and each part is
-//! refused when the batch was begun anew meanwhile. The last entry says that the batch is complete, and only then
-//! may its users come in. Whoever finds a batch that nobody completed begins it anew; users that belong
-//! to no batch any more count as not there.
+//! The batch document is written first and reserves the name. The users follow in chunks, one per entry; a chunk is
+//! rejected if the batch was restarted in the meantime. The last entry marks the batch complete, and only then can its
+//! users log in. A request that finds an incomplete batch restarts it. Users without a batch are treated as absent.
 
-use super::shown;
-use crate::audit::{Act, Journal, Who, Write, WriteError};
+use super::to_api;
+use crate::audit::{Actor, AuditEvent, Journal, Write, WriteError};
 use crate::caller::Meta;
 use crate::errors::propose_error;
 use crate::version::Subject;
@@ -26,40 +25,42 @@ use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-/// Users in one entry, beside the check that the batch is still the same.
-const PART_MAX: usize = DocumentBatch::OPS_MAX - 1;
-/// How often a part is written anew, because somebody else took one of its names.
+/// Users per entry; one operation is reserved for the check of the batch's revision.
+const CHUNK_MAX: usize = DocumentBatch::OPS_MAX - 1;
+/// Maximum attempts to write a chunk when a concurrent write takes one of its names.
 const ATTEMPTS_MAX: usize = 5;
-/// Characters of a password that is made up.
+/// Length of a generated password.
 const PASSWORD_CHARS: usize = 8;
 
-/// Makes and removes batches.
-pub struct Maker {
+/// Creates and removes batches.
+pub struct BatchWriter {
+    /// Journal for the writes.
     pub journal: Journal,
+    /// This node's store.
     pub store: Store,
 }
 
-/// Finds free names.
+/// Allocates unused usernames.
 #[derive(Default)]
 struct Names {
     taken: BTreeSet<String>,
-    /// The number to try next behind each wish, so that a thousand equal ones do not take a million looks.
+    /// Next suffix to try for each requested name, which avoids quadratic time for many equal names.
     next: BTreeMap<String, u64>,
 }
 
 impl Names {
-    /// The name as it was wished, unless `numbered`; else with the first number that makes it free.
-    fn choose(&mut self, state: &State, wish: &str, numbered: bool) -> String {
+    /// Returns `requested` if it is free and not `numbered`; otherwise appends the first free number.
+    fn choose(&mut self, state: &State, requested: &str, numbered: bool) -> String {
         let is_free = |name: &str| {
             !self.taken.contains(name)
                 && find(state, name).is_none()
                 && state.subscriber(name).is_none()
         };
-        let mut name = wish.to_owned();
+        let mut name = requested.to_owned();
         if numbered || !is_free(&name) {
-            let next = self.next.entry(wish.to_owned()).or_insert(1);
+            let next = self.next.entry(requested.to_owned()).or_insert(1);
             loop {
-                name = format!("{wish}{next}");
+                name = format!("{requested}{next}");
                 *next += 1;
                 if is_free(&name) {
                     break;
@@ -70,7 +71,7 @@ impl Names {
         name
     }
 
-    /// Takes back names that were not written after all.
+    /// Releases names whose write failed.
     fn release(&mut self, users: &[(RadiusUser, Secret)]) {
         for (user, _) in users {
             self.taken.remove(&user.username);
@@ -82,34 +83,35 @@ fn taken_name() -> ApiError {
     ApiError::invalid("name", "radius batch with this name already exists.")
 }
 
-/// Somebody repeated the request, and this one must not go on: another node has the answer.
-fn begun_anew() -> ApiError {
-    ApiError::conflict("the batch was begun anew by another request")
+/// Returns the error for a request whose batch was restarted by a retry, possibly on another node.
+fn restarted() -> ApiError {
+    ApiError::conflict("the batch was restarted by another request")
 }
 
-impl Maker {
-    /// This node's state, as new as everything that was committed before.
+impl BatchWriter {
+    /// Returns the state after a linearizable read barrier.
     async fn fresh(&self) -> Result<Arc<State>, ApiError> {
         self.store.read_index().await.map_err(|e| propose_error(&e))?;
         Ok(self.store.state())
     }
 
-    /// Makes a batch with its users.
+    /// Creates a batch and its users.
     ///
     /// # Errors
-    /// [`ApiError::Invalid`] by the fields of the dialect when the name is taken, or the users do not fit. After any other
-    /// error the batch can be made again under the same name.
+    /// [`ApiError::Invalid`], with the dialect's field names, if the name is taken or the users exceed the limit. After
+    /// any other error the batch can be created again under the same name.
     pub async fn make(
         &self,
         request: BatchRequest,
-        who: &Who,
+        actor: &Actor,
     ) -> Result<(RadiusBatch, Meta), ApiError> {
         let BatchRequest { name, expiration_date, users } = request;
-        let (strategy, file, prefix, wishes) = match users {
+        let (strategy, file, prefix, requests) = match users {
             BatchUsers::Csv { file, rows } => ("csv", Some(file), None, rows),
             BatchUsers::Prefix { prefix, count } => {
-                let wish = NewRadiusUser { username: prefix.clone(), ..NewRadiusUser::default() };
-                ("prefix", None, Some(prefix), vec![wish; count])
+                let requested =
+                    NewRadiusUser { username: prefix.clone(), ..NewRadiusUser::default() };
+                ("prefix", None, Some(prefix), vec![requested; count])
             }
         };
         let mut batch = BatchDoc {
@@ -117,25 +119,27 @@ impl Maker {
             file,
             prefix,
             expiration_date,
-            users: wishes.len(),
+            users: requests.len(),
             is_complete: false,
         };
-        let begun = self.begin(&name, &batch, who).await?;
+        let begun = self.begin(&name, &batch, actor).await?;
         let mut names = Names::default();
         let (mut users, mut user_credentials) = (Vec::new(), Vec::new());
-        for part in wishes.chunks(PART_MAX) {
-            let written = self.write(&name, begun, part, batch.prefix.is_some(), &mut names).await;
+        for chunk in requests.chunks(CHUNK_MAX) {
+            let written = self.write(&name, begun, chunk, batch.prefix.is_some(), &mut names).await;
             let written = match written {
                 Err(WriteError::Refused(Refusal::CollectionFull { .. })) => {
-                    self.remove(&name, who).await?;
-                    return Err(ApiError::invalid("", "there is no room for so many users"));
+                    self.remove(&name, actor).await?;
+                    return Err(ApiError::invalid(
+                        "",
+                        "the batch would exceed the maximum number of users",
+                    ));
                 }
                 written => written?,
             };
-            for ((user, password), wish) in written.into_iter().zip(part) {
-                if wish.password.is_none() {
-                    let made_up = (user.username.clone(), password.expose().to_owned());
-                    user_credentials.push(made_up);
+            for ((user, password), requested) in written.into_iter().zip(chunk) {
+                if requested.password.is_none() {
+                    user_credentials.push((user.username.clone(), password.expose().to_owned()));
                 }
                 users.push(user);
             }
@@ -143,7 +147,7 @@ impl Maker {
         batch.is_complete = true;
         let op = document::put(Collection::RadiusBatch, &name, &batch, Expect::Revision(begun));
         let done = self.journal.propose(Command::Documents(vec![op].into()), None).await;
-        let revision = done.map_err(not_ours)?.revision;
+        let revision = done.map_err(restarted_on_conflict)?.revision;
         let now = timestamp(self.store.now());
         let BatchDoc { strategy, file, prefix, expiration_date, .. } = batch;
         let made = RadiusBatch {
@@ -162,8 +166,13 @@ impl Maker {
         Ok((made, Meta::at(revision)))
     }
 
-    /// Takes the name; returns the revision that this batch is known by from then on.
-    async fn begin(&self, name: &str, batch: &BatchDoc, who: &Who) -> Result<Revision, ApiError> {
+    /// Reserves the batch name; returns the revision that identifies this batch.
+    async fn begin(
+        &self,
+        name: &str,
+        batch: &BatchDoc,
+        actor: &Actor,
+    ) -> Result<Revision, ApiError> {
         let state = self.fresh().await?;
         let mut ops = Vec::new();
         if let Some(old) = state.document(Collection::RadiusBatch, name) {
@@ -174,21 +183,21 @@ impl Maker {
             ops.push(document::delete(Collection::RadiusBatch, name, expect));
         }
         ops.push(document::put(Collection::RadiusBatch, name, batch, Expect::Absent));
-        let act = Act::new("radius.batch_create", format!("radius_batch/{name}"));
-        let act = act.after(batch.record());
-        match self.journal.commit(who, ops, act).await {
+        let audit = AuditEvent::new("radius.batch_create", format!("radius_batch/{name}"));
+        let audit = audit.after(batch.record());
+        match self.journal.commit(actor, ops, audit).await {
             Ok(Committed { revision, .. }) => Ok(revision),
             Err(error) if error.is_conflict() => Err(taken_name()),
             Err(error) => Err(error.into()),
         }
     }
 
-    /// Writes a part of the users, with passwords where they have none.
+    /// Writes a chunk of users, generating missing passwords.
     async fn write(
         &self,
         batch: &str,
         begun: Revision,
-        part: &[NewRadiusUser],
+        chunk: &[NewRadiusUser],
         numbered: bool,
         names: &mut Names,
     ) -> Result<Vec<(RadiusUser, Secret)>, WriteError> {
@@ -199,24 +208,24 @@ impl Maker {
                 key: batch.to_owned(),
                 expect: Expect::Revision(begun),
             }];
-            let mut users = Vec::with_capacity(part.len());
-            for wish in part {
-                let username = names.choose(&state, &wish.username, numbered);
-                let password = wish.password.clone().unwrap_or_else(made_up);
+            let mut users = Vec::with_capacity(chunk.len());
+            for requested in chunk {
+                let username = names.choose(&state, &requested.username, numbered);
+                let password = requested.password.clone().unwrap_or_else(generate_password);
                 let user = UserDoc {
                     password: password.clone(),
-                    email: wish.email.clone(),
-                    first_name: wish.first_name.clone(),
-                    last_name: wish.last_name.clone(),
+                    email: requested.email.clone(),
+                    first_name: requested.first_name.clone(),
+                    last_name: requested.last_name.clone(),
                     is_active: true,
                     batch: batch.to_owned(),
                     begun,
                 };
-                let left_over = state.document(Collection::RadiusUser, &username);
+                let orphaned = state.document(Collection::RadiusUser, &username);
                 let expect =
-                    left_over.map_or(Expect::Absent, |user| Expect::Revision(user.modified));
+                    orphaned.map_or(Expect::Absent, |user| Expect::Revision(user.modified));
                 ops.push(document::put(Collection::RadiusUser, &username, &user, expect));
-                users.push((shown(&username, user), password));
+                users.push((to_api(&username, user), password));
             }
             match self.journal.propose(Command::Documents(ops.into()), None).await {
                 Ok(_) => return Ok(users),
@@ -224,42 +233,46 @@ impl Maker {
                     collection: Collection::RadiusUser,
                     ..
                 })) => names.release(&users),
-                Err(error) if error.is_conflict() => return Err(WriteError::Failed(begun_anew())),
+                Err(error) if error.is_conflict() => return Err(WriteError::Failed(restarted())),
                 Err(error) => return Err(error),
             }
         }
         Err(WriteError::Failed(ApiError::Overloaded { retry_after_s: 1 }))
     }
 
-    /// Removes a batch. Its users may not come in from the first entry on; their documents follow.
+    /// Removes a batch. The first entry disables its users; later entries delete their documents.
     ///
     /// # Errors
-    /// [`ApiError::NotFound`], or why the log did not take it.
-    pub async fn remove(&self, name: &str, who: &Who) -> Result<(RadiusRemoved, Meta), ApiError> {
+    /// [`ApiError::NotFound`], or the error of the Raft write.
+    pub async fn remove(
+        &self,
+        name: &str,
+        actor: &Actor,
+    ) -> Result<(RadiusRemoved, Meta), ApiError> {
         let unknown = || ApiError::not_found(format!("batch {name}"));
         let state = self.fresh().await?;
         let stored = state.document(Collection::RadiusBatch, name);
-        if stored.is_none() && !who.may_repeat() {
+        if stored.is_none() && !actor.is_idempotent() {
             return Err(unknown());
         }
         let batch: Option<BatchDoc> = stored.and_then(document::read);
-        let act = Act::new("radius.batch_remove", format!("radius_batch/{name}"));
-        let act = act.before(batch.map_or(Value::Null, |batch| batch.record()));
+        let audit = AuditEvent::new("radius.batch_remove", format!("radius_batch/{name}"));
+        let audit = audit.before(batch.map_or(Value::Null, |batch| batch.record()));
         let op = document::delete(Collection::RadiusBatch, name, Expect::Present);
         let write = Write::from(vec![op]).about(Subject::document(Collection::RadiusBatch, name));
-        let removed = self.journal.commit(who, write, act).await;
+        let removed = self.journal.commit(actor, write, audit).await;
         let removed =
             removed.map_err(|error| if error.is_unknown() { unknown() } else { error.into() })?;
         let state = self.fresh().await?;
-        let left_over = scan(move || users_without_batch(&state)).await?;
-        for part in left_over.chunks(DocumentBatch::OPS_MAX) {
+        let orphaned = scan(move || users_without_batch(&state)).await?;
+        for chunk in orphaned.chunks(DocumentBatch::OPS_MAX) {
             let delete = |(name, modified): &(String, Revision)| {
                 document::delete(Collection::RadiusUser, name, Expect::Revision(*modified))
             };
-            let ops: Vec<_> = part.iter().map(delete).collect();
+            let ops: Vec<_> = chunk.iter().map(delete).collect();
             match self.journal.propose(Command::Documents(ops.into()), None).await {
                 Ok(_) => {}
-                // Another batch took one of the names: the next removal finds the rest.
+                // Another batch took one of the names; the next removal deletes the rest.
                 Err(error) if error.is_conflict() => break,
                 Err(error) => return Err(error.into()),
             }
@@ -269,18 +282,18 @@ impl Maker {
     }
 }
 
-fn not_ours(error: WriteError) -> ApiError {
-    if error.is_conflict() { begun_anew() } else { error.into() }
+fn restarted_on_conflict(error: WriteError) -> ApiError {
+    if error.is_conflict() { restarted() } else { error.into() }
 }
 
-fn made_up() -> Secret {
+fn generate_password() -> Secret {
     let random = rand::rng().sample_iter(Alphanumeric).take(PASSWORD_CHARS);
     Secret::new(random.map(char::from).collect::<String>())
 }
 
-/// Users whose batch is not there any more, each with its revision.
+/// Returns the users whose batch does not exist, with their revisions.
 fn users_without_batch(state: &State) -> Vec<(String, Revision)> {
     let all = state.documents(Collection::RadiusUser);
-    let left_over = all.filter(|(name, _)| find(state, name).is_none());
-    left_over.map(|(name, user)| (name.to_owned(), user.modified)).collect()
+    let orphaned = all.filter(|(name, _)| find(state, name).is_none());
+    orphaned.map(|(name, user)| (name.to_owned(), user.modified)).collect()
 }

@@ -1,7 +1,7 @@
-//! Reports on their way into the log.
+//! Batches accounting and post-auth reports into Raft log entries.
 //!
-//! A RADIUS server may tell thousands in a second, after a power cut above all. While one entry of the log is under
-//! way, reports gather, and the next entry takes them all.
+//! A RADIUS server may send thousands per second, especially after a power outage. Reports queue up while one entry is
+//! in flight, and the next entry takes them together.
 
 use super::accounting::Record;
 use crate::errors::{internal, propose_error, refused};
@@ -18,20 +18,20 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 use tokio::sync::{mpsc, oneshot};
 
-/// Reports that wait; each is a request of the API, which has fewer.
+/// Queue capacity. Each queued report is an API request, and the API admits fewer than this.
 const QUEUE_MAX: usize = 1024;
-/// Reports in one entry.
+/// Maximum number of reports per entry.
 const BATCH_MAX: usize = 128;
-/// How long one attempt may take, and when no other is begun. A RADIUS server asks another node after some
-/// seconds.
-const ATTEMPT: Duration = Duration::from_secs(2);
-const GIVE_UP: Duration = Duration::from_secs(3);
-/// How long this node may take to apply what the leader has committed.
-const CATCH_UP: Duration = Duration::from_millis(500);
+/// Timeout of one attempt, and the time after which no new attempt starts. A RADIUS server fails over to another node
+/// after a few seconds.
+const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(2);
+const RETRY_TIMEOUT: Duration = Duration::from_secs(3);
+/// Maximum wait for this node to apply a committed entry.
+const APPLY_TIMEOUT: Duration = Duration::from_millis(500);
 
-/// What a RADIUS server told.
+/// A report from a RADIUS server.
 pub enum Entry {
-    /// About a session.
+    /// An accounting report.
     Session(Box<AccountingReport>),
     /// The outcome of an authentication.
     PostAuth(PostAuth),
@@ -39,27 +39,27 @@ pub enum Entry {
 
 struct Item {
     entry: Entry,
-    /// Whether it was the first about its session.
+    /// Receives whether this was the session's first report.
     done: oneshot::Sender<Result<bool, ApiError>>,
 }
 
-/// Takes what RADIUS servers tell this node.
+/// Stores the reports that RADIUS servers send to this node.
 pub struct Recorder {
     queue: mpsc::Sender<Item>,
 }
 
 impl Recorder {
-    /// Starts the task that writes; it ends with the recorder.
+    /// Starts the writer task, which ends when the recorder is dropped.
     pub fn start(store: Store) -> Self {
         let (queue, inbox) = mpsc::channel(QUEUE_MAX);
         tokio::spawn(run(store, inbox));
         Self { queue }
     }
 
-    /// Keeps an entry; true when it was the first about its session.
+    /// Stores a report; returns whether it was the first for its session.
     ///
     /// # Errors
-    /// When the log did not take it, or nobody knows. Saying it again is harmless.
+    /// Fails if the Raft write fails or its outcome is unknown. Retrying is safe.
     pub async fn keep(&self, entry: Entry) -> Result<bool, ApiError> {
         let (done, outcome) = oneshot::channel();
         let full = |_| ApiError::Overloaded { retry_after_s: 1 };
@@ -76,28 +76,28 @@ async fn run(store: Store, mut inbox: mpsc::Receiver<Item>) {
     }
 }
 
-/// Proposes until the log has all of it, or time is up.
+/// Proposes the reports, retrying on conflicts until the deadline.
 async fn write(store: &Store, client: &LogClient, items: Vec<Item>) {
-    let give_up = clock::now() + GIVE_UP;
+    let deadline = clock::now() + RETRY_TIMEOUT;
     let failure = loop {
-        let Plan { ops, answers } = plan(&store.state(), &items, store.now());
+        let Plan { ops, results } = plan(&store.state(), &items, store.now());
         let committed =
             if ops.is_empty() { Ok(Ok(None)) } else { propose(store, client.name(), ops).await };
         match committed {
             Ok(Ok(committed)) => {
-                for (item, answer) in items.into_iter().zip(answers) {
-                    let _ = item.done.send(answer);
+                for (item, result) in items.into_iter().zip(results) {
+                    let _ = item.done.send(result);
                 }
                 if let Some(committed) = committed {
-                    // The next reports are likely about the same sessions.
+                    // Wait for the local state, since the next reports probably update the same sessions.
                     let mut applied = store.applied();
-                    let there = applied.wait_for(|at| *at >= committed.revision);
-                    let _ = tokio::time::timeout(CATCH_UP, there).await;
+                    let caught_up = applied.wait_for(|at| *at >= committed.revision);
+                    let _ = tokio::time::timeout(APPLY_TIMEOUT, caught_up).await;
                 }
                 return;
             }
-            // Another node wrote to one of the sessions, and this one had not heard of it.
-            Ok(Err(Refusal::DocumentConflict { .. })) if clock::now() < give_up => {
+            // Another node updated one of the sessions, and the local state was stale.
+            Ok(Err(Refusal::DocumentConflict { .. })) if clock::now() < deadline => {
                 if let Err(error) = store.read_index().await {
                     break propose_error(&error);
                 }
@@ -118,20 +118,20 @@ type Proposed = Result<Result<Option<Committed>, Refusal>, ProposeError>;
 
 async fn propose(store: &Store, name: (u64, u64), ops: Vec<DocumentOp>) -> Proposed {
     let command = Command::Documents(ops.into());
-    let committed = store.propose_as(command, name, None, ATTEMPT).await?;
+    let committed = store.propose_as(command, name, None, ATTEMPT_TIMEOUT).await?;
     Ok(committed.accepted().map(Some))
 }
 
-/// What to write, and what to answer once it is written.
+/// The operations to write, and each report's result once they are committed.
 struct Plan {
     ops: Vec<DocumentOp>,
-    answers: Vec<Result<bool, ApiError>>,
+    results: Vec<Result<bool, ApiError>>,
 }
 
-/// A session with the reports of this batch.
+/// A session's record with this batch's reports merged in.
 struct Session {
     record: Option<Record>,
-    /// What is to be written, when something is new.
+    /// The serialized record, if it changed.
     value: Option<Vec<u8>>,
     expect: Expect,
 }
@@ -151,8 +151,8 @@ impl Session {
         let value = serde_json::to_vec(&record).map_err(internal)?;
         let max = Collection::RadiusAccounting.limits().value_octets_max;
         if value.len() > max {
-            // In the log it would take the reports of others with it.
-            let why = format!("all fields together have more than {max} octets");
+            // An oversized record would fail the whole entry, including other reports.
+            let why = format!("the fields exceed {max} bytes in total");
             return Err(ApiError::invalid("", why));
         }
         self.value = Some(value);
@@ -163,9 +163,9 @@ impl Session {
 fn plan(state: &State, items: &[Item], now: UnixMs) -> Plan {
     let mut sessions: BTreeMap<&str, Session> = BTreeMap::new();
     let mut ops = Vec::new();
-    let mut answers = Vec::with_capacity(items.len());
+    let mut results = Vec::with_capacity(items.len());
     for item in items {
-        answers.push(match &item.entry {
+        results.push(match &item.entry {
             Entry::Session(report) => {
                 let id = report.unique_id.as_str();
                 let session = sessions.entry(id).or_insert_with(|| Session::of(state, id));
@@ -185,5 +185,5 @@ fn plan(state: &State, items: &[Item], now: UnixMs) -> Plan {
             ops.push(DocumentOp::Put { collection, key, value, expect });
         }
     }
-    Plan { ops, answers }
+    Plan { ops, results }
 }

@@ -1,4 +1,4 @@
-//! Says once when the collector of traces does not take them, and once when it does again.
+//! Logs once when trace export starts to fail, and once when it recovers.
 
 use opentelemetry_sdk::Resource;
 use opentelemetry_sdk::error::OTelSdkResult;
@@ -7,37 +7,33 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 use tracing::{info, warn};
 
-/// An exporter whose failures are told.
+/// Wraps an exporter and logs the start and end of each outage.
 #[derive(Debug)]
-pub(super) struct Told<E> {
+pub(super) struct LoggingExporter<E> {
     exporter: E,
     url: String,
-    fails: AtomicBool,
+    is_failing: AtomicBool,
 }
 
-impl<E> Told<E> {
+impl<E> LoggingExporter<E> {
     pub(super) fn new(exporter: E, url: &str) -> Self {
-        Self { exporter, url: url.to_owned(), fails: AtomicBool::new(false) }
+        Self { exporter, url: url.to_owned(), is_failing: AtomicBool::new(false) }
     }
 }
 
-impl<E: SpanExporter> SpanExporter for Told<E> {
+impl<E: SpanExporter> SpanExporter for LoggingExporter<E> {
     async fn export(&self, batch: Vec<SpanData>) -> OTelSdkResult {
         let done = self.exporter.export(batch).await;
-        let failed = self.fails.swap(done.is_err(), Ordering::Relaxed);
+        let was_failing = self.is_failing.swap(done.is_err(), Ordering::Relaxed);
         match &done {
-            Err(error) if !failed => warn!(
+            Err(error) if !was_failing => warn!(
                 event = "TANDEM-TRACES-LOST",
                 collector = self.url,
                 %error,
-                "the collector takes no traces; they are lost until it does"
+                "trace export failed; dropping traces until the collector recovers"
             ),
-            Ok(()) if failed => {
-                info!(
-                    event = "TANDEM-TRACES-SENT",
-                    collector = self.url,
-                    "the collector takes traces again"
-                );
+            Ok(()) if was_failing => {
+                info!(event = "TANDEM-TRACES-SENT", collector = self.url, "trace export recovered");
             }
             Ok(()) | Err(_) => {}
         }
@@ -66,11 +62,11 @@ mod tests {
     use tracing_subscriber::Layer;
     use tracing_subscriber::layer::{Context, SubscriberExt as _};
 
-    /// A collector that is away in the second, third and fifth try.
+    /// An exporter whose second, third and fifth attempts fail.
     #[derive(Debug, Default)]
-    struct Wavering(Mutex<u32>);
+    struct Flaky(Mutex<u32>);
 
-    impl SpanExporter for Wavering {
+    impl SpanExporter for Flaky {
         async fn export(&self, _: Vec<SpanData>) -> OTelSdkResult {
             let mut tries = self.0.lock().unwrap();
             *tries += 1;
@@ -81,17 +77,17 @@ mod tests {
         }
     }
 
-    /// Names of events, in their order.
+    /// Records event IDs in order.
     #[derive(Clone, Default)]
-    struct Named(Arc<Mutex<Vec<String>>>);
+    struct EventIds(Arc<Mutex<Vec<String>>>);
 
-    impl<S: tracing::Subscriber> Layer<S> for Named {
+    impl<S: tracing::Subscriber> Layer<S> for EventIds {
         fn on_event(&self, event: &tracing::Event<'_>, _: Context<'_, S>) {
             event.record(&mut self.clone());
         }
     }
 
-    impl Visit for Named {
+    impl Visit for EventIds {
         fn record_str(&mut self, field: &Field, value: &str) {
             if field.name() == "event" {
                 self.0.lock().unwrap().push(value.to_owned());
@@ -102,18 +98,15 @@ mod tests {
     }
 
     #[test]
-    fn an_absent_collector_is_told_of_once_and_once_when_it_is_back() {
-        let named = Named::default();
-        let exporter = Told::new(Wavering::default(), "http://192.0.2.9:4317");
-        tracing::subscriber::with_default(
-            tracing_subscriber::registry().with(named.clone()),
-            || {
-                for _ in 0..6 {
-                    let _outcome = futures::executor::block_on(exporter.export(Vec::new()));
-                }
-            },
-        );
+    fn each_outage_and_each_recovery_is_logged_once() {
+        let ids = EventIds::default();
+        let exporter = LoggingExporter::new(Flaky::default(), "http://192.0.2.9:4317");
+        tracing::subscriber::with_default(tracing_subscriber::registry().with(ids.clone()), || {
+            for _ in 0..6 {
+                let _outcome = futures::executor::block_on(exporter.export(Vec::new()));
+            }
+        });
         let want = ["TANDEM-TRACES-LOST", "TANDEM-TRACES-SENT"].repeat(2);
-        assert_eq!(*named.0.lock().unwrap(), want);
+        assert_eq!(*ids.0.lock().unwrap(), want);
     }
 }

@@ -1,4 +1,4 @@
-//! The newest log lines, in memory, for those who cannot read the machine's journal.
+//! Ring buffer of recent log lines, for API users without access to the host's journal.
 
 use api::types::status::{LogLine, LogQuery};
 use gateway::clock;
@@ -10,13 +10,13 @@ use tracing::{Event, Level, Subscriber};
 use tracing_subscriber::Layer;
 use tracing_subscriber::layer::Context;
 
-/// The longest line, in octets.
-const LINE_OCTETS_MAX: usize = 2048;
+/// Maximum size of a line.
+const LINE_BYTES_MAX: usize = 2048;
 
-/// Lines of this process: logging is set up once for all of it.
+/// The buffer is global because logging is initialized once per process.
 static RECENT: Recent = Recent(Mutex::new((0, VecDeque::new())));
 
-/// How many lines there were, and the newest of them.
+/// The total number of lines so far, and the most recent ones.
 struct Recent(Mutex<(u64, VecDeque<LogLine>)>);
 
 impl Recent {
@@ -37,18 +37,18 @@ impl Recent {
     }
 }
 
-/// The newest lines, newest first.
+/// Returns the most recent lines, newest first.
 pub fn recent(limit: usize) -> Vec<LogLine> {
     RECENT.newest(limit)
 }
 
-/// Remembers events.
-pub(super) struct Remember;
+/// Tracing layer that writes events to the buffer.
+pub(super) struct RecentLayer;
 
-impl<S: Subscriber> Layer<S> for Remember {
+impl<S: Subscriber> Layer<S> for RecentLayer {
     fn on_event(&self, event: &Event<'_>, _: Context<'_, S>) {
         let line = line(event);
-        // What has no name and warns of nothing is for developers.
+        // Events below warning level that have no event ID are for developers only.
         if *event.metadata().level() <= Level::WARN || !line.action.is_empty() {
             RECENT.add(line);
         }
@@ -56,30 +56,30 @@ impl<S: Subscriber> Layer<S> for Remember {
 }
 
 fn line(event: &Event<'_>) -> LogLine {
-    let mut words = Words::default();
-    event.record(&mut words);
-    let mut details = words.message + &words.fields;
-    if details.len() > LINE_OCTETS_MAX {
-        details.truncate(details.floor_char_boundary(LINE_OCTETS_MAX));
+    let mut visitor = LineVisitor::default();
+    event.record(&mut visitor);
+    let mut details = visitor.message + &visitor.fields;
+    if details.len() > LINE_BYTES_MAX {
+        details.truncate(details.floor_char_boundary(LINE_BYTES_MAX));
     }
     LogLine {
         id: 0,
         timestamp: clock::wall().as_secs(),
         level: event.metadata().level().to_string().to_ascii_lowercase(),
-        action: words.event,
+        action: visitor.event,
         details,
         source: event.metadata().target().to_owned(),
     }
 }
 
 #[derive(Default)]
-struct Words {
+struct LineVisitor {
     event: String,
     message: String,
     fields: String,
 }
 
-impl Visit for Words {
+impl Visit for LineVisitor {
     fn record_str(&mut self, field: &Field, value: &str) {
         match field.name() {
             "event" => value.clone_into(&mut self.event),
@@ -103,8 +103,8 @@ mod tests {
     use tracing_subscriber::layer::SubscriberExt as _;
 
     #[test]
-    fn a_line_has_its_event_its_words_and_its_fields_and_their_number_is_bounded() {
-        let subscriber = tracing_subscriber::registry().with(Remember);
+    fn lines_have_event_message_and_fields_and_are_bounded() {
+        let subscriber = tracing_subscriber::registry().with(RecentLayer);
         tracing::subscriber::with_default(subscriber, || {
             for n in 0..1005 {
                 tracing::warn!(event = "TANDEM-NODE-JOINED", n, name = %"south", "something {}", "odd");
@@ -114,7 +114,7 @@ mod tests {
         });
         let lines = recent(usize::MAX);
         assert_eq!(lines.len(), 1000);
-        assert!(lines[0].details.len() <= LINE_OCTETS_MAX);
+        assert!(lines[0].details.len() <= LINE_BYTES_MAX);
         let LogLine { id, level, action, details, .. } = &lines[1];
         assert_eq!((*id, level.as_str(), action.as_str()), (1005, "warn", "TANDEM-NODE-JOINED"));
         assert_eq!(details, "something odd n=1004 name=south");

@@ -1,32 +1,32 @@
-//! Finding a session by what its subscriber, or a complaint, says.
+//! Free-text session search, for support calls and abuse reports.
 
 use model::{Ipv4Net, MacAddr, Session, SessionId};
 use raft_store::State;
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddrV4};
 use std::sync::Arc;
 
-/// What a text may mean.
-pub(super) enum Wanted {
-    /// Of an IPv4 address, its own or the public one.
+/// A parsed search term.
+pub(super) enum SearchTerm {
+    /// An IPv4 address: the subscriber's own or its public CGNAT address.
     Address(Ipv4Addr),
-    /// Behind a public address and port.
+    /// A public CGNAT address and port.
     Public(SocketAddrV4),
-    /// With an IPv6 address.
+    /// An IPv6 address.
     Ipv6(Ipv6Addr),
-    /// In a network.
+    /// An IPv4 network.
     Network(Ipv4Net),
-    /// Of a hardware address, or of a user who is called so.
+    /// A MAC address, which may also be a username.
     Mac(MacAddr, String),
-    /// With an address of this pool.
+    /// A pool name.
     Pool(String),
-    /// A session's number, or the beginning of a name.
-    Words(Option<SessionId>, String),
+    /// A session ID or the prefix of a name.
+    Text(Option<SessionId>, String),
 }
 
-impl Wanted {
-    pub(super) fn read(text: &str) -> Self {
+impl SearchTerm {
+    pub(super) fn parse(text: &str) -> Self {
         let text = text.trim();
-        let words = || text.to_lowercase();
+        let lowercase = || text.to_lowercase();
         if let Some(pool) = text.strip_prefix("pool:") {
             Self::Pool(pool.trim().to_owned())
         } else if let Ok(address) = text.parse() {
@@ -38,16 +38,17 @@ impl Wanted {
         } else if let Some(network) = text.parse().ok().filter(|_| text.contains('/')) {
             Self::Network(network)
         } else if let Ok(mac) = text.parse() {
-            Self::Mac(mac, words())
+            Self::Mac(mac, lowercase())
         } else {
-            Self::Words(text.parse().ok().map(SessionId), words())
+            Self::Text(text.parse().ok().map(SessionId), lowercase())
         }
     }
 
-    pub(super) fn fits(&self, state: &State, session: &Arc<Session>) -> bool {
-        let behind = |address: Ipv4Addr| session.nat.is_some_and(|nat| nat.public == address);
+    pub(super) fn matches(&self, state: &State, session: &Arc<Session>) -> bool {
+        let has_public_address =
+            |address: Ipv4Addr| session.nat.is_some_and(|nat| nat.public == address);
         match self {
-            Self::Address(address) => session.address == *address || behind(*address),
+            Self::Address(address) => session.address == *address || has_public_address(*address),
             Self::Public(public) => {
                 let holder = state.session_by_nat(*public.ip(), public.port());
                 holder.is_some_and(|holder| holder.id == session.id)
@@ -57,14 +58,15 @@ impl Wanted {
             }
             Self::Network(network) => network.contains(session.address),
             Self::Pool(name) => session.pool.eq_ignore_ascii_case(name),
-            Self::Mac(mac, name) => session.attachment.mac == *mac || is_called(session, name),
-            Self::Words(id, name) => *id == Some(session.id) || is_called(session, name),
+            Self::Mac(mac, name) => session.attachment.mac == *mac || matches_text(session, name),
+            Self::Text(id, name) => *id == Some(session.id) || matches_text(session, name),
         }
     }
 }
 
-/// Whether a name of the subscriber begins so, one of its line has it, or it is behind this port or VLAN.
-fn is_called(session: &Session, wanted: &str) -> bool {
+/// Returns whether `text` is a prefix of one of the subscriber's names, part of its circuit or remote ID, or its port
+/// or VLAN.
+fn matches_text(session: &Session, text: &str) -> bool {
     let given = session.authorisation.as_ref().map(|given| given.username.as_str());
     let hostname = match &session.kind {
         model::SessionKind::Dhcp(lease) => Some(lease.hostname.as_str()),
@@ -72,8 +74,8 @@ fn is_called(session: &Session, wanted: &str) -> bool {
     };
     let names = [Some(session.username.as_str()), given, hostname];
     let line = session.agent_ids();
-    names.into_iter().flatten().any(|name| name.to_lowercase().starts_with(wanted))
-        || [&line.circuit_id, &line.remote_id].iter().any(|id| id.to_lowercase().contains(wanted))
-        || (session.attachment.line().to_string().strip_prefix(wanted))
+    names.into_iter().flatten().any(|name| name.to_lowercase().starts_with(text))
+        || [&line.circuit_id, &line.remote_id].iter().any(|id| id.to_lowercase().contains(text))
+        || (session.attachment.line().to_string().strip_prefix(text))
             .is_some_and(|rest| rest.is_empty() || rest.starts_with('.'))
 }

@@ -1,7 +1,7 @@
-//! Delivering: one task for each webhook, on the leader only.
+//! Webhook delivery: one task per webhook, on the leader only.
 
 use super::post::Poster;
-use super::store::{Cursor, Hook, Letter, Webhooks, hooks};
+use super::store::{Cursor, Hook, StoredDeadLetter, Webhooks, hooks};
 use crate::audit::new_client;
 use crate::events::Reader;
 use api::ApiError;
@@ -16,32 +16,32 @@ use std::time::Duration;
 use tokio::task::JoinSet;
 use tracing::{error, info, warn};
 
-/// A leader that no quorum has confirmed for so long posts nothing: another one may.
+/// The leader posts only if a quorum confirmed it within this time, since there may be a new leader.
 const QUORUM_FRESH: Duration = Duration::from_secs(2);
-/// How often the leader looks for webhooks that came or went.
-const LOOK: Duration = Duration::from_millis(500);
-/// How often the cursor of a busy webhook is written.
-const SAVE: Duration = Duration::from_secs(1);
-/// Pause before a cursor is written again that the log did not take.
-const SAVE_AGAIN: Duration = Duration::from_millis(500);
+/// Interval at which the leader checks for added and deleted webhooks.
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
+/// Interval between cursor writes of a busy webhook.
+const SAVE_INTERVAL: Duration = Duration::from_secs(1);
+/// Delay before a failed cursor write is retried.
+const SAVE_RETRY_DELAY: Duration = Duration::from_millis(500);
 
-/// Pause after the first failure; doubles with each one after it.
+/// Delay after the first failed delivery; doubles with each further failure.
 const RETRY_FIRST: Duration = Duration::from_secs(1);
-/// The longest pause.
-const RETRY_MOST: Duration = Duration::from_secs(60);
+/// Maximum delay between attempts.
+const RETRY_MAX: Duration = Duration::from_secs(60);
 
-/// The pause after `failed` tries.
-fn pause(failed: u32) -> Duration {
+/// Returns the delay after `failed` attempts.
+fn backoff(failed: u32) -> Duration {
     let factor = 1_u32.checked_shl(failed.saturating_sub(1)).unwrap_or(u32::MAX);
-    RETRY_FIRST.saturating_mul(factor).min(RETRY_MOST)
+    RETRY_FIRST.saturating_mul(factor).min(RETRY_MAX)
 }
 
-/// Runs on every node, delivers on the leader.
+/// Delivers webhooks while this node is the leader. Runs on every node.
 pub async fn run(local: NodeContext) {
     let poster = match Poster::new() {
         Ok(poster) => poster,
         Err(cause) => {
-            error!(event = "TANDEM-WEBHOOK-DISABLED", %cause, "webhooks cannot be delivered by this node");
+            error!(event = "TANDEM-WEBHOOK-DISABLED", %cause, "this node cannot deliver webhooks");
             return;
         }
     };
@@ -54,17 +54,17 @@ pub async fn run(local: NodeContext) {
     }
 }
 
-/// Serves all webhooks. Dropping it ends them: what was in the air is posted again by the next leader.
+/// Runs a worker for each webhook. Dropping the future aborts them; the next leader repeats deliveries in flight.
 async fn lead(local: &NodeContext, poster: &Poster) {
-    // The cursors that the last leader has written must be here before they are read.
+    // Catch up with the cursors that the previous leader wrote.
     while local.store.read_index().await.is_err() {
-        clock::until(Some(clock::now() + LOOK)).await;
+        clock::until(Some(clock::now() + POLL_INTERVAL)).await;
     }
     let mut tasks = JoinSet::new();
-    let mut served = BTreeMap::new();
+    let mut workers = BTreeMap::new();
     loop {
         let wanted = hooks(&local.store.state());
-        served.retain(|id, task: &mut tokio::task::AbortHandle| {
+        workers.retain(|id, task: &mut tokio::task::AbortHandle| {
             let stays = wanted.contains_key(id) && !task.is_finished();
             if !stays {
                 task.abort();
@@ -72,32 +72,32 @@ async fn lead(local: &NodeContext, poster: &Poster) {
             stays
         });
         for (id, (hook, cursor)) in wanted {
-            served.entry(id.clone()).or_insert_with(|| {
+            workers.entry(id.clone()).or_insert_with(|| {
                 let webhooks = Webhooks::new(local.clone());
                 let worker = Worker::new(webhooks, poster.clone(), id, hook, cursor);
                 tasks.spawn(worker.run())
             });
         }
         while tasks.try_join_next().is_some() {}
-        clock::until(Some(clock::now() + LOOK)).await;
+        clock::until(Some(clock::now() + POLL_INTERVAL)).await;
     }
 }
 
-/// Serves one webhook.
+/// Delivers the events of one webhook.
 struct Worker {
     webhooks: Webhooks,
     poster: Poster,
     id: String,
     hook: Hook,
-    /// As it is in the log.
+    /// The cursor as stored in the Raft log.
     saved: Cursor,
-    /// Everything up to here was taken or given up.
+    /// All events up to here are delivered or dead-lettered.
     at: EventId,
     last_save: Tick,
 }
 
-/// The webhook is gone, or is served by another leader.
-struct Over;
+/// The webhook was deleted, or another leader took over.
+struct Stopped;
 
 impl Worker {
     fn new(webhooks: Webhooks, poster: Poster, id: String, hook: Hook, saved: Cursor) -> Self {
@@ -106,17 +106,17 @@ impl Worker {
     }
 
     async fn run(mut self) {
-        let Err(Over) = self.serve().await;
+        let Err(Stopped) = self.serve().await;
     }
 
-    async fn serve(&mut self) -> Result<std::convert::Infallible, Over> {
+    async fn serve(&mut self) -> Result<std::convert::Infallible, Stopped> {
         let store = self.webhooks.local.store.clone();
         let (mut reader, missing) = Reader::new(&store, self.at);
         if let Some(resync) = missing {
-            self.lost(resync.from).await?;
+            self.record_gap(resync.from).await?;
         }
         loop {
-            match tokio::time::timeout(SAVE, reader.next()).await {
+            match tokio::time::timeout(SAVE_INTERVAL, reader.next()).await {
                 Ok(Ok(events)) => {
                     for event in &events {
                         if self.hook.events.contains(&event.event) {
@@ -124,15 +124,15 @@ impl Worker {
                         }
                     }
                 }
-                Ok(Err(resync)) => self.lost(resync.from).await?,
+                Ok(Err(resync)) => self.record_gap(resync.from).await?,
                 Err(_quiet) => {}
             }
-            // A node that starts anew knows nothing older than its snapshot, and may lead next.
+            // Keep the cursor ahead of the snapshot: a restarted node has no older events and may become the leader.
             let snapshot = store.status().borrow().snapshot;
             if snapshot.is_some_and(|snapshot| self.at.revision.0 < snapshot) {
                 self.at = reader.position();
             }
-            if clock::now() >= self.last_save + SAVE {
+            if clock::now() >= self.last_save + SAVE_INTERVAL {
                 self.save(self.saved.failing.clone(), None).await?;
             }
         }
@@ -142,8 +142,8 @@ impl Worker {
         settings(&self.webhooks.local.store.state()).webhooks.attempts
     }
 
-    /// Posts one event until it is taken or given up.
-    async fn deliver(&mut self, event: &SubscriberEvent) -> Result<(), Over> {
+    /// Posts one event until it is accepted or dead-lettered.
+    async fn deliver(&mut self, event: &SubscriberEvent) -> Result<(), Stopped> {
         let mut failed = 0;
         loop {
             let Err(why) = self.poster.post(&self.id, &self.hook, event).await else { break };
@@ -151,9 +151,9 @@ impl Worker {
             if failed >= self.attempts_max() {
                 warn!(
                     event = "TANDEM-WEBHOOK-DEAD-LETTER", webhook = self.id, delivery = %event.id, attempts = failed, why,
-                    "a delivery was given up"
+                    "webhook delivery abandoned"
                 );
-                let letter = Letter {
+                let letter = StoredDeadLetter {
                     webhook: self.id.clone(),
                     attempts: failed,
                     error: why.clone(),
@@ -168,35 +168,35 @@ impl Worker {
                     event = "TANDEM-WEBHOOK-FAILING",
                     webhook = self.id,
                     why,
-                    "a webhook does not take events"
+                    "webhook delivery is failing"
                 );
                 let since = self.webhooks.local.store.now().as_secs();
                 self.save(Some(WebhookFailing { since, error: why }), None).await?;
             }
-            clock::until(Some(clock::now() + pause(failed))).await;
+            clock::until(Some(clock::now() + backoff(failed))).await;
         }
         self.at = event.id;
         if self.saved.failing.is_some() {
             info!(
                 event = "TANDEM-WEBHOOK-RECOVERED",
                 webhook = self.id,
-                "a webhook takes events again"
+                "webhook delivery recovered"
             );
             return self.save(None, None).await;
         }
-        if clock::now() >= self.last_save + SAVE {
+        if clock::now() >= self.last_save + SAVE_INTERVAL {
             return self.save(None, None).await;
         }
         Ok(())
     }
 
-    /// Events up to `from` can no longer be read: whoever counts on them must know.
-    async fn lost(&mut self, from: EventId) -> Result<(), Over> {
+    /// Records a dead letter for the events up to `from`, which have been compacted away.
+    async fn record_gap(&mut self, from: EventId) -> Result<(), Stopped> {
         warn!(
             event = "TANDEM-WEBHOOK-GAP", webhook = self.id, after = %self.at, %from,
-            "a webhook was behind for so long that events are no longer kept"
+            "webhook fell too far behind; events were lost"
         );
-        let letter = Letter {
+        let letter = StoredDeadLetter {
             webhook: self.id.clone(),
             attempts: 0,
             error: format!("events after {} up to {from} were no longer kept", self.at),
@@ -206,13 +206,13 @@ impl Worker {
         self.save(self.saved.failing.clone(), Some(letter)).await
     }
 
-    /// Writes the cursor, until the log has taken it. The letter must not be lost, nor written twice: a
-    /// repetition is known by its client.
+    /// Writes the cursor and the dead letter, retrying until they are committed. Retries reuse the client ID, so the
+    /// dead letter is written exactly once.
     async fn save(
         &mut self,
         failing: Option<WebhookFailing>,
-        letter: Option<Letter>,
-    ) -> Result<(), Over> {
+        letter: Option<StoredDeadLetter>,
+    ) -> Result<(), Stopped> {
         let cursor = Cursor { at: self.at, failing };
         if cursor == self.saved && letter.is_none() {
             return Ok(());
@@ -221,14 +221,14 @@ impl Worker {
         loop {
             match self.webhooks.save(&self.id, &cursor, letter.as_ref(), client).await {
                 Ok(()) => break,
-                Err(ApiError::NotFound { .. }) => return Err(Over),
+                Err(ApiError::NotFound { .. }) => return Err(Stopped),
                 Err(cause) => {
-                    // A refusal is remembered with its client; an unknown outcome has to meet the same one again.
+                    // A rejection is cached under the client ID, so use a new one. After an unknown outcome, keep it.
                     if matches!(cause, ApiError::Conflict { .. } | ApiError::Invalid { .. }) {
                         client = new_client();
                     }
-                    info!(webhook = self.id, %cause, "cursor not written yet");
-                    clock::until(Some(clock::now() + SAVE_AGAIN)).await;
+                    info!(webhook = self.id, %cause, "failed to write the webhook cursor; retrying");
+                    clock::until(Some(clock::now() + SAVE_RETRY_DELAY)).await;
                 }
             }
         }
@@ -243,9 +243,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn pauses_double_up_to_the_longest_and_end_in_about_four_minutes() {
-        let pauses: Vec<u64> = (1..10).map(|n| pause(n).as_secs()).collect();
-        assert_eq!(pauses, [1, 2, 4, 8, 16, 32, 60, 60, 60]);
-        assert_eq!(pause(40), RETRY_MOST, "no overflow");
+    fn backoff_doubles_up_to_its_maximum() {
+        let delays: Vec<u64> = (1..10).map(|n| backoff(n).as_secs()).collect();
+        assert_eq!(delays, [1, 2, 4, 8, 16, 32, 60, 60, 60]);
+        assert_eq!(backoff(40), RETRY_MAX, "no overflow");
     }
 }

@@ -1,13 +1,13 @@
-//! One delivery: a signed POST.
+//! Delivers one event as a signed HTTP POST.
 
-use super::store::{Hook, short};
+use super::store::{Hook, truncate};
 use crate::outbound::web_client;
 use api::types::event::SubscriberEvent;
 use hmac::{Hmac, Mac as _};
 use sha2::Sha256;
 use std::time::Duration;
 
-/// How long a receiver may take.
+/// Timeout of a delivery.
 const POST_TIMEOUT: Duration = Duration::from_secs(10);
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 
@@ -16,14 +16,18 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 pub(super) struct Poster(reqwest::Client);
 
 impl Poster {
+    /// Creates the HTTP client.
+    ///
     /// # Errors
-    /// What the TLS set-up says.
+    /// Fails if TLS cannot be initialized.
     pub(super) fn new() -> Result<Self, reqwest::Error> {
         web_client(POST_TIMEOUT, CONNECT_TIMEOUT).map(Self)
     }
 
+    /// Posts one event.
+    ///
     /// # Errors
-    /// Why the receiver did not take it, in words.
+    /// A message for the operator if the receiver did not accept it.
     pub(super) async fn post(
         &self,
         id: &str,
@@ -40,9 +44,9 @@ impl Poster {
             .header("X-Tandem-Delivery", format!("{id}:{}", event.id))
             .header("X-Tandem-Signature", signature)
             .body(body);
-        let response = request.send().await.map_err(|e| short(&causes(&e.without_url())))?;
+        let response = request.send().await.map_err(|e| truncate(&causes(&e.without_url())))?;
         let status = response.status();
-        if status.is_success() { Ok(()) } else { Err(format!("answered {status}")) }
+        if status.is_success() { Ok(()) } else { Err(format!("returned {status}")) }
     }
 }
 

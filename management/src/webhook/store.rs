@@ -1,6 +1,6 @@
 //! Webhooks, cursors and dead letters as replicated documents.
 
-use crate::audit::{Act, Journal, Who, Write};
+use crate::audit::{Actor, AuditEvent, Journal, Write};
 use crate::caller::Meta;
 use crate::version::Subject;
 use api::ApiError;
@@ -17,12 +17,12 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 
-/// The longest error that is kept, in characters.
+/// Maximum length of a stored error message.
 const ERROR_CHARS_MAX: usize = 200;
-/// How often an id is drawn when the first is taken.
+/// Maximum number of random IDs to try.
 const TRIES: u64 = 4;
 
-/// A webhook as it is stored. Never changed after it was made.
+/// A stored webhook. Immutable after creation.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Hook {
     pub(super) url: String,
@@ -32,7 +32,7 @@ pub(super) struct Hook {
     created_ms: u64,
 }
 
-/// How far a webhook was served.
+/// Delivery position of a webhook.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Cursor {
     pub(super) at: EventId,
@@ -40,9 +40,9 @@ pub(super) struct Cursor {
     pub(super) failing: Option<WebhookFailing>,
 }
 
-/// A delivery that was given up.
+/// A stored dead letter: an abandoned delivery.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub(super) struct Letter {
+pub(super) struct StoredDeadLetter {
     pub(super) webhook: String,
     pub(super) attempts: u32,
     pub(super) error: String,
@@ -57,13 +57,13 @@ fn decoded<T: for<'a> Deserialize<'a>>(value: &[u8]) -> Result<T, ApiError> {
     serde_json::from_slice(value).map_err(internal)
 }
 
-/// Cuts what a peer may have written at length. Without control characters, which JSON makes longer, it fits into a
+/// Truncates an error message and strips control characters, which JSON escaping expands, so that it fits into a
 /// cursor.
-pub(super) fn short(error: &str) -> String {
+pub(super) fn truncate(error: &str) -> String {
     error.chars().filter(|c| !c.is_control()).take(ERROR_CHARS_MAX).collect()
 }
 
-/// All webhooks with the place from which each is to be served.
+/// Returns all webhooks with their cursors.
 pub(super) fn hooks(state: &State) -> BTreeMap<String, (Hook, Cursor)> {
     let read = |(id, document): (&str, &raft_store::Document)| {
         let hook: Hook = decoded(&document.value).ok()?;
@@ -76,29 +76,36 @@ pub(super) fn hooks(state: &State) -> BTreeMap<String, (Hook, Cursor)> {
     state.documents(Collection::Webhook).filter_map(read).collect()
 }
 
-/// Webhooks as this node can read and propose them.
+/// Reads webhooks and proposes changes to them.
 #[derive(Clone)]
 pub struct Webhooks {
     pub(super) local: NodeContext,
 }
 
 impl Webhooks {
+    /// Creates a handle on this node's store.
     pub fn new(local: NodeContext) -> Self {
         Self { local }
     }
 
-    async fn commit(&self, who: &Who, write: Write, act: Act) -> Result<Revision, ApiError> {
-        Ok(Journal::new(&self.local).commit(who, write, act).await?.revision)
+    async fn commit(
+        &self,
+        actor: &Actor,
+        write: Write,
+        audit: AuditEvent,
+    ) -> Result<Revision, ApiError> {
+        Ok(Journal::new(&self.local).commit(actor, write, audit).await?.revision)
     }
 
+    /// Returns all webhooks.
     pub fn list(&self, state: &State) -> (WebhookList, Meta) {
         let mut dead: BTreeMap<String, usize> = BTreeMap::new();
         for (_, document) in state.documents(Collection::WebhookDeadLetter) {
-            if let Ok(letter) = decoded::<Letter>(&document.value) {
+            if let Ok(letter) = decoded::<StoredDeadLetter>(&document.value) {
                 *dead.entry(letter.webhook).or_default() += 1;
             }
         }
-        let shown = |(id, (hook, cursor)): (String, (Hook, Cursor))| Webhook {
+        let to_api = |(id, (hook, cursor)): (String, (Hook, Cursor))| Webhook {
             dead_letters: dead.get(&id).copied().unwrap_or_default(),
             revision: state.document(Collection::Webhook, &id).map_or(Revision(0), |d| d.modified),
             id,
@@ -109,34 +116,34 @@ impl Webhooks {
             cursor: cursor.at,
             failing: cursor.failing,
         };
-        let webhooks: Vec<_> = hooks(state).into_iter().map(shown).collect();
+        let webhooks: Vec<_> = hooks(state).into_iter().map(to_api).collect();
         (WebhookList { count: webhooks.len(), webhooks }, Meta::at(state.applied()))
     }
 
-    /// `ids` and `secret` are random, and for a repeated `Idempotency-Key` those of the first time.
+    /// Creates a webhook. `ids` and `secret` are random, but stable across retries with the same `Idempotency-Key`.
     pub async fn add(
         &self,
         request: WebhookRequest,
         ids: [u8; 32],
         secret: Secret,
-        who: &Who,
+        actor: &Actor,
     ) -> Result<(WebhookCreated, Meta), ApiError> {
         let secret = request.secret.unwrap_or(secret);
         let hook = Hook {
             url: request.url,
             events: request.events,
             secret,
-            created_by: who.username().to_owned(),
+            created_by: actor.username().to_owned(),
             created_ms: self.local.store.now().0,
         };
         for (attempt, id) in (0..TRIES).zip(ids.as_chunks::<4>().0) {
             let id = hex::encode(id);
-            // An id that was used before may have dead letters; they would look like the new one's.
+            // Delete any cursor left by an earlier webhook with this ID.
             let unused = document::delete(Collection::WebhookCursor, &id, Expect::Any);
             let ops = vec![document::put(Collection::Webhook, &id, &hook, Expect::Absent), unused];
             let after = json!({ "id": id, "url": hook.url, "events": hook.events });
-            let act = Act::new("webhook.create", "webhook").after(after);
-            match self.commit(who, Write::from(ops).attempt(attempt), act).await {
+            let audit = AuditEvent::new("webhook.create", "webhook").after(after);
+            match self.commit(actor, Write::from(ops).attempt(attempt), audit).await {
                 Ok(revision) => {
                     let Hook { url, events, secret, .. } = hook;
                     let created = WebhookCreated { id, url, events, secret };
@@ -150,26 +157,28 @@ impl Webhooks {
         Err(ApiError::conflict("no free id was found; try again"))
     }
 
+    /// Deletes a webhook and its cursor.
     pub async fn delete(
         &self,
         state: &State,
         id: &str,
-        who: &Who,
+        actor: &Actor,
     ) -> Result<(WebhookDeleted, Meta), ApiError> {
-        let hook: Option<Hook> = there(state, (Collection::Webhook, "webhook"), id, who)?;
+        let hook: Option<Hook> = load_for_delete(state, Collection::Webhook, "webhook", id, actor)?;
         let ops = vec![
             document::delete(Collection::Webhook, id, Expect::Present),
             document::delete(Collection::WebhookCursor, id, Expect::Any),
         ];
-        let told = |hook: Hook| json!({ "url": hook.url, "events": hook.events, "created_by": hook.created_by });
-        let act = Act::new("webhook.delete", format!("webhook/{id}"));
-        let act = act.before(hook.map_or(Value::Null, told));
+        let snapshot = |hook: Hook| json!({ "url": hook.url, "events": hook.events, "created_by": hook.created_by });
+        let audit = AuditEvent::new("webhook.delete", format!("webhook/{id}"));
+        let audit = audit.before(hook.map_or(Value::Null, snapshot));
         let write = Write::from(ops).about(Subject::document(Collection::Webhook, id));
-        let revision = self.commit(who, write, act).await;
-        let revision = revision.map_err(|e| absent(e, "webhook", id))?;
+        let revision = self.commit(actor, write, audit).await;
+        let revision = revision.map_err(|e| name_not_found(e, "webhook", id))?;
         Ok((WebhookDeleted { id: id.to_owned() }, Meta::at(revision)))
     }
 
+    /// Returns a page of dead letters, newest first.
     pub fn dead_letters(
         &self,
         state: &State,
@@ -179,41 +188,42 @@ impl Webhooks {
         let limit = usize::try_from(limit.min(DeadLetterQuery::LIMIT_MAX)).unwrap_or_default();
         let page =
             state.documents_rev(Collection::WebhookDeadLetter, query.before.as_deref(), limit);
-        let shown = |(id, document): (&str, &raft_store::Document)| {
-            let Letter { webhook, attempts, error, event } = decoded(&document.value)?;
+        let to_api = |(id, document): (&str, &raft_store::Document)| {
+            let StoredDeadLetter { webhook, attempts, error, event } = decoded(&document.value)?;
             let at = document.at.as_secs();
             Ok(DeadLetter { id: id.to_owned(), webhook, at, attempts, error, event })
         };
-        let dead_letters = page.map(shown).collect::<Result<Vec<_>, ApiError>>()?;
+        let dead_letters = page.map(to_api).collect::<Result<Vec<_>, ApiError>>()?;
         let next = dead_letters.last().filter(|_| dead_letters.len() == limit);
         let next = next.map(|letter| letter.id.clone());
         let list = DeadLetterList { count: dead_letters.len(), dead_letters, next };
         Ok((list, Meta::at(state.applied())))
     }
 
+    /// Deletes a dead letter.
     pub async fn delete_letter(
         &self,
         state: &State,
         id: &str,
-        who: &Who,
+        actor: &Actor,
     ) -> Result<(WebhookDeleted, Meta), ApiError> {
-        let place = (Collection::WebhookDeadLetter, "dead letter");
-        let letter: Option<Letter> = there(state, place, id, who)?;
+        let letter: Option<StoredDeadLetter> =
+            load_for_delete(state, Collection::WebhookDeadLetter, "dead letter", id, actor)?;
         let op = document::delete(Collection::WebhookDeadLetter, id, Expect::Present);
-        let act = Act::new("dead_letter.delete", format!("dead_letter/{id}"));
-        let act = act.before(serde_json::to_value(letter).map_err(internal)?);
-        let revision = self.commit(who, Write::from(vec![op]), act).await;
-        let revision = revision.map_err(|e| absent(e, "dead letter", id))?;
+        let audit = AuditEvent::new("dead_letter.delete", format!("dead_letter/{id}"));
+        let audit = audit.before(serde_json::to_value(letter).map_err(internal)?);
+        let revision = self.commit(actor, Write::from(vec![op]), audit).await;
+        let revision = revision.map_err(|e| name_not_found(e, "dead letter", id))?;
         Ok((WebhookDeleted { id: id.to_owned() }, Meta::at(revision)))
     }
 
-    /// Writes how far a webhook was served, and what was given up on the way, in one entry; repeated by the same
-    /// `client`, once. A webhook that was deleted meanwhile is [`ApiError::NotFound`].
+    /// Writes a webhook's cursor and an optional dead letter in one entry, deduplicated by `client`. Returns
+    /// [`ApiError::NotFound`] if the webhook was deleted.
     pub(super) async fn save(
         &self,
         id: &str,
         cursor: &Cursor,
-        letter: Option<&Letter>,
+        letter: Option<&StoredDeadLetter>,
         client: (u64, u64),
     ) -> Result<(), ApiError> {
         let check = DocumentOp::Check {
@@ -227,31 +237,32 @@ impl Webhooks {
             let collection = Collection::WebhookDeadLetter;
             ops.push(document::put_at(collection, DocKey::FromRevision, letter, Expect::Absent));
         }
-        // No record: nobody asked for it.
+        // No audit record: this is not a user's action.
         let command = Command::Documents(DocumentBatch::from(ops));
         let saved = Journal::new(&self.local).propose(command, Some(client)).await;
-        saved.map(drop).map_err(|e| absent(e.into(), "webhook", id))
+        saved.map(drop).map_err(|e| name_not_found(e.into(), "webhook", id))
     }
 }
 
-/// What is to go; nothing when it went already and a repetition asks.
-fn there<T: for<'a> Deserialize<'a>>(
+/// Loads the document to delete. Returns `None` if it is absent and the request may be a retry.
+fn load_for_delete<T: for<'a> Deserialize<'a>>(
     state: &State,
-    (collection, what): (Collection, &str),
+    collection: Collection,
+    kind: &str,
     id: &str,
-    who: &Who,
+    actor: &Actor,
 ) -> Result<Option<T>, ApiError> {
     match state.document(collection, id) {
         Some(document) => decoded(&document.value).map(Some),
-        None if who.may_repeat() => Ok(None),
-        None => Err(ApiError::not_found(format!("{what} {id}"))),
+        None if actor.is_idempotent() => Ok(None),
+        None => Err(ApiError::not_found(format!("{kind} {id}"))),
     }
 }
 
-/// A document that must be there and is not, by its own name.
-fn absent(error: ApiError, what: &str, id: &str) -> ApiError {
+/// Rewrites a not-found error to name the missing object.
+fn name_not_found(error: ApiError, kind: &str, id: &str) -> ApiError {
     if matches!(error, ApiError::NotFound { .. }) {
-        return ApiError::not_found(format!("{what} {id}"));
+        return ApiError::not_found(format!("{kind} {id}"));
     }
     error
 }

@@ -1,5 +1,6 @@
-//! AiFw's own words, at an address of their own: its web interface and scripts go on unchanged there. Paths and permissions are those of the
-//! API's document; envelopes, names, types and status codes are AiFw's. One file per page of its interface.
+//! The AiFw dialect, served on its own listener so that AiFw's web UI and scripts work unchanged. Paths and permissions
+//! come from the OpenAPI document; envelopes, field names, types and status codes are AiFw's. There is one module per
+//! page of the web UI.
 
 mod access;
 mod aliases;
@@ -26,7 +27,7 @@ mod users;
 mod vlans;
 mod vpn;
 
-use crate::dialects::declined_but;
+use crate::dialects::declined_except;
 use crate::http::extract::{Body, Read};
 use crate::http::router::{self, App};
 use api::types::timestamp;
@@ -42,14 +43,14 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use tower_http::cors::{AllowHeaders, Any, CorsLayer};
 
-/// Operations that AiFw has at paths of the API: path, method, and the method there that needs the same permission.
-pub(crate) const MORE: [(&str, &str, &str); 2] = [
+/// Extra methods that AiFw has on documented paths: path, method, and the documented method whose permission applies.
+pub(crate) const EXTRA_METHODS: [(&str, &str, &str); 2] = [
     ("/api/v1/interfaces/{name}/role", "DELETE", "PUT"),
     ("/api/v1/rules/block-logging", "POST", "PUT"),
 ];
 
-/// Paths that only the API declines.
-const ANSWERED: [&str; 6] = [
+/// Paths that this dialect serves although the native API declines them.
+const IMPLEMENTED: [&str; 6] = [
     "dns/blocklists/schedule",
     "multiwan/fibs",
     "multiwan/enable-fibs",
@@ -58,22 +59,22 @@ const ANSWERED: [&str; 6] = [
     "multiwan/leaks/seed-mgmt",
 ];
 
-/// What most handlers give.
-pub(crate) type Answer<T> = Result<T, Wrong>;
+/// Result of most handlers.
+pub(crate) type AifwResult<T> = Result<T, AifwError>;
 
-/// `{"data": …}`.
+/// Response of the form `{"data": …}`.
 #[derive(Debug)]
 pub(crate) struct Data<T>(pub(crate) T);
 
-/// The same with the status 201.
+/// Like [`Data`], with status 201.
 #[derive(Debug)]
 pub(crate) struct Created<T>(pub(crate) T);
 
-/// A value without an envelope.
+/// Response without an envelope.
 #[derive(Debug)]
 pub(crate) struct Bare<T>(pub(crate) T);
 
-/// `{"message": …}`: what an action did.
+/// Response of the form `{"message": …}`, which reports the result of an action.
 #[derive(Debug)]
 pub(crate) struct Done(pub(crate) String);
 
@@ -111,35 +112,36 @@ impl IntoResponse for Done {
     }
 }
 
-/// Why something was not done: a status, and a sentence for the person before the interface.
+/// An error with the status code that AiFw uses for it.
 #[derive(Debug)]
-pub(crate) struct Wrong {
+pub(crate) struct AifwError {
     pub(crate) status: StatusCode,
     pub(crate) error: ApiError,
 }
 
-impl From<ApiError> for Wrong {
+impl From<ApiError> for AifwError {
     fn from(error: ApiError) -> Self {
-        // A body that can be read and says something wrong is a 400 there.
+        // AiFw returns 400 for a well-formed but invalid body.
         let invalid = matches!(error, ApiError::Invalid { .. });
         let status = if invalid { StatusCode::BAD_REQUEST } else { error.status_and_code().0 };
         Self { status, error }
     }
 }
 
-impl IntoResponse for Wrong {
+impl IntoResponse for AifwError {
     fn into_response(self) -> Response {
         (self.status, self.error).into_response()
     }
 }
 
-/// Refuses what AiFw can and this product cannot.
-pub(crate) fn refused(why: impl Into<String>) -> Wrong {
+/// Returns a 400 error, typically for an AiFw feature that this product lacks.
+pub(crate) fn bad_request(why: impl Into<String>) -> AifwError {
     ApiError::BadRequest { message: why.into() }.into()
 }
 
-/// A refusal as plain text, and once more as the reason phrase of HTTP/1.1: most pages of the interface show only that.
-fn in_a_sentence(mut response: Response) -> Response {
+/// Converts an error response to plain text, and repeats the text as the HTTP/1.1 reason phrase, which is all that most
+/// UI pages display.
+fn error_as_plain_text(mut response: Response) -> Response {
     let Some(error) = response.extensions_mut().remove::<ApiError>() else { return response };
     let text = error.to_string();
     if text.is_ascii()
@@ -154,32 +156,32 @@ fn in_a_sentence(mut response: Response) -> Response {
     response
 }
 
-/// A body. What nobody asked for is ignored: the interface sends back whole records.
+/// A JSON request body. Unknown fields are ignored, because the UI sends back whole records.
 #[derive(Debug)]
 pub(crate) struct Json<T>(pub(crate) T);
 
 impl<T: DeserializeOwned, S: Send + Sync> FromRequest<S> for Json<T> {
-    type Rejection = Wrong;
+    type Rejection = AifwError;
 
-    async fn from_request(request: Request, state: &S) -> Result<Self, Wrong> {
+    async fn from_request(request: Request, state: &S) -> Result<Self, AifwError> {
         match Body::from_request(request, state).await {
             Ok(Body(value)) => Ok(Self(value)),
-            Err(error) => Err(Wrong { status: error.status_and_code().0, error }),
+            Err(error) => Err(AifwError { status: error.status_and_code().0, error }),
         }
     }
 }
 
-/// What an operation takes that reads: everything that was written before shall be there.
+/// Wraps a query for a read operation at the default, linearizable consistency.
 pub(crate) fn read<T>(query: T) -> Read<T> {
     Read { level: ReadLevel::default(), query }
 }
 
-/// Seconds since 1970 in RFC 3339.
+/// Formats Unix time as RFC 3339.
 pub(crate) fn time(seconds: u64) -> String {
     timestamp(UnixMs(seconds.saturating_mul(1000)))
 }
 
-/// Everything at the address of AiFw's clients.
+/// Returns the router of the AiFw listener.
 pub(crate) fn router(app: App) -> Router {
     let served = [
         access::routes(),
@@ -206,10 +208,10 @@ pub(crate) fn router(app: App) -> Router {
         vlans::routes(),
         vpn::routes(),
     ];
-    let routes = served.into_iter().fold(declined_but(&ANSWERED).router, Router::merge);
+    let routes = served.into_iter().fold(declined_except(&IMPLEMENTED).router, Router::merge);
     // `*` would leave out `Authorization` (Fetch Standard, CORS-preflight fetch).
     let cors = CorsLayer::new().allow_origin(Any).allow_methods(Any);
     router::serve(app, routes)
-        .layer(map_response(async |response: Response| in_a_sentence(response)))
+        .layer(map_response(async |response: Response| error_as_plain_text(response)))
         .layer(cors.allow_headers(AllowHeaders::mirror_request()))
 }

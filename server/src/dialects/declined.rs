@@ -1,5 +1,4 @@
-//! What the dialect of AiFw has and this product declines. The paths answer 501, so that a client learns
-//! it, to callers who would have the permission.
+//! AiFw features that this product does not implement. Their paths return 501 to callers who have the permission.
 
 use crate::http::routes::Routes;
 use api::ApiError;
@@ -14,16 +13,16 @@ use utoipa::openapi::{
     ContentBuilder, ObjectBuilder, OpenApiBuilder, Ref, Required, ResponseBuilder, Type,
 };
 
-/// The tag of these operations in the document.
+/// OpenAPI tag of these operations.
 pub(crate) const TAG: &str = "declined";
 
 /// A group of declined paths.
 struct Declined {
-    /// What is not provided.
+    /// Name of the feature, used in "… is not provided".
     what: &'static str,
-    /// What a GET needs; nothing: it is open.
+    /// Permission for GET; `None` if it needs no credential.
     reads: Option<Permission>,
-    /// What other methods need.
+    /// Permission for the other methods.
     writes: Option<Permission>,
     /// Methods, and the path below `/api/v1`.
     paths: &'static [(&'static str, &'static str)],
@@ -74,7 +73,7 @@ const DECLINED: &[Declined] = &[
         paths: &[("POST", "ai/analyze"), ("GET", "ai/audit-log")],
     },
     Declined {
-        what: "This part of uplinks (Linux has all routing tables, changes hold at once, flows follow them, and no policy diverts the node itself)",
+        what: "This multi-WAN action (all routing tables exist, changes apply immediately to all flows, and policies never divert the node's own traffic)",
         reads: Some(Permission::MultiwanRead),
         writes: Some(Permission::MultiwanWrite),
         paths: &[
@@ -85,13 +84,13 @@ const DECLINED: &[Declined] = &[
         ],
     },
     Declined {
-        what: "A switch for routing tables (Linux has all of them)",
+        what: "Enabling routing tables (they are always available on Linux)",
         reads: None,
         writes: Some(Permission::SystemReboot),
         paths: &[("POST", "multiwan/enable-fibs")],
     },
     Declined {
-        what: "A schedule for block lists (they are looked at every `dns.refresh_hours`)",
+        what: "A blocklist schedule (lists are refreshed every `dns.refresh_hours`)",
         reads: Some(Permission::DnsRead),
         writes: Some(Permission::DnsWrite),
         paths: &[("GET PUT", "dns/blocklists/schedule")],
@@ -134,7 +133,7 @@ const DECLINED: &[Declined] = &[
         ],
     },
     Declined {
-        what: "An authority for certificates (`api.tls_cert` names the file of any)",
+        what: "A CA or ACME client (set `api.tls_cert` to a certificate from any CA)",
         reads: Some(Permission::SettingsRead),
         writes: Some(Permission::SettingsWrite),
         paths: &[
@@ -161,7 +160,7 @@ const DECLINED: &[Declined] = &[
         ],
     },
     Declined {
-        what: "A host for plugins (webhooks tell other programs)",
+        what: "Plugin support (use webhooks to notify other programs)",
         reads: Some(Permission::PluginsRead),
         writes: Some(Permission::PluginsWrite),
         paths: &[
@@ -173,13 +172,13 @@ const DECLINED: &[Declined] = &[
         ],
     },
     Declined {
-        what: "The import of OPNsense",
+        what: "OPNsense import",
         reads: Some(Permission::BackupRead),
         writes: Some(Permission::BackupWrite),
         paths: &[("POST", "config/import-opnsense"), ("POST", "config/preview-opnsense")],
     },
     Declined {
-        what: "A backup to S3 (every node has the configuration; /api/v1/config/export gives it)",
+        what: "Backup to S3 (every node has the configuration; export it from /api/v1/config/export)",
         reads: Some(Permission::BackupRead),
         writes: Some(Permission::BackupWrite),
         paths: &[
@@ -205,13 +204,13 @@ const DECLINED: &[Declined] = &[
         ],
     },
     Declined {
-        what: "Mail (webhooks and Prometheus alerts tell of events)",
+        what: "Email notification (use webhooks or Prometheus alerts)",
         reads: Some(Permission::SettingsRead),
         writes: Some(Permission::SettingsWrite),
         paths: &[("GET PUT", "notify/smtp/config"), ("POST", "notify/smtp/test")],
     },
     Declined {
-        what: "An update from a file (it would run as root; the machine installs what its sources have signed)",
+        what: "Updating from a file (it would run as root; the host installs only signed packages from its repositories)",
         reads: None,
         writes: Some(Permission::UpdatesInstall),
         paths: &[("POST", "updates/aifw/install-local")],
@@ -231,19 +230,19 @@ fn method(name: &str) -> (MethodFilter, HttpMethod) {
     }
 }
 
-/// Their paths, all with one answer, and what the document says of them.
+/// Returns the routes and OpenAPI entries of all declined paths.
 pub(crate) fn routes() -> Routes {
-    routes_but(&[])
+    routes_except(&[])
 }
 
-/// The same without some paths.
-pub(crate) fn routes_but(answered: &[&str]) -> Routes {
+/// Like [`routes`], without the paths in `implemented`.
+pub(crate) fn routes_except(implemented: &[&str]) -> Routes {
     let mut router = Router::new();
     let mut paths = PathsBuilder::new();
     for group in DECLINED {
         let what = group.what;
         let decline = move || async move { ApiError::NotProvided { what: what.to_owned() } };
-        for (methods, path) in group.paths.iter().filter(|(_, path)| !answered.contains(path)) {
+        for (methods, path) in group.paths.iter().filter(|(_, path)| !implemented.contains(path)) {
             for name in methods.split(' ') {
                 let (filter, method) = method(name);
                 let needs = if name == "GET" { group.reads } else { group.writes };

@@ -1,8 +1,7 @@
-//! The dialect of django-freeradius, as FreeRADIUS speaks it through rlm_rest.
+//! The django-freeradius dialect, which FreeRADIUS uses through rlm_rest.
 //!
-//! What rlm_rest makes of an answer decides what stands here: 5xx sends it to another node, 403 locks the
-//! user out, 401 refuses it, and an empty body is not looked at. So no state of the cluster may be
-//! told by anything but 5xx.
+//! rlm_rest's handling of responses dictates the status codes: 5xx fails over to another node, 403 locks the user out,
+//! 401 rejects it, and an empty body is ignored. Cluster problems must therefore always be reported as 5xx.
 
 mod batch;
 mod fields;
@@ -10,7 +9,7 @@ mod fields;
 use crate::http::extract::dialect_caller;
 use crate::http::router::{App, QueryCredential};
 use crate::http::routes::Routes;
-use crate::operations::radius::batch_maker;
+use crate::operations::radius::batch_writer;
 use api::types::FieldError;
 use api::types::radius::{
     AccessAccept, AccessRequest, AccountingAttributes, AccountingQuery, AccountingRecord,
@@ -23,7 +22,7 @@ use axum::http::{HeaderMap, HeaderValue, StatusCode, Uri, header};
 use axum::response::{IntoResponse, Response};
 use axum::routing::{MethodRouter, get, post};
 use axum::{Json, Router};
-use fields::{Checked, Fields};
+use fields::{Fields, Validator};
 use gateway::settings::{running, scan, users};
 use management::caller::Caller;
 use management::errors::propose_error;
@@ -37,39 +36,38 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use utoipa::{OpenApi, ToSchema};
 
-/// The paths of the dialect and those that openwisp-radius gave them later; each also with a slash
-/// at its end.
+/// The dialect's original paths and their openwisp-radius equivalents. Each is also served with a trailing slash.
 const AUTHORIZE: [&str; 2] = ["/api/v1/authorize", "/api/v1/freeradius/authorize"];
 const POSTAUTH: [&str; 2] = ["/api/v1/postauth", "/api/v1/freeradius/postauth"];
 const ACCOUNTING: [&str; 2] = ["/api/v1/accounting", "/api/v1/freeradius/accounting"];
 const BATCH: [&str; 2] = ["/api/v1/batch", "/api/v1/radius/batch"];
 
-/// The largest body of a batch, in octets: a file of some ten thousand users.
-const BATCH_OCTETS_MAX: usize = 1024 * 1024;
-/// Records of a page that does not say how many, and the most that one has.
+/// Maximum body size of a batch: enough for about ten thousand users.
+const BATCH_BYTES_MAX: usize = 1024 * 1024;
+/// Default and maximum page size.
 const PAGE_SIZE: usize = 10;
 const PAGE_SIZE_MAX: usize = 100;
-/// Who a request with the configured token is, in logs.
+/// Username in logs for requests with the configured token.
 const CALLER: &str = "freeradius";
 
-/// Whether a path belongs to the dialect.
+/// Returns whether a path belongs to the dialect.
 pub(crate) fn is_path(path: &str) -> bool {
     let path = path.strip_suffix('/').unwrap_or(path);
     [AUTHORIZE, POSTAUTH, ACCOUNTING, BATCH].iter().flatten().any(|known| *known == path)
 }
 
-/// Why nothing was done, in the three forms of the dialect.
+/// An error in one of the dialect's three formats.
 #[derive(Debug)]
-pub(crate) enum Refusal {
+pub(crate) enum DialectError {
     /// `{"detail": …}`.
     Detail(StatusCode, String),
     /// `{"field": ["…"]}` with status 400.
     Fields(Vec<FieldError>),
-    /// The cluster cannot do it now.
+    /// A cluster error, always sent as 5xx.
     Cluster(ApiError),
 }
 
-impl From<ApiError> for Refusal {
+impl From<ApiError> for DialectError {
     fn from(error: ApiError) -> Self {
         if let ApiError::Invalid { errors } = error {
             Self::Fields(errors)
@@ -79,15 +77,15 @@ impl From<ApiError> for Refusal {
     }
 }
 
-/// The body of a refusal that is not about a field.
+/// An error that does not concern a specific field.
 #[derive(Serialize, ToSchema)]
 pub(crate) struct Detail {
-    /// In words.
+    /// Error message.
     #[schema(example = "Token authentication failed")]
     detail: String,
 }
 
-impl IntoResponse for Refusal {
+impl IntoResponse for DialectError {
     fn into_response(self) -> Response {
         match self {
             Self::Detail(status, detail) => (status, Json(Detail { detail })).into_response(),
@@ -110,8 +108,8 @@ impl IntoResponse for Refusal {
     }
 }
 
-/// The token of a request; any word may stand before it, as in the original.
-fn token(parts: &Parts) -> Result<Secret, Refusal> {
+/// Returns a request's token. Any authorization scheme is accepted, as in django-freeradius.
+fn token(parts: &Parts) -> Result<Secret, DialectError> {
     let Some(header) = parts.headers.get(header::AUTHORIZATION) else {
         let given = parts.extensions.get::<QueryCredential>();
         return Ok(given.map_or_else(|| Secret::new(""), |given| given.0.clone()));
@@ -119,49 +117,49 @@ fn token(parts: &Parts) -> Result<Secret, Refusal> {
     let first = header.to_str().unwrap_or_default().split(',').next().unwrap_or_default();
     match first.split(' ').nth(1) {
         Some(token) => Ok(Secret::new(token)),
-        None => Err(Refusal::Detail(StatusCode::BAD_REQUEST, "Invalid token".to_owned())),
+        None => Err(DialectError::Detail(StatusCode::BAD_REQUEST, "Invalid token".to_owned())),
     }
 }
 
-/// Whether this is the token of the dialect. Only a node that knows the present configuration says no.
-async fn is_right(api: &Api, token: &Secret) -> Result<bool, ApiError> {
+/// Returns whether `token` is the configured one. Rejects it only after catching up with the leader.
+async fn is_valid_token(api: &Api, token: &Secret) -> Result<bool, ApiError> {
     let store = &api.member()?.local.store;
     let is_configured = || {
         let running = running(&store.state());
         let configured = running.config.api.freeradius.token.as_ref();
-        configured.is_some_and(|right| same_secret(token.expose(), right.expose()))
+        configured.is_some_and(|expected| same_secret(token.expose(), expected.expose()))
     };
     if is_configured() {
         return Ok(true);
     }
-    // This node may lag behind, and a no would lock subscribers out.
+    // This node may be lagging, and a false rejection would lock subscribers out.
     store.read_index().await.map_err(|e| propose_error(&e))?;
     Ok(is_configured())
 }
 
-/// A request with the right token.
-pub(crate) struct Admitted(Caller);
+/// Extractor that requires the configured token.
+pub(crate) struct Authenticated(Caller);
 
-impl FromRequestParts<App> for Admitted {
-    type Rejection = Refusal;
+impl FromRequestParts<App> for Authenticated {
+    type Rejection = DialectError;
 
-    async fn from_request_parts(parts: &mut Parts, app: &App) -> Result<Self, Refusal> {
+    async fn from_request_parts(parts: &mut Parts, app: &App) -> Result<Self, DialectError> {
         let token = token(parts)?;
-        if !is_right(&app.api, &token).await? {
+        if !is_valid_token(&app.api, &token).await? {
             app.counters.unauthorized.add();
             let detail = "Token authentication failed".to_owned();
-            return Err(Refusal::Detail(StatusCode::FORBIDDEN, detail));
+            return Err(DialectError::Detail(StatusCode::FORBIDDEN, detail));
         }
         Ok(Self(dialect_caller(parts, CALLER.to_owned())))
     }
 }
 
-/// The octets that FreeRADIUS writes as `0x0123`.
+/// Decodes FreeRADIUS's `0x0123` notation.
 fn octets(text: &str) -> Option<Vec<u8>> {
     hex::decode(text.strip_prefix("0x")?).ok()
 }
 
-/// What a user offers; `None` when it is not even the form of a proof.
+/// Extracts the PAP or CHAP credentials; `None` if they are missing or malformed.
 fn proof(fields: &Fields) -> Option<Proof> {
     let Some(chap) = fields.get("chap_password") else {
         return Some(Proof::Password(Secret::new(fields.get("password")?)));
@@ -172,25 +170,25 @@ fn proof(fields: &Fields) -> Option<Proof> {
     Some(Proof::Chap { id: *id, challenge, response: response.try_into().ok()? })
 }
 
-/// Let a user in
+/// Authenticate a user
 ///
-/// Asks for the password, or for `chap_password` and `chap_challenge` as `0x…`. A refused user is an empty 200, unless
-/// `api.freeradius.authorize_reject` is set. Also at `/api/v1/freeradius/authorize/`.
+/// Requires `password`, or `chap_password` and `chap_challenge` in the form `0x…`. A rejected user gets an empty 200
+/// response, unless `api.freeradius.authorize_reject` is set. Also at `/api/v1/freeradius/authorize/`.
 #[utoipa::path(
     post, path = "/api/v1/authorize/", tag = "freeradius",
     request_body(content = AccessForm, content_type = "application/json"),
     responses(
-        (status = 200, description = "The user may come in; without a body it may not", body = Authorized),
-        (status = 401, description = "The user may not come in", body = Authorized),
-        (status = 403, description = "Wrong token", body = Detail),
+        (status = 200, description = "The user is accepted, or rejected if the body is empty", body = Authorized),
+        (status = 401, description = "The user is rejected", body = Authorized),
+        (status = 403, description = "Permission required: the token is missing or invalid", body = Detail),
     ),
     security(("freeradius_token" = [])),
 )]
 pub(crate) async fn freeradius_authorize(
-    _: Admitted,
+    _: Authenticated,
     State(api): State<Arc<Api>>,
     fields: Fields,
-) -> Result<Response, Refusal> {
+) -> Result<Response, DialectError> {
     let offered = proof(&fields).and_then(|proof| {
         let username = fields.get("username")?.to_owned();
         Some(radius::credentials(AccessRequest { username, proof }))
@@ -201,126 +199,128 @@ pub(crate) async fn freeradius_authorize(
         let account = users::account(&state, offered.username(), now)?;
         offered.verify(account.password.expose()).then_some(account.accept)
     });
-    let answer = |auth_type: &str, reply| Authorized { auth_type: auth_type.to_owned(), reply };
+    let response_body =
+        |auth_type: &str, reply| Authorized { auth_type: auth_type.to_owned(), reply };
     Ok(match accept {
-        Some(reply) => Json(answer("Accept", reply)).into_response(),
+        Some(reply) => Json(response_body("Accept", reply)).into_response(),
         None if running(&state).config.api.freeradius.authorize_reject => {
-            let body = answer("Reject", AccessAccept::default());
+            let body = response_body("Reject", AccessAccept::default());
             (StatusCode::UNAUTHORIZED, Json(body)).into_response()
         }
         None => StatusCode::OK.into_response(),
     })
 }
 
-/// The fields of a request to let a user in.
+/// Fields of an authentication request.
 #[derive(ToSchema)]
 #[expect(dead_code, reason = "only describes the body")]
 pub(crate) struct AccessForm {
-    /// Its name.
+    /// Username.
     username: String,
-    /// Its password (PAP).
+    /// PAP password.
     password: Option<String>,
-    /// Instead of the password: identifier and response of CHAP.
+    /// CHAP identifier and response, instead of `password`.
     #[schema(example = "0x01d2a4…")]
     chap_password: Option<String>,
-    /// The challenge of CHAP.
+    /// CHAP challenge.
     chap_challenge: Option<String>,
 }
 
-/// Keep the outcome of an authentication
+/// Record the outcome of an authentication
 ///
-/// The answer has no body, so that FreeRADIUS does not look for attributes. Also at `/api/v1/freeradius/postauth/`.
+/// The response has no body, so that FreeRADIUS does not parse it for attributes. Also at
+/// `/api/v1/freeradius/postauth/`.
 #[utoipa::path(
     post, path = "/api/v1/postauth/", tag = "freeradius",
     request_body = PostAuth,
     responses(
-        (status = 201, description = "It is kept"),
-        (status = 400, description = "What is wrong, by field"),
-        (status = 403, description = "Wrong token", body = Detail),
+        (status = 201, description = "Recorded"),
+        (status = 400, description = "Validation errors, by field"),
+        (status = 403, description = "Permission required: the token is missing or invalid", body = Detail),
     ),
     security(("freeradius_token" = [])),
 )]
 pub(crate) async fn freeradius_postauth(
-    _: Admitted,
+    _: Authenticated,
     State(api): State<Arc<Api>>,
     fields: Fields,
-) -> Result<StatusCode, Refusal> {
-    let mut checked = Checked::new(&fields);
+) -> Result<StatusCode, DialectError> {
+    let mut validator = Validator::new(&fields);
     let outcome = PostAuth {
-        username: checked.required("username"),
-        reply: checked.required("reply"),
-        called_station_id: checked.text("called_station_id"),
-        calling_station_id: checked.text("calling_station_id"),
+        username: validator.required("username"),
+        reply: validator.required("reply"),
+        called_station_id: validator.text("called_station_id"),
+        calling_station_id: validator.text("calling_station_id"),
     };
-    let outcome = checked.done(outcome)?;
+    let outcome = validator.done(outcome)?;
     api.recorder()?.keep(Entry::PostAuth(outcome)).await?;
     Ok(StatusCode::CREATED)
 }
 
-fn report(fields: &Fields) -> Result<AccountingReport, Refusal> {
-    let mut checked = Checked::new(fields);
+fn report(fields: &Fields) -> Result<AccountingReport, DialectError> {
+    let mut validator = Validator::new(fields);
     let status = match fields.get("status_type") {
         Some("Start") => AccountingStatus::Start,
         Some("Interim-Update") => AccountingStatus::Interim,
         Some("Stop") => AccountingStatus::Stop,
         Some(other) => {
-            checked.wrong("status_type", format!("\"{other:.40}\" is not a valid choice."));
+            validator.reject("status_type", format!("\"{other:.40}\" is not a valid choice."));
             AccountingStatus::Interim
         }
         None => {
-            checked.required("status_type");
+            validator.required("status_type");
             AccountingStatus::Interim
         }
     };
-    checked.required("session_id");
-    checked.required("nas_ip_address");
+    validator.required("session_id");
+    validator.required("nas_ip_address");
     let mut attributes = AccountingAttributes::default();
     for (name, value) in attributes.all() {
-        *value = checked.text(name);
+        *value = validator.text(name);
     }
     for name in ["nas_ip_address", "framed_ip_address", "framed_ipv6_address"] {
         if fields.get(name).is_some_and(|text| text.parse::<IpAddr>().is_err()) {
-            checked.wrong(name, "Enter a valid IPv4 or IPv6 address.".to_owned());
+            validator.reject(name, "Enter a valid IPv4 or IPv6 address.".to_owned());
         }
     }
     let report = AccountingReport {
-        unique_id: checked.required("unique_id"),
+        unique_id: validator.required("unique_id"),
         status,
-        start_time: checked.time("start_time"),
-        update_time: checked.time("update_time"),
-        stop_time: checked.time("stop_time"),
+        start_time: validator.time("start_time"),
+        update_time: validator.time("update_time"),
+        stop_time: validator.time("stop_time"),
         usage: Usage {
-            interval: checked.number("interval"),
-            session_time: checked.number("session_time"),
-            input_octets: checked.number("input_octets"),
-            output_octets: checked.number("output_octets"),
+            interval: validator.number("interval"),
+            session_time: validator.number("session_time"),
+            input_octets: validator.number("input_octets"),
+            output_octets: validator.number("output_octets"),
         },
         attributes,
     };
-    checked.done(report)
+    validator.done(report)
 }
 
-/// Report about a session
+/// Record an accounting report
 ///
-/// One record for each `unique_id`: a report that is repeated, late or sent to another node changes nothing, and
-/// counters never run backwards. `Accounting-On` and `Accounting-Off` are taken and ignored. The answer has no body.
-/// Also at `/api/v1/freeradius/accounting/`.
+/// There is one record per `unique_id`. Reports may be repeated, late or sent to any node, and counters never decrease.
+/// `Accounting-On` and `Accounting-Off` are accepted and ignored. The response has no body. Also at
+/// `/api/v1/freeradius/accounting/`.
 #[utoipa::path(
     post, path = "/api/v1/accounting/", tag = "freeradius",
     request_body(content = ReportForm, content_type = "application/json"),
     responses(
-        (status = 200, description = "A session that was known"),
-        (status = 201, description = "A new session"),
-        (status = 400, description = "What is wrong, by field"),
-        (status = 403, description = "Wrong token", body = Detail),
+        (status = 200, description = "An existing session was updated"),
+        (status = 201, description = "A new session was recorded"),
+        (status = 400, description = "Validation errors, by field"),
+        (status = 403, description = "Permission required: the token is missing or invalid", body = Detail),
     ),
     security(("freeradius_token" = [])),
 )]
 pub(crate) async fn freeradius_account(
-    _: Admitted,
+    _: Authenticated,
     State(api): State<Arc<Api>>,
     fields: Fields,
-) -> Result<StatusCode, Refusal> {
+) -> Result<StatusCode, DialectError> {
     if matches!(fields.get("status_type"), Some("Accounting-On" | "Accounting-Off")) {
         return Ok(StatusCode::OK);
     }
@@ -329,19 +329,19 @@ pub(crate) async fn freeradius_account(
     Ok(if is_new { StatusCode::CREATED } else { StatusCode::OK })
 }
 
-/// The fields of a report. Texts and numbers may both be written as texts, and what is empty was not said.
+/// Fields of an accounting report. Numbers may be sent as strings, and an empty field counts as absent.
 #[derive(Deserialize, ToSchema)]
 #[expect(dead_code, reason = "only describes the body")]
 pub(crate) struct ReportForm {
     /// `Start`, `Interim-Update` or `Stop`.
     status_type: String,
-    /// The same in all reports of a session.
+    /// Unique session ID; the same in all reports of a session.
     unique_id: String,
-    /// When the session began, instead of now less `session_time`.
+    /// Start of the session. Defaults to now minus `session_time`.
     start_time: Option<String>,
-    /// When this was so, instead of now.
+    /// Time of this update. Defaults to now.
     update_time: Option<String>,
-    /// When the session ended, instead of now.
+    /// End of the session. Defaults to now.
     stop_time: Option<String>,
     #[serde(flatten)]
     usage: Usage,
@@ -349,19 +349,19 @@ pub(crate) struct ReportForm {
     attributes: AccountingAttributes,
 }
 
-/// A number of the query as Django REST framework reads it: what is none, or 0, was not said.
+/// Parses a query number as Django REST framework does: 0 and invalid values count as absent.
 fn positive(fields: &Fields, name: &str) -> Option<usize> {
     fields.get(name)?.parse().ok().filter(|n| *n > 0)
 }
 
-fn query(fields: &Fields) -> Result<AccountingQuery, Refusal> {
-    let mut checked = Checked::new(fields);
+fn query(fields: &Fields) -> Result<AccountingQuery, DialectError> {
+    let mut validator = Validator::new(fields);
     let query = AccountingQuery {
-        username: checked.text("username"),
-        called_station_id: checked.text("called_station_id"),
-        calling_station_id: checked.text("calling_station_id"),
-        start_time: checked.time("start_time"),
-        stop_time: checked.time("stop_time"),
+        username: validator.text("username"),
+        called_station_id: validator.text("called_station_id"),
+        calling_station_id: validator.text("calling_station_id"),
+        start_time: validator.time("start_time"),
+        stop_time: validator.time("stop_time"),
         is_open: match fields.get("is_open") {
             Some("true" | "True" | "1") => Some(true),
             Some("false" | "False" | "0") => Some(false),
@@ -370,12 +370,12 @@ fn query(fields: &Fields) -> Result<AccountingQuery, Refusal> {
         page: positive(fields, "page").unwrap_or(1),
         page_size: positive(fields, "page_size").unwrap_or(PAGE_SIZE).min(PAGE_SIZE_MAX),
     };
-    checked.done(query)
+    validator.done(query)
 }
 
-/// The places of other pages (RFC 8288), as far as there are any.
-fn links(host: &str, place: &str, page: usize, pages: usize) -> Option<HeaderValue> {
-    let mut url = reqwest::Url::parse(&format!("https://{host}{place}")).ok()?;
+/// Builds the `Link` header (RFC 8288) for the other pages; `None` if there are none.
+fn links(host: &str, target: &str, page: usize, pages: usize) -> Option<HeaderValue> {
+    let mut url = reqwest::Url::parse(&format!("https://{host}{target}")).ok()?;
     let others = url.query_pairs().into_owned().filter(|(name, _)| name != "page");
     let others: Vec<_> = others.collect();
     let mut link = |relation: &str, page: usize| {
@@ -393,77 +393,77 @@ fn links(host: &str, place: &str, page: usize, pages: usize) -> Option<HeaderVal
     HeaderValue::from_str(&all.join(", ")).ok().filter(|_| !all.is_empty())
 }
 
-/// List sessions
+/// List accounting sessions
 ///
-/// Newest first; the header `Link` names the other pages. Also at `/api/v1/freeradius/accounting/`.
+/// Newest first. The `Link` header points to the other pages. Also at `/api/v1/freeradius/accounting/`.
 #[utoipa::path(
     get, path = "/api/v1/accounting/", tag = "freeradius",
     params(
-        ("username" = Option<String>, Query, description = "Of this user"),
-        ("called_station_id" = Option<String>, Query, description = "At this station"),
-        ("calling_station_id" = Option<String>, Query, description = "From this station"),
-        ("start_time" = Option<String>, Query, description = "Begun then or later (ISO 8601)"),
-        ("stop_time" = Option<String>, Query, description = "Ended then or earlier"),
+        ("username" = Option<String>, Query, description = "Filter by username"),
+        ("called_station_id" = Option<String>, Query, description = "Filter by Called-Station-Id"),
+        ("calling_station_id" = Option<String>, Query, description = "Filter by Calling-Station-Id"),
+        ("start_time" = Option<String>, Query, description = "Started at or after this time (ISO 8601)"),
+        ("stop_time" = Option<String>, Query, description = "Ended at or before this time"),
         ("is_open" = Option<bool>, Query, description = "Whether the session is open"),
-        ("page" = Option<u64>, Query, description = "From 1"),
-        ("page_size" = Option<u64>, Query, description = "1 to 100, else 10"),
+        ("page" = Option<u64>, Query, description = "Page number, starting at 1"),
+        ("page_size" = Option<u64>, Query, description = "1 to 100; default 10"),
     ),
     responses(
         (status = 200, description = "One page", body = Vec<AccountingRecord>),
-        (status = 403, description = "Wrong token", body = Detail),
+        (status = 403, description = "Permission required: the token is missing or invalid", body = Detail),
         (status = 404, description = "No such page", body = Detail),
     ),
     security(("freeradius_token" = [])),
 )]
 pub(crate) async fn freeradius_accounting(
-    _: Admitted,
+    _: Authenticated,
     State(api): State<Arc<Api>>,
     headers: HeaderMap,
     uri: Uri,
-) -> Result<Response, Refusal> {
+) -> Result<Response, DialectError> {
     let query = query(&Fields::of_query(&uri))?;
     let (page, size) = (query.page, query.page_size);
     let state = api.read(ReadLevel::Linearizable).await?;
     let found = scan(move || radius::page(&state, &query)).await?;
     let pages = found.count.div_ceil(size).max(1);
     if page > pages {
-        return Err(Refusal::Detail(StatusCode::NOT_FOUND, "Invalid page.".to_owned()));
+        return Err(DialectError::Detail(StatusCode::NOT_FOUND, "Invalid page.".to_owned()));
     }
     let mut response = Json(found.records).into_response();
     let named = headers.get(header::HOST).and_then(|host| host.to_str().ok());
     let host = named.or_else(|| uri.authority().map(|a| a.as_str())).unwrap_or_default();
-    let place = uri.path_and_query().map_or("/", |place| place.as_str());
-    if let Some(link) = links(host, place, page, pages) {
+    let target = uri.path_and_query().map_or("/", |target| target.as_str());
+    if let Some(link) = links(host, target, page, pages) {
         response.headers_mut().insert(header::LINK, link);
     }
     Ok(response)
 }
 
-/// Make users
+/// Create a batch of users
 ///
-/// From the rows of a file (`csv`), or numbers behind a prefix (`prefix`); all or none. Passwords that were made up are
-/// in this answer and in no other. Also at `/api/v1/radius/batch/`.
+/// Creates users from the rows of a file (`csv`) or from a prefix and a count (`prefix`), either all or none. Generated
+/// passwords appear only in this response. Also at `/api/v1/radius/batch/`.
 #[utoipa::path(
     post, path = "/api/v1/batch/", tag = "freeradius",
     request_body(content = batch::BatchForm, content_type = "multipart/form-data"),
     responses(
-        (status = 201, description = "The users", body = RadiusBatch),
-        (status = 400, description = "What is wrong, by field"),
-        (status = 403, description = "Wrong token", body = Detail),
+        (status = 201, description = "The batch and its users", body = RadiusBatch),
+        (status = 400, description = "Validation errors, by field"),
+        (status = 403, description = "Permission required: the token is missing or invalid", body = Detail),
     ),
     security(("freeradius_token" = [])),
 )]
 pub(crate) async fn freeradius_batch(
-    Admitted(caller): Admitted,
+    Authenticated(caller): Authenticated,
     State(api): State<Arc<Api>>,
     fields: Fields,
-) -> Result<(StatusCode, Json<RadiusBatch>), Refusal> {
+) -> Result<(StatusCode, Json<RadiusBatch>), DialectError> {
     let request = batch::request(&fields)?;
-    let (made, _) = batch_maker(&api)?.make(request, &(&caller).into()).await?;
+    let (made, _) = batch_writer(&api)?.make(request, &(&caller).into()).await?;
     Ok((StatusCode::CREATED, Json(made)))
 }
 
-/// Both forms of each path.
+/// Routes each path with and without a trailing slash.
 fn at(paths: [&str; 2], methods: &MethodRouter<App>) -> Router<App> {
     paths.iter().fold(Router::new(), |router, path| {
         router.route(path, methods.clone()).route(&format!("{path}/"), methods.clone())
@@ -481,7 +481,7 @@ fn at(paths: [&str; 2], methods: &MethodRouter<App>) -> Router<App> {
 struct Documented;
 
 pub(crate) fn routes() -> Routes {
-    let batch = post(freeradius_batch).layer(DefaultBodyLimit::max(BATCH_OCTETS_MAX));
+    let batch = post(freeradius_batch).layer(DefaultBodyLimit::max(BATCH_BYTES_MAX));
     let router = at(AUTHORIZE, &post(freeradius_authorize))
         .merge(at(POSTAUTH, &post(freeradius_postauth)))
         .merge(at(ACCOUNTING, &get(freeradius_accounting).post(freeradius_account)))

@@ -1,8 +1,8 @@
-//! The PureNAS dialect: everything by GET, the key in the query, status 200 whatever happens.
+//! The PureNAS dialect: every request is a GET with the key in the query, and every response has status 200.
 
 mod key;
 
-use crate::http::extract::{Answer, Body, Enveloped, NoQuery, PathArg, Read};
+use crate::http::extract::{ApiResult, Body, Enveloped, NoQuery, PathArg, Read};
 use crate::http::routes::{Routes, routes};
 use crate::operations::policy::{
     allow_subscriber, bind_subscriber, ipoe_subscribers, lift_ban, list_waiting, put_ban,
@@ -34,14 +34,14 @@ const BAD_DOWN: &str = "Download speed in kbit/s is required and must be greater
 const BAD_UP: &str = "Upload speed in kbit/s must be greater than 0";
 const NO_ACTION: &str = "Not specified action";
 
-/// The actions that are followed by an address, under the nouns that have them.
+/// Actions that take an address, by noun.
 const WITH_ADDRESS: [(&str, &[&str]); 3] = [
     ("subscriber", &["allow", "disallow", "shape", "unshape", "mac", "unmac"]),
     ("ban", &["ip", "icmp"]),
     ("unban", &["ip", "icmp"]),
 ];
 
-/// Whether a path belongs to the dialect.
+/// Returns whether a path belongs to the dialect.
 pub(crate) fn is_path(path: &str) -> bool {
     ["subscriber", "ban", "unban", "system"].iter().any(|noun| {
         let rest = path.strip_prefix("/api/").and_then(|rest| rest.strip_prefix(noun));
@@ -49,23 +49,23 @@ pub(crate) fn is_path(path: &str) -> bool {
     })
 }
 
-/// Why nothing was done, in the two forms of the dialect.
+/// An error in one of the dialect's two formats.
 #[derive(Debug)]
-enum Refusal {
-    /// The request was not looked at: `{"error": …}`.
+enum DialectError {
+    /// The request was rejected before processing: `{"error": …}`.
     Request(&'static str),
-    /// What the cluster answered. When it could not look at the request, as above; else
+    /// An error of the operation. Sent as `{"error": …}` if the request could not be processed, and otherwise as
     /// `{"success": false, "output": "Error: …"}`.
     Action(ApiError),
 }
 
-impl From<ApiError> for Refusal {
+impl From<ApiError> for DialectError {
     fn from(error: ApiError) -> Self {
         Self::Action(error)
     }
 }
 
-impl IntoResponse for Refusal {
+impl IntoResponse for DialectError {
     fn into_response(self) -> Response {
         let error = match self {
             Self::Request(text) => text.to_owned(),
@@ -112,26 +112,26 @@ impl IntoResponse for Refusal {
     }
 }
 
-type Done<T> = Result<Json<T>, Refusal>;
+type Done<T> = Result<Json<T>, DialectError>;
 
-fn address(text: &str) -> Result<Ipv4Addr, Refusal> {
-    text.parse().map_err(|_| Refusal::Request(BAD_ADDRESS))
+fn address(text: &str) -> Result<Ipv4Addr, DialectError> {
+    text.parse().map_err(|_| DialectError::Request(BAD_ADDRESS))
 }
 
-fn kbits(text: &str, wrong: &'static str) -> Result<u64, Refusal> {
+fn kbits(text: &str, error: &'static str) -> Result<u64, DialectError> {
     let bps = text.parse::<u64>().ok().and_then(|kbits| kbits.checked_mul(1000));
-    bps.filter(|bps| (1..=RATE_BPS_MAX).contains(bps)).ok_or(Refusal::Request(wrong))
+    bps.filter(|bps| (1..=RATE_BPS_MAX).contains(bps)).ok_or(DialectError::Request(error))
 }
 
-/// Says what an action did, once it did it.
-fn output<T>(done: Answer<T>, text: &str) -> Done<PureNasOutput> {
+/// Returns the success message if the action succeeded.
+fn output<T>(done: ApiResult<T>, text: &str) -> Done<PureNasOutput> {
     done?;
     Ok(Json(PureNasOutput { success: true, output: format!("== {text} ==") }))
 }
 
 /// List subscribers
 ///
-/// All IPoE subscribers by address, static ones and DHCP clients; `[]` when there is none.
+/// Returns all IPoE subscribers, static and DHCP, keyed by address; `[]` if there are none.
 #[utoipa::path(
     get, path = "/api/subscriber/getall", tag = "purenas",
     responses((status = 200, description = "All subscribers", body = PureNasSubscribers)),
@@ -143,10 +143,10 @@ async fn purenas_getall(_: Keyed, api: State<Arc<Api>>) -> Done<PureNasSubscribe
     Ok(Json(PureNasSubscribers(rows.collect())))
 }
 
-/// List sources that wait
+/// List unknown hosts that await approval
 #[utoipa::path(
     get, path = "/api/subscriber/getwaitauth", tag = "purenas",
-    responses((status = 200, description = "All sources that wait", body = PureNasWaitingList)),
+    responses((status = 200, description = "All unknown hosts that await approval", body = PureNasWaitingList)),
     security(("purenas_key" = [])),
 )]
 async fn purenas_getwaitauth(_: Keyed, api: State<Arc<Api>>) -> Done<PureNasWaitingList> {
@@ -158,11 +158,11 @@ async fn purenas_getwaitauth(_: Keyed, api: State<Arc<Api>>) -> Done<PureNasWait
 
 /// Allow a subscriber
 ///
-/// Static or with a DHCP lease; an unknown address of an IPoE network becomes a static subscriber.
+/// Applies to static and DHCP subscribers. An unknown address in an IPoE network becomes a static subscriber.
 #[utoipa::path(
     get, path = "/api/subscriber/allow/{ip}", tag = "purenas",
     params(("ip" = String, Path, description = "IPv4 address")),
-    responses((status = 200, description = "What became of it", body = PureNasOutput)),
+    responses((status = 200, description = "Result of the action", body = PureNasOutput)),
     security(("purenas_key" = [])),
 )]
 async fn purenas_allow(
@@ -178,11 +178,12 @@ async fn purenas_allow(
 
 /// Disallow a subscriber
 ///
-/// Static or with a DHCP lease; it stays out until it is allowed, whichever address it gets.
+/// Applies to static and DHCP subscribers. The subscriber stays blocked until it is allowed again, even if its address
+/// changes.
 #[utoipa::path(
     get, path = "/api/subscriber/disallow/{ip}", tag = "purenas",
     params(("ip" = String, Path, description = "IPv4 address")),
-    responses((status = 200, description = "What became of it", body = PureNasOutput)),
+    responses((status = 200, description = "Result of the action", body = PureNasOutput)),
     security(("purenas_key" = [])),
 )]
 async fn purenas_disallow(
@@ -212,16 +213,16 @@ async fn shape(
     output(done, &format!("SHAPED: {ip} down {down} Kbit up {up} Kbit"))
 }
 
-/// Shape a subscriber, the same rate both ways
+/// Set a subscriber's symmetric rate limit
 ///
-/// Also one with PPPoE or DHCP.
+/// Also applies to PPPoE and DHCP subscribers.
 #[utoipa::path(
     get, path = "/api/subscriber/shape/{ip}/{down}", tag = "purenas",
     params(
         ("ip" = String, Path, description = "IPv4 address"),
-        ("down" = u64, Path, description = "kbit/s, more than 0"),
+        ("down" = u64, Path, description = "Rate in kbit/s, greater than 0"),
     ),
-    responses((status = 200, description = "What became of it", body = PureNasOutput)),
+    responses((status = 200, description = "Result of the action", body = PureNasOutput)),
     security(("purenas_key" = [])),
 )]
 async fn purenas_shape(
@@ -232,17 +233,17 @@ async fn purenas_shape(
     shape(caller, api, &ip, &down, None).await
 }
 
-/// Shape a subscriber, each way its rate
+/// Set a subscriber's download and upload rate limits
 ///
-/// Also one with PPPoE or DHCP.
+/// Also applies to PPPoE and DHCP subscribers.
 #[utoipa::path(
     get, path = "/api/subscriber/shape/{ip}/{down}/{up}", tag = "purenas",
     params(
         ("ip" = String, Path, description = "IPv4 address"),
-        ("down" = u64, Path, description = "kbit/s, more than 0"),
-        ("up" = u64, Path, description = "kbit/s, more than 0"),
+        ("down" = u64, Path, description = "Rate in kbit/s, greater than 0"),
+        ("up" = u64, Path, description = "Rate in kbit/s, greater than 0"),
     ),
-    responses((status = 200, description = "What became of it", body = PureNasOutput)),
+    responses((status = 200, description = "Result of the action", body = PureNasOutput)),
     security(("purenas_key" = [])),
 )]
 async fn purenas_shape_both(
@@ -253,11 +254,11 @@ async fn purenas_shape_both(
     shape(caller, api, &ip, &down, Some(&up)).await
 }
 
-/// Take the rates of a subscriber off
+/// Remove a subscriber's rate limits
 #[utoipa::path(
     get, path = "/api/subscriber/unshape/{ip}", tag = "purenas",
     params(("ip" = String, Path, description = "IPv4 address")),
-    responses((status = 200, description = "What became of it", body = PureNasOutput)),
+    responses((status = 200, description = "Result of the action", body = PureNasOutput)),
     security(("purenas_key" = [])),
 )]
 async fn purenas_unshape(
@@ -273,14 +274,14 @@ async fn purenas_unshape(
 
 /// Bind an address to a MAC address
 ///
-/// A DHCP lease has done so already: then it is an error to name another.
+/// A DHCP lease is already bound; specifying a different MAC address is an error.
 #[utoipa::path(
     get, path = "/api/subscriber/mac/{ip}/{mac}", tag = "purenas",
     params(
         ("ip" = String, Path, description = "IPv4 address"),
-        ("mac" = String, Path, description = "Six octets with colons"),
+        ("mac" = String, Path, description = "Colon-separated MAC address"),
     ),
-    responses((status = 200, description = "What became of it", body = PureNasOutput)),
+    responses((status = 200, description = "Result of the action", body = PureNasOutput)),
     security(("purenas_key" = [])),
 )]
 async fn purenas_mac(
@@ -289,16 +290,16 @@ async fn purenas_mac(
     Path((ip, mac)): Path<(String, String)>,
 ) -> Done<PureNasOutput> {
     let ip = address(&ip)?;
-    let mac: MacAddr = mac.parse().map_err(|_| Refusal::Request(BAD_MAC))?;
+    let mac: MacAddr = mac.parse().map_err(|_| DialectError::Request(BAD_MAC))?;
     let done = bind_subscriber(caller, api, PathArg(ip), Body(BindRequest { mac })).await;
     output(done, &format!("Bound {ip} to {mac}"))
 }
 
-/// Lift the binding of an address
+/// Remove the MAC binding of an address
 #[utoipa::path(
     get, path = "/api/subscriber/unmac/{ip}", tag = "purenas",
     params(("ip" = String, Path, description = "IPv4 address")),
-    responses((status = 200, description = "What became of it", body = PureNasOutput)),
+    responses((status = 200, description = "Result of the action", body = PureNasOutput)),
     security(("purenas_key" = [])),
 )]
 async fn purenas_unmac(
@@ -318,7 +319,7 @@ async fn ban(
     scope: BanScope,
     banned: bool,
 ) -> Done<PureNasOutput> {
-    let parsed: Ipv4Net = network.parse().map_err(|_| Refusal::Request(BAD_ADDRESS))?;
+    let parsed: Ipv4Net = network.parse().map_err(|_| DialectError::Request(BAD_ADDRESS))?;
     let at = PathArg((scope, parsed));
     let (done, verb) = if banned {
         (put_ban(caller, api, at).await, "Banned")
@@ -336,7 +337,7 @@ async fn ban(
 #[utoipa::path(
     get, path = "/api/ban/ip/{network}", tag = "purenas",
     params(("network" = String, Path, description = "IPv4 address or network")),
-    responses((status = 200, description = "What became of it", body = PureNasOutput)),
+    responses((status = 200, description = "Result of the action", body = PureNasOutput)),
     security(("purenas_key" = [])),
 )]
 async fn purenas_ban_ip(
@@ -347,11 +348,11 @@ async fn purenas_ban_ip(
     ban(caller, api, &network, BanScope::All, true).await
 }
 
-/// Lift the ban of an address or a network
+/// Unban an address or a network
 #[utoipa::path(
     get, path = "/api/unban/ip/{network}", tag = "purenas",
     params(("network" = String, Path, description = "IPv4 address or network, as it was banned")),
-    responses((status = 200, description = "What became of it", body = PureNasOutput)),
+    responses((status = 200, description = "Result of the action", body = PureNasOutput)),
     security(("purenas_key" = [])),
 )]
 async fn purenas_unban_ip(
@@ -362,11 +363,11 @@ async fn purenas_unban_ip(
     ban(caller, api, &network, BanScope::All, false).await
 }
 
-/// Ban the ICMP of an address or a network
+/// Ban ICMP for an address or a network
 #[utoipa::path(
     get, path = "/api/ban/icmp/{network}", tag = "purenas",
     params(("network" = String, Path, description = "IPv4 address or network")),
-    responses((status = 200, description = "What became of it", body = PureNasOutput)),
+    responses((status = 200, description = "Result of the action", body = PureNasOutput)),
     security(("purenas_key" = [])),
 )]
 async fn purenas_ban_icmp(
@@ -377,11 +378,11 @@ async fn purenas_ban_icmp(
     ban(caller, api, &network, BanScope::Icmp, true).await
 }
 
-/// Lift the ban of the ICMP of an address or a network
+/// Unban ICMP for an address or a network
 #[utoipa::path(
     get, path = "/api/unban/icmp/{network}", tag = "purenas",
     params(("network" = String, Path, description = "IPv4 address or network, as it was banned")),
-    responses((status = 200, description = "What became of it", body = PureNasOutput)),
+    responses((status = 200, description = "Result of the action", body = PureNasOutput)),
     security(("purenas_key" = [])),
 )]
 async fn purenas_unban_icmp(
@@ -392,23 +393,23 @@ async fn purenas_unban_icmp(
     ban(caller, api, &network, BanScope::Icmp, false).await
 }
 
-/// Show the machine of the node that answers
+/// Show this node's host information
 #[utoipa::path(
     get, path = "/api/system/info", tag = "purenas",
-    responses((status = 200, description = "The machine", body = HostInfo)),
+    responses((status = 200, description = "Host information", body = HostInfo)),
     security(("purenas_key" = [])),
 )]
 async fn purenas_system_info(_: Keyed) -> Json<HostInfo> {
     Json(host::info())
 }
 
-/// What is incomplete, or no action of the dialect.
-fn unspecified(noun: &str, rest: &str) -> Refusal {
+/// Returns the error for an incomplete request or an unknown action.
+fn unspecified(noun: &str, rest: &str) -> DialectError {
     let mut parts = rest.split('/').filter(|part| !part.is_empty());
     let action = parts.next().unwrap_or_default();
     let takes_address =
         WITH_ADDRESS.iter().any(|(of, actions)| *of == noun && actions.contains(&action));
-    Refusal::Request(match (takes_address, parts.next(), action) {
+    DialectError::Request(match (takes_address, parts.next(), action) {
         (true, None, _) => NO_ADDRESS,
         (true, Some(ip), _) if ip.parse::<Ipv4Addr>().is_err() => BAD_ADDRESS,
         (true, Some(_), "shape") => BAD_DOWN,
@@ -417,7 +418,7 @@ fn unspecified(noun: &str, rest: &str) -> Refusal {
     })
 }
 
-/// Bans are served apart: their networks may have a slash, and the document has no word for the rest of a path.
+/// Bans are routed separately: a network contains a slash, and OpenAPI has no wildcard path parameters.
 #[derive(OpenApi)]
 #[openapi(
     paths(purenas_ban_ip, purenas_unban_ip, purenas_ban_icmp, purenas_unban_icmp),

@@ -1,15 +1,15 @@
-//! Who may use which operation. The OpenAPI document is the only place that says so: what an
-//! operation needs stands in its `security`, and what is not documented is not served.
+//! Authentication and authorization, driven by the OpenAPI document: an operation's `security` defines what it
+//! requires, and undocumented operations are not served.
 //!
-//! A requirement `"jwt" = ["subscribers:write"]` names the permission that the caller must have; an
-//! empty list asks for any valid credential. An API key stands for a token everywhere, a ticket
-//! only where `"ticket"` is listed too: at streams.
+//! The requirement `"jwt" = ["subscribers:write"]` names the required permission; an empty list accepts any valid
+//! credential. An API key is accepted wherever a token is. A ticket is accepted only where `"ticket"` is also listed,
+//! that is, on streams.
 
-use crate::http::extract::{authorization, if_match, key_of_write, peer, request_id};
+use crate::http::extract::{authorization, if_match, peer, request_id, scoped_idempotency_key};
 use crate::http::lockout::brief;
 use crate::http::openapi::{is_versioned, security_of};
 use crate::http::router::{App, Shared};
-use crate::http::stream::StreamRight;
+use crate::http::stream::StreamGrant;
 use crate::operations::auth::credentials;
 use api::ApiError;
 use api::Permission;
@@ -19,38 +19,37 @@ use axum::http::request::Parts;
 use axum::http::{HeaderValue, Method, Uri, header};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
-use management::caller::{Caller, Hold, Identity, Presented};
+use management::caller::{Caller, CredentialRef, Identity, Presented};
 use std::collections::{BTreeMap, BTreeSet};
 use utoipa::openapi::OpenApi;
 
-/// Credentials that are no user's.
+/// Security schemes that do not identify a user.
 const OWN_SCHEMES: [&str; 4] = ["bootstrap", "freeradius_token", "local", "purenas_key"];
 
-/// What an operation asks of its caller.
+/// Access requirement of an operation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Rule {
-    /// Nothing.
+    /// No credential is required.
     Open,
-    /// A credential of its own, the bootstrap token or the key of a dialect, which the handler checks: it changes
-    /// nothing without.
+    /// The handler checks its own credential, the bootstrap token or a dialect's key, before it changes anything.
     Own,
-    /// A valid credential of somebody who has the permission.
+    /// A valid credential with the permission `needs`.
     Caller { needs: Option<Permission>, ticket: bool },
-    /// What the document asks for cannot be understood: nobody may use it.
-    Nobody,
+    /// The documented requirement is invalid, so all access is denied.
+    DenyAll,
 }
 
-/// What the document says of each operation, by path and method.
+/// Access rules from the OpenAPI document, by path and method.
 #[derive(Clone)]
 pub(crate) struct Rules {
-    /// What it asks of its caller.
+    /// Access requirement of each operation.
     callers: BTreeMap<String, BTreeMap<String, Rule>>,
-    /// Those that understand `If-Match`.
+    /// Operations that support `If-Match`.
     versioned: BTreeSet<(String, String)>,
 }
 
 impl Rules {
-    /// Reads the document.
+    /// Extracts the rules from the document.
     pub(crate) fn of(document: &OpenApi) -> Self {
         let mut callers: BTreeMap<String, BTreeMap<String, Rule>> = BTreeMap::new();
         let mut versioned = BTreeSet::new();
@@ -75,7 +74,7 @@ impl Rules {
         Self { callers, versioned }
     }
 
-    /// The same for an address with more methods: each asks what another one of its path does.
+    /// Adds methods to documented paths. Each `(path, method, like)` gets the rule of the method `like`.
     pub(crate) fn with(mut self, more: &[(&str, &str, &str)]) -> Self {
         for (path, method, like) in more {
             if let Some(methods) = self.callers.get_mut(*path)
@@ -110,16 +109,16 @@ fn rule(security: &BTreeMap<String, Vec<String>>) -> Rule {
     }
     let Some(scopes) = security.get("jwt") else {
         let own = OWN_SCHEMES.iter().any(|scheme| security.contains_key(*scheme));
-        return if own { Rule::Own } else { Rule::Nobody };
+        return if own { Rule::Own } else { Rule::DenyAll };
     };
     let ticket = security.contains_key("ticket");
     match scopes.as_slice() {
         [] => Rule::Caller { needs: None, ticket },
         [one] => match one.parse() {
             Ok(needs) => Rule::Caller { needs: Some(needs), ticket },
-            Err(_) => Rule::Nobody,
+            Err(_) => Rule::DenyAll,
         },
-        [_, _, ..] => Rule::Nobody,
+        [_, _, ..] => Rule::DenyAll,
     }
 }
 
@@ -128,49 +127,49 @@ fn matched(request: &Request) -> String {
     path.map(|path| path.as_str().to_owned()).unwrap_or_default()
 }
 
-/// Why a condition of a request cannot be kept (RFC 9110 §13.1). To ignore it would be to change what the caller forbids to
-/// change.
-fn strange_condition(rules: &Rules, request: &Request) -> Option<ApiError> {
+/// Returns an error for a precondition that the operation does not support (RFC 9110 §13.1). Ignoring it could make a
+/// change that the caller wanted to prevent.
+fn unsupported_precondition(rules: &Rules, request: &Request) -> Option<ApiError> {
     let (headers, method) = (request.headers(), request.method().as_str());
     let is_write = !matches!(method, "GET" | "HEAD");
     let why = if headers.contains_key(header::IF_MATCH)
         && !rules.versioned.contains(&(matched(request), method.to_owned()))
     {
-        "If-Match has no meaning here: this operation changes nothing that has a version"
+        "If-Match is not supported: this operation does not change a versioned resource"
     } else if headers.contains_key(header::IF_NONE_MATCH) && is_write {
-        "If-None-Match is not understood: to make what is there already answers 409"
+        "If-None-Match is not supported: creating an existing resource returns 409"
     } else {
         return None;
     };
-    let message = format!("{why}. Nothing was done; send the request without this header");
+    let message = format!("{why}. Nothing was changed; send the request without this header");
     Some(ApiError::BadRequest { message })
 }
 
-/// Refuses conditions that an operation does not understand.
+/// Middleware that rejects unsupported preconditions.
 pub(crate) async fn check_conditions(
     State(app): State<App>,
     request: Request,
     next: Next,
 ) -> Response {
-    match strange_condition(&app.rules, &request) {
+    match unsupported_precondition(&app.rules, &request) {
         Some(error) => error.into_response(),
         None => next.run(request).await,
     }
 }
 
-/// Lets a request through to its handler, with its [`Caller`], or refuses it.
+/// Middleware that authenticates and authorizes a request, and attaches its [`Caller`].
 pub(crate) async fn check(State(app): State<App>, request: Request, next: Next) -> Response {
     let rule = match app.rules.find(&matched(&request), request.method()) {
         Ok(rule) => rule,
         Err(response) => return *response,
     };
     let (mut parts, body) = request.into_parts();
-    match admit(rule, &app, &mut parts).await {
+    match authorize(rule, &app, &mut parts).await {
         Ok(()) => {
-            let stream = parts.extensions.get::<StreamRight>().cloned();
+            let stream = parts.extensions.get::<StreamGrant>().cloned();
             let response = next.run(Request::from_parts(parts, body)).await;
             match stream {
-                Some(right) => right.limit(response, app.api.clone()),
+                Some(grant) => grant.limit(response, app.api.clone()),
                 None => response,
             }
         }
@@ -185,13 +184,13 @@ pub(crate) async fn check(State(app): State<App>, request: Request, next: Next) 
     }
 }
 
-async fn admit(rule: Rule, shared: &Shared, parts: &mut Parts) -> Result<(), ApiError> {
+async fn authorize(rule: Rule, shared: &Shared, parts: &mut Parts) -> Result<(), ApiError> {
     let (needs, ticket) = match rule {
         Rule::Open | Rule::Own => return Ok(()),
-        Rule::Nobody => return Err(ApiError::Forbidden),
+        Rule::DenyAll => return Err(ApiError::Forbidden),
         Rule::Caller { needs, ticket } => (needs, ticket),
     };
-    let (identity, credential, hold) = authenticate(shared, parts, ticket).await?;
+    let (identity, credential, credential_ref) = authenticate(shared, parts, ticket).await?;
     if let Some(needs) = needs
         && !identity.permissions.contains(needs)
     {
@@ -201,16 +200,20 @@ async fn admit(rule: Rule, shared: &Shared, parts: &mut Parts) -> Result<(), Api
             role = %identity.role,
             needs = %needs,
             path = brief(parts.uri.path()),
-            "a caller without the permission was turned away"
+            "request denied: permission missing"
         );
         return Err(ApiError::Forbidden);
     }
     if ticket {
-        // Tickets are for streams, and every stream takes them.
+        // Exactly the stream operations accept tickets.
         let username = identity.username.clone();
-        parts.extensions.insert(StreamRight { hold: hold.clone(), needs, username });
+        parts.extensions.insert(StreamGrant {
+            credential_ref: credential_ref.clone(),
+            needs,
+            username,
+        });
     }
-    parts.extensions.insert(hold);
+    parts.extensions.insert(credential_ref);
     let caller = Caller {
         username: identity.username,
         role: identity.role,
@@ -218,22 +221,22 @@ async fn admit(rule: Rule, shared: &Shared, parts: &mut Parts) -> Result<(), Api
         credential,
         address: peer(parts),
         request_id: request_id(parts),
-        idempotency_key: key_of_write(parts)?,
+        idempotency_key: scoped_idempotency_key(parts)?,
         if_match: if_match(&parts.headers)?,
     };
     parts.extensions.insert(caller);
     Ok(())
 }
 
-/// Exactly one kind of credential is looked at; a header goes before a ticket.
+/// Checks exactly one credential. The `Authorization` header takes precedence over a ticket.
 async fn authenticate(
     shared: &Shared,
     parts: &mut Parts,
     ticket: bool,
-) -> Result<(Identity, CredentialKind, Hold), ApiError> {
+) -> Result<(Identity, CredentialKind, CredentialRef), ApiError> {
     let api = &shared.api;
     let (Some(key), Some(iss)) = (api.jwt_secret(), api.cluster_id()) else {
-        return Err(api.keyless());
+        return Err(api.unavailable());
     };
     if parts.headers.contains_key(header::AUTHORIZATION) {
         let Some((scheme, text)) = authorization(&parts.headers) else {
@@ -243,16 +246,17 @@ async fn authenticate(
             "bearer" => {
                 let claims = shared.tokens.verify(text, &iss, api.now(), &key)?;
                 let presented = Presented::Token(&claims);
-                let (identity, hold) = (credentials::identify(api, presented)?, presented.hold());
+                let (identity, credential_ref) =
+                    (credentials::identify(api, presented)?, presented.credential_ref());
                 parts.extensions.insert(claims);
-                Ok((identity, CredentialKind::Token, hold))
+                Ok((identity, CredentialKind::Token, credential_ref))
             }
             "apikey" => {
                 let presented = Presented::ApiKey(text);
                 Ok((
                     credentials::identify(api, presented)?,
                     CredentialKind::ApiKey,
-                    presented.hold(),
+                    presented.credential_ref(),
                 ))
             }
             _ => Err(ApiError::Unauthorized),
@@ -261,13 +265,13 @@ async fn authenticate(
     let Some((text, uri)) = take_ticket(&parts.uri).filter(|_| ticket) else {
         return Err(ApiError::Unauthorized);
     };
-    let (identity, hold) = credentials::spend_ticket(api, &text).await?;
-    // The handler refuses queries that it does not know, and logs must not hold the ticket.
+    let (identity, credential_ref) = credentials::redeem_ticket(api, &text).await?;
+    // Strip the ticket: handlers reject unknown query parameters, and it must not be logged.
     parts.uri = uri;
-    Ok((identity, CredentialKind::Ticket, hold))
+    Ok((identity, CredentialKind::Ticket, credential_ref))
 }
 
-/// The value of `?ticket=`, and the address without it.
+/// Returns the value of `?ticket=` and the URI without it.
 fn take_ticket(uri: &Uri) -> Option<(String, Uri)> {
     let (tickets, rest): (Vec<&str>, Vec<&str>) =
         uri.query()?.split('&').partition(|pair| pair.starts_with("ticket="));
@@ -283,7 +287,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_the_document_says_becomes_a_rule() {
+    fn security_requirements_become_rules() {
         type Schemes<'a> = &'a [(&'a str, &'a [&'a str])];
         let security = |pairs: Schemes<'_>| {
             let owned = |list: &[&str]| list.iter().map(ToString::to_string).collect();
@@ -299,20 +303,21 @@ mod tests {
                 &[("jwt", &["dns:read"]), ("ticket", &["dns:read"])],
                 Rule::Caller { needs: read, ticket: true },
             ),
-            (&[("jwt", &["dns:reed"])], Rule::Nobody),
-            (&[("jwt", &["dns:read", "dns:write"])], Rule::Nobody),
-            (&[("other", &[])], Rule::Nobody),
+            (&[("jwt", &["dns:reed"])], Rule::DenyAll),
+            (&[("jwt", &["dns:read", "dns:write"])], Rule::DenyAll),
+            (&[("other", &[])], Rule::DenyAll),
         ];
         for (pairs, want) in rows {
             assert_eq!(rule(&security(pairs)), *want, "{pairs:?}");
         }
         let all = Rules::of(&crate::http::openapi()).callers;
-        let nobody = all.values().flat_map(BTreeMap::values).any(|rule| *rule == Rule::Nobody);
-        assert!(!nobody, "an operation names a permission that does not exist");
+        let has_invalid =
+            all.values().flat_map(BTreeMap::values).any(|rule| *rule == Rule::DenyAll);
+        assert!(!has_invalid, "an operation names a permission that does not exist");
     }
 
     #[test]
-    fn a_ticket_is_taken_out_of_the_address() {
+    fn the_ticket_is_stripped_from_the_uri() {
         for (address, want) in [
             ("/s?ticket=ab", Some(("ab", "/s"))),
             ("/s?type=x&ticket=ab&y=1", Some(("ab", "/s?type=x&y=1"))),

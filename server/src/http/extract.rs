@@ -1,4 +1,4 @@
-//! What handlers take: credentials, ids, queries and bodies. Every refusal is an [`ApiError`].
+//! Request extractors and response wrappers. Every rejection is an [`ApiError`].
 
 use crate::http::router::{App, RequestId};
 use api::ApiError;
@@ -22,12 +22,12 @@ use serde_json::error::Category;
 use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
-/// How long a body may be on its way. Whoever sends one holds a place among the requests meanwhile.
-const BODY_WITHIN: Duration = Duration::from_secs(10);
-/// The longest `Idempotency-Key`, in octets.
-const IDEMPOTENCY_KEY_OCTETS_MAX: usize = 128;
+/// Timeout for receiving a body. A slow sender occupies a request slot meanwhile.
+const BODY_TIMEOUT: Duration = Duration::from_secs(10);
+/// Maximum length of an `Idempotency-Key`.
+const IDEMPOTENCY_KEY_BYTES_MAX: usize = 128;
 
-/// Scheme, in lower case, and credential of `Authorization` (RFC 9110 §11.6.2).
+/// Returns the lower-case scheme and the credential of `Authorization` (RFC 9110 §11.6.2).
 pub(crate) fn authorization(headers: &HeaderMap) -> Option<(String, &str)> {
     let value = headers.get(header::AUTHORIZATION)?.to_str().ok()?;
     let (scheme, credential) = value.split_once(' ')?;
@@ -35,13 +35,13 @@ pub(crate) fn authorization(headers: &HeaderMap) -> Option<(String, &str)> {
     (!credential.is_empty()).then(|| (scheme.to_ascii_lowercase(), credential))
 }
 
-/// The credential of `Authorization: Bearer` (RFC 6750 §2.1).
+/// Returns the token of `Authorization: Bearer` (RFC 6750 §2.1).
 fn bearer(headers: &HeaderMap) -> Option<&str> {
     authorization(headers).filter(|(scheme, _)| scheme == "bearer").map(|(_, token)| token)
 }
 
-/// The key of a write: a client may give the same to another operation, which is no repetition.
-pub(crate) fn key_of_write(parts: &Parts) -> Result<Option<String>, ApiError> {
+/// Returns the `Idempotency-Key` scoped to method and path, since reusing a key for another operation is not a retry.
+pub(crate) fn scoped_idempotency_key(parts: &Parts) -> Result<Option<String>, ApiError> {
     let key = idempotency_key(&parts.headers)?;
     Ok(key.map(|key| format!("{key} {} {}", parts.method, parts.uri.path())))
 }
@@ -49,20 +49,20 @@ pub(crate) fn key_of_write(parts: &Parts) -> Result<Option<String>, ApiError> {
 fn idempotency_key(headers: &HeaderMap) -> Result<Option<String>, ApiError> {
     let Some(value) = headers.get(IDEMPOTENCY_HEADER) else { return Ok(None) };
     let key = value.to_str().ok().filter(|key| {
-        (1..=IDEMPOTENCY_KEY_OCTETS_MAX).contains(&key.len())
+        (1..=IDEMPOTENCY_KEY_BYTES_MAX).contains(&key.len())
             && key.bytes().all(|b| b.is_ascii_graphic())
     });
     match key {
         Some(key) => Ok(Some(key.to_owned())),
         None => Err(ApiError::BadRequest {
             message: format!(
-                "{IDEMPOTENCY_HEADER} must be 1 to {IDEMPOTENCY_KEY_OCTETS_MAX} visible ASCII characters"
+                "{IDEMPOTENCY_HEADER} must be 1 to {IDEMPOTENCY_KEY_BYTES_MAX} visible ASCII characters"
             ),
         }),
     }
 }
 
-/// What `If-Match` allows a write on.
+/// Parses `If-Match`.
 pub(crate) fn if_match(headers: &HeaderMap) -> Result<IfMatch, ApiError> {
     let Some(value) = headers.get(header::IF_MATCH) else { return Ok(IfMatch::Any) };
     let text = value.to_str().unwrap_or_default().trim();
@@ -84,8 +84,7 @@ pub(crate) fn request_id(parts: &Parts) -> String {
     parts.extensions.get::<RequestId>().map(|id| id.0.clone()).unwrap_or_default()
 }
 
-/// The caller that [`crate::http::access`] let in. An operation whose document asks for no credential
-/// has none.
+/// Extracts the caller that [`crate::http::access`] authenticated. Operations that require no credential have none.
 impl FromRequestParts<App> for Caller {
     type Rejection = ApiError;
 
@@ -94,7 +93,7 @@ impl FromRequestParts<App> for Caller {
     }
 }
 
-/// Whoever has the credential of a dialect, which knows no users: it may do what the dialect can.
+/// Returns the caller for a dialect's credential. Dialects have no users, so it has all permissions.
 pub(crate) fn dialect_caller(parts: &Parts, username: String) -> Caller {
     Caller {
         username,
@@ -108,10 +107,10 @@ pub(crate) fn dialect_caller(parts: &Parts, username: String) -> Caller {
     }
 }
 
-/// A caller that logged in itself: what is about the user is no matter for its programs.
-pub struct Personal(pub Caller);
+/// A caller with a login token. Account operations are not available to API keys.
+pub struct LoginCaller(pub Caller);
 
-impl FromRequestParts<App> for Personal {
+impl FromRequestParts<App> for LoginCaller {
     type Rejection = ApiError;
 
     async fn from_request_parts(parts: &mut Parts, state: &App) -> Result<Self, ApiError> {
@@ -119,13 +118,13 @@ impl FromRequestParts<App> for Personal {
         match caller.credential {
             CredentialKind::Token => Ok(Self(caller)),
             CredentialKind::ApiKey | CredentialKind::Ticket | CredentialKind::DialectKey => {
-                Err(ApiError::denied("This needs the access token of a login"))
+                Err(ApiError::denied("This operation requires a login access token"))
             }
         }
     }
 }
 
-/// The claims of the caller's access token, if it came with one.
+/// The claims of the caller's access token, if it used one.
 pub struct TokenOf(pub Option<Claims>);
 
 impl<S: Send + Sync> FromRequestParts<S> for TokenOf {
@@ -148,7 +147,7 @@ impl FromRequestParts<App> for BootstrapAuth {
     type Rejection = ApiError;
 
     async fn from_request_parts(parts: &mut Parts, app: &App) -> Result<Self, ApiError> {
-        // An initialised node answers 409 to everybody; an absent token is a wrong one.
+        // An initialized node returns 409 to every caller. A missing token counts as a wrong one.
         app.api.check_bootstrap(bearer(&parts.headers).unwrap_or_default())?;
         Ok(Self {
             request_id: request_id(parts),
@@ -166,13 +165,13 @@ impl FromRequestParts<App> for LocalAuth {
     }
 }
 
-/// The address of the client, when the server tells it.
+/// Returns the client's address, if the server provides it.
 pub(crate) fn peer(parts: &Parts) -> Option<IpAddr> {
     let peer = parts.extensions.get::<ConnectInfo<SocketAddr>>();
     peer.map(|ConnectInfo(addr)| addr.ip().to_canonical())
 }
 
-/// A part of the path.
+/// A path parameter.
 pub struct PathArg<T>(pub T);
 
 impl<T: DeserializeOwned + Send, S: Send + Sync> FromRequestParts<S> for PathArg<T> {
@@ -187,12 +186,12 @@ impl<T: DeserializeOwned + Send, S: Send + Sync> FromRequestParts<S> for PathArg
     }
 }
 
-/// No query beside `consistency`.
+/// A query without parameters other than `consistency`.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct NoQuery {}
 
-/// Refuses a page that is larger than a list gives, or empty.
+/// Rejects a page limit of 0 or above `max`.
 pub(crate) fn check_limit(limit: Option<u32>, max: u32) -> Result<(), ApiError> {
     if limit.is_none_or(|n| (1..=max).contains(&n)) {
         return Ok(());
@@ -200,11 +199,11 @@ pub(crate) fn check_limit(limit: Option<u32>, max: u32) -> Result<(), ApiError> 
     Err(ApiError::BadRequest { message: format!("limit must be 1 to {max}") })
 }
 
-/// The query of a read.
+/// Query of a read operation.
 pub struct Read<T> {
-    /// How fresh the answer must be.
+    /// Requested consistency level.
     pub level: ReadLevel,
-    /// All but `consistency`.
+    /// All parameters except `consistency`.
     pub query: T,
 }
 
@@ -212,28 +211,35 @@ impl<T: DeserializeOwned, S: Send + Sync> FromRequestParts<S> for Read<T> {
     type Rejection = ApiError;
 
     async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<Self, ApiError> {
-        let bad = |message: String| ApiError::BadRequest { message };
-        let mut level = None;
-        let mut rest = Vec::new();
-        for pair in parts.uri.query().unwrap_or_default().split('&') {
-            match pair.strip_prefix("consistency=") {
-                None => rest.push(pair),
-                Some(_) if level.is_some() => {
-                    return Err(bad("consistency is given twice".to_owned()));
-                }
-                Some("local") => level = Some(ReadLevel::Local),
-                Some("linearizable") => level = Some(ReadLevel::Linearizable),
-                Some(_) => {
-                    return Err(bad("consistency must be local or linearizable".to_owned()));
-                }
+        let (level, uri) = split_consistency(&parts.uri)?;
+        let Query(query) = Query::<T>::try_from_uri(&uri)
+            .map_err(|e| ApiError::BadRequest { message: e.body_text() })?;
+        Ok(Self { level, query })
+    }
+}
+
+/// Returns the `consistency` parameter of `uri`, and a URI with the rest of its query.
+fn split_consistency(uri: &Uri) -> Result<(ReadLevel, Uri), ApiError> {
+    let bad = |message: String| ApiError::BadRequest { message };
+    let mut level = None;
+    let mut rest = Vec::new();
+    for pair in uri.query().unwrap_or_default().split('&') {
+        match pair.strip_prefix("consistency=") {
+            None => rest.push(pair),
+            Some(_) if level.is_some() => {
+                return Err(bad("consistency is given twice".to_owned()));
+            }
+            Some("local") => level = Some(ReadLevel::Local),
+            Some("linearizable") => level = Some(ReadLevel::Linearizable),
+            Some(_) => {
+                return Err(bad("consistency must be local or linearizable".to_owned()));
             }
         }
-        let uri: Uri = format!("/?{}", rest.join("&"))
-            .parse()
-            .map_err(|_| bad("the query cannot be read".to_owned()))?;
-        let Query(query) = Query::<T>::try_from_uri(&uri).map_err(|e| bad(e.body_text()))?;
-        Ok(Self { level: level.unwrap_or_default(), query })
     }
+    let uri: Uri = format!("/?{}", rest.join("&"))
+        .parse()
+        .map_err(|_| bad("the query string is malformed".to_owned()))?;
+    Ok((level.unwrap_or_default(), uri))
 }
 
 /// A JSON body.
@@ -242,20 +248,20 @@ pub struct Body<T>(pub T);
 impl<T: DeserializeOwned, S: Send + Sync> FromRequest<S> for Body<T> {
     type Rejection = ApiError;
 
-    async fn from_request(request: Request, state: &S) -> Result<Self, ApiError> {
-        let (json, bytes) = receive(request, state).await?;
+    async fn from_request(request: Request, _: &S) -> Result<Self, ApiError> {
+        let (json, bytes) = receive(request).await?;
         if json { parse(&bytes).map(Self) } else { Err(ApiError::UnsupportedMediaType) }
     }
 }
 
-/// A JSON body that may be left off, or `null`.
+/// A JSON body that may be absent or `null`.
 pub struct OptionalBody<T>(pub T);
 
 impl<T: DeserializeOwned + Default, S: Send + Sync> FromRequest<S> for OptionalBody<T> {
     type Rejection = ApiError;
 
-    async fn from_request(request: Request, state: &S) -> Result<Self, ApiError> {
-        let (json, bytes) = receive(request, state).await?;
+    async fn from_request(request: Request, _: &S) -> Result<Self, ApiError> {
+        let (json, bytes) = receive(request).await?;
         match (bytes.is_empty(), json) {
             (true, _) => Ok(Self(T::default())),
             (false, true) => Ok(Self(parse::<Option<T>>(&bytes)?.unwrap_or_default())),
@@ -264,10 +270,10 @@ impl<T: DeserializeOwned + Default, S: Send + Sync> FromRequest<S> for OptionalB
     }
 }
 
-/// The body, and whether it is declared as JSON.
-async fn receive<S: Send + Sync>(request: Request, state: &S) -> Result<(bool, Bytes), ApiError> {
+/// Receives the body; returns whether it is declared as JSON, and its bytes.
+async fn receive(request: Request) -> Result<(bool, Bytes), ApiError> {
     let json = is_json(request.headers());
-    match tokio::time::timeout(BODY_WITHIN, Bytes::from_request(request, state)).await {
+    match tokio::time::timeout(BODY_TIMEOUT, Bytes::from_request(request, &())).await {
         Ok(bytes) => Ok((json, bytes.map_err(|e| bytes_error(&e))?)),
         Err(_) => Err(ApiError::TooSlow),
     }
@@ -289,29 +295,31 @@ fn bytes_error(rejection: &BytesRejection) -> ApiError {
 
 fn parse<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, ApiError> {
     let mut json = serde_json::Deserializer::from_slice(bytes);
-    let value = serde_path_to_error::deserialize(&mut json).map_err(|e| {
-        let path = e.path().to_string();
-        let path = if path == "." { String::new() } else { path };
-        let inner = e.into_inner();
-        match inner.classify() {
-            Category::Data => {
-                ApiError::Invalid { errors: vec![FieldError::new(path, inner.to_string())] }
-            }
-            Category::Syntax | Category::Eof | Category::Io => not_json(&inner),
-        }
-    })?;
+    let value = serde_path_to_error::deserialize(&mut json).map_err(body_error)?;
     json.end().map_err(|e| not_json(&e))?;
     Ok(value)
+}
+
+fn body_error(e: serde_path_to_error::Error<serde_json::Error>) -> ApiError {
+    let path = e.path().to_string();
+    let path = if path == "." { String::new() } else { path };
+    let inner = e.into_inner();
+    match inner.classify() {
+        Category::Data => {
+            ApiError::Invalid { errors: vec![FieldError::new(path, inner.to_string())] }
+        }
+        Category::Syntax | Category::Eof | Category::Io => not_json(&inner),
+    }
 }
 
 fn not_json(e: &serde_json::Error) -> ApiError {
     ApiError::BadRequest { message: format!("The body is not JSON: {e}") }
 }
 
-/// What most operations give: a value in its envelope, or why there is none.
-pub type Answer<T> = Result<Enveloped<T>, ApiError>;
+/// Result of most operations.
+pub type ApiResult<T> = Result<Enveloped<T>, ApiError>;
 
-/// A successful answer in its envelope, with revision and version in headers.
+/// A successful response in the standard envelope, with revision and version in headers.
 pub struct Enveloped<T>(pub T, pub Meta);
 
 impl<T: Serialize> IntoResponse for Enveloped<T> {
@@ -320,7 +328,7 @@ impl<T: Serialize> IntoResponse for Enveloped<T> {
     }
 }
 
-/// An answer outside an envelope.
+/// A response without the envelope.
 pub struct Flat<T>(pub T, pub Meta);
 
 impl<T: Serialize> IntoResponse for Flat<T> {
@@ -329,7 +337,7 @@ impl<T: Serialize> IntoResponse for Flat<T> {
     }
 }
 
-/// The answer to an action that has nothing to show.
+/// Response to an action, with a message and no data.
 pub struct Message(pub &'static str, pub Meta);
 
 impl IntoResponse for Message {
@@ -343,10 +351,10 @@ impl IntoResponse for Message {
     }
 }
 
-/// The answer to an action that has something to show.
-pub struct Told<T>(pub String, pub T, pub Meta);
+/// Response to an action, with a message and data.
+pub struct WithMessage<T>(pub String, pub T, pub Meta);
 
-impl<T: Serialize> IntoResponse for Told<T> {
+impl<T: Serialize> IntoResponse for WithMessage<T> {
     fn into_response(self) -> Response {
         let body = ActionAnswer { status: OkStatus::Ok, data: self.1, message: self.0 };
         with_revision(Json(body).into_response(), self.2)

@@ -1,8 +1,8 @@
-//! Slows down the guessing of passwords and codes.
+//! Login lockout against brute-force guessing of passwords and TOTP codes.
 //!
-//! The table is this node's own: a write to the log per wrong password would let anybody load the
-//! cluster. An attacker who asks each of three nodes gets three times the attempts, which is still
-//! few. It is bounded; when full it forgets the entry that was idle longest.
+//! The table is local to this node: a Raft write per wrong password would let anyone put load on the cluster. An
+//! attacker who tries all three nodes gets three times the attempts, which is still few. The table is bounded and
+//! evicts the entry that has been idle longest.
 
 use model::Tick;
 use std::collections::BTreeMap;
@@ -11,20 +11,20 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::Notify;
 
-/// Entries of the table.
+/// Capacity of the table.
 const ENTRIES_MAX: usize = 4096;
-/// Attempts that may be looked at beyond the free failures at one time: programs log in side by
-/// side, and their attempts are no failures yet.
+/// Concurrent attempts allowed beyond the failure limit. Scripts log in in parallel, and pending attempts are not
+/// failures yet.
 const PENDING_MAX: u32 = 16;
-/// Octets of a user name that count, and that are logged; the rest only costs memory.
-const NAME_OCTETS_MAX: usize = 64;
+/// Length to which usernames are truncated for the table and for logs.
+const NAME_BYTES_MAX: usize = 64;
 
-/// What failures are counted for.
+/// Key by which failures are counted.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Key {
-    /// A user name. Failures from the node itself are counted apart: strangers on the network must
-    /// not be able to lock out who sits at the machine.
-    Name { name: String, from_here: bool },
+    /// A username. Failures from loopback are counted separately, so that remote clients cannot lock out a local
+    /// operator.
+    Name { name: String, is_loopback: bool },
     /// The address of a peer.
     Peer(IpAddr),
 }
@@ -32,43 +32,42 @@ enum Key {
 #[derive(Clone, Copy, Debug)]
 struct Entry {
     failures: u32,
-    /// Attempts of which it is not known yet whether they fail.
+    /// Attempts that are still being verified.
     pending: u32,
     last_at: Tick,
-    /// Whether its lock was logged: whoever goes on trying does not fill the log.
-    is_told: bool,
+    /// Whether the lock was logged. It is logged once, so that further attempts cannot flood the log.
+    is_logged: bool,
 }
 
-/// What an attempt may do.
+/// Decision about a login attempt.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Verdict {
-    /// Be checked.
+    /// The attempt may proceed.
     Free,
-    /// Wait until another one is settled: there are too many at one time, of which none has failed yet.
-    Crowded,
-    /// Come again after that time.
+    /// Too many attempts are pending; wait until one completes.
+    Busy,
+    /// Locked out for this duration.
     Locked(Duration),
 }
 
-/// What became of an attempt.
+/// Outcome of a login attempt.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Outcome {
-    /// The password was wrong, or the caller did not wait for the answer.
+    /// The password was wrong, or the client disconnected early.
     Failed,
-    /// The password was right. The name starts anew; the address does not, or whoever has one
-    /// password could guess others without end.
+    /// The password was correct. This resets the name's count but not the address's; otherwise one valid password would
+    /// allow unlimited guessing of others.
     Succeeded,
-    /// It could not be checked and does not count.
-    Excused,
+    /// The password could not be verified; the attempt does not count.
+    NotChecked,
 }
 
-/// How many failures are free, and for how long they count.
+/// Lockout settings.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Limits {
-    /// As many failures lock.
+    /// Number of failures that triggers the lock.
     pub(crate) failures_max: u32,
-    /// A lock lasts so long after the last failure; failures are forgotten when so long nothing
-    /// more came.
+    /// Duration of the lock after the last failure, and the idle time after which failures are forgotten.
     pub(crate) lock: Duration,
 }
 
@@ -79,19 +78,19 @@ pub(crate) struct Lockout {
     settled: Arc<Notify>,
 }
 
-/// The part of a stranger's text that is kept and logged.
+/// Truncates untrusted text for storage and logging.
 pub(crate) fn brief(text: &str) -> &str {
-    &text[..text.floor_char_boundary(NAME_OCTETS_MAX)]
+    &text[..text.floor_char_boundary(NAME_BYTES_MAX)]
 }
 
 fn keys(username: &str, peer: Option<IpAddr>) -> impl Iterator<Item = Key> {
-    let from_here = peer.is_some_and(|peer| peer.is_loopback());
-    let name = Key::Name { name: brief(username).to_owned(), from_here };
+    let is_loopback = peer.is_some_and(|peer| peer.is_loopback());
+    let name = Key::Name { name: brief(username).to_owned(), is_loopback };
     std::iter::once(name).chain(peer.map(Key::Peer))
 }
 
 impl Lockout {
-    /// Whether this peer may try this name now.
+    /// Decides whether `peer` may try `username` now.
     pub(crate) fn look(
         &self,
         username: &str,
@@ -99,7 +98,7 @@ impl Lockout {
         now: Tick,
         limits: Limits,
     ) -> Verdict {
-        let mut is_crowded = false;
+        let mut is_busy = false;
         let left = |key: Key| {
             let entry = self.entries.get(&key)?;
             let left = (entry.last_at + limits.lock).since(now);
@@ -107,41 +106,41 @@ impl Lockout {
                 return Some(left);
             }
             let at_once = entry.failures.saturating_add(entry.pending);
-            let most = limits.failures_max.saturating_add(PENDING_MAX);
-            is_crowded |= at_once >= most && entry.pending > 0;
+            let max = limits.failures_max.saturating_add(PENDING_MAX);
+            is_busy |= at_once >= max && entry.pending > 0;
             None
         };
         match keys(username, peer).filter_map(left).max() {
             Some(wait) => Verdict::Locked(wait),
-            None if is_crowded => Verdict::Crowded,
+            None if is_busy => Verdict::Busy,
             None => Verdict::Free,
         }
     }
 
-    /// Whether the lock that this attempt meets was not told of yet. It is from here on.
-    pub(crate) fn tell_lock(
+    /// Marks the lock that this attempt hit as logged; returns whether it was not logged before.
+    pub(crate) fn mark_logged(
         &mut self,
         username: &str,
         peer: Option<IpAddr>,
         limits: Limits,
     ) -> bool {
-        let mut is_news = false;
+        let mut is_new = false;
         for key in keys(username, peer) {
             if let Some(entry) = self.entries.get_mut(&key)
                 && entry.failures >= limits.failures_max
             {
-                is_news |= !std::mem::replace(&mut entry.is_told, true);
+                is_new |= !std::mem::replace(&mut entry.is_logged, true);
             }
         }
-        is_news
+        is_new
     }
 
-    /// Tells when an attempt is settled.
+    /// Returns the notifier for completed attempts.
     pub(crate) fn settled(&self) -> Arc<Notify> {
         Arc::clone(&self.settled)
     }
 
-    /// Notes an attempt before its password is checked. [`Lockout::settle`] follows.
+    /// Registers an attempt before its password is verified. Must be followed by [`Lockout::settle`].
     pub(crate) fn attempt(
         &mut self,
         username: &str,
@@ -153,16 +152,16 @@ impl Lockout {
             if self.entries.len() >= ENTRIES_MAX && !self.entries.contains_key(&key) {
                 self.make_room(now, limits);
             }
-            let new = Entry { failures: 0, pending: 0, last_at: now, is_told: false };
+            let new = Entry { failures: 0, pending: 0, last_at: now, is_logged: false };
             let entry = self.entries.entry(key).or_insert(new);
             if now.since(entry.last_at) >= limits.lock {
-                (entry.failures, entry.is_told) = (0, false);
+                (entry.failures, entry.is_logged) = (0, false);
             }
             entry.pending = entry.pending.saturating_add(1);
         }
     }
 
-    /// Notes what became of an attempt.
+    /// Records the outcome of an attempt.
     pub(crate) fn settle(
         &mut self,
         username: &str,
@@ -179,7 +178,7 @@ impl Lockout {
                     entry.last_at = now;
                 }
                 Outcome::Succeeded if matches!(key, Key::Name { .. }) => entry.failures = 0,
-                Outcome::Succeeded | Outcome::Excused => {}
+                Outcome::Succeeded | Outcome::NotChecked => {}
             }
             if entry.failures == 0 && entry.pending == 0 {
                 self.entries.remove(&key);
@@ -215,7 +214,7 @@ mod tests {
         ) -> Option<Duration> {
             match self.look(name, peer, now, limits) {
                 Verdict::Locked(wait) => Some(wait),
-                Verdict::Free | Verdict::Crowded => None,
+                Verdict::Free | Verdict::Busy => None,
             }
         }
     }
@@ -259,7 +258,7 @@ mod tests {
     }
 
     #[test]
-    fn names_and_addresses_are_counted_each_for_itself() {
+    fn names_and_addresses_are_counted_separately() {
         let mut lockout = Lockout::default();
         fail(&mut lockout, 3, "ann", peer(1), Tick::ZERO);
         fail(&mut lockout, 2, "ann", peer(2), Tick::ZERO);
@@ -298,14 +297,14 @@ mod tests {
     fn an_attempt_that_could_not_be_checked_does_not_count() {
         let mut lockout = Lockout::default();
         for _ in 0..20 {
-            one(&mut lockout, "ann", peer(1), Tick::ZERO, Outcome::Excused);
+            one(&mut lockout, "ann", peer(1), Tick::ZERO, Outcome::NotChecked);
         }
         assert_eq!(lockout.wait("ann", peer(1), Tick::ZERO, LIMITS), None);
         assert!(lockout.entries.is_empty());
     }
 
     #[test]
-    fn logins_side_by_side_are_no_failures_but_guesses_side_by_side_are_few() {
+    fn concurrent_attempts_are_bounded_and_count_only_if_they_fail() {
         let mut lockout = Lockout::default();
         let mut tried = 0;
         while lockout.look("ann", peer(1), Tick::ZERO, LIMITS) == Verdict::Free {
@@ -313,7 +312,7 @@ mod tests {
             tried += 1;
         }
         assert_eq!(tried, 5 + PENDING_MAX);
-        assert_eq!(lockout.look("ann", peer(1), Tick::ZERO, LIMITS), Verdict::Crowded);
+        assert_eq!(lockout.look("ann", peer(1), Tick::ZERO, LIMITS), Verdict::Busy);
         let mut guesses = Lockout { entries: lockout.entries.clone(), ..Lockout::default() };
         for _ in 0..tried {
             lockout.settle("ann", peer(1), Tick::ZERO, Outcome::Succeeded);
@@ -324,19 +323,19 @@ mod tests {
     }
 
     #[test]
-    fn a_lock_is_told_of_once() {
+    fn a_lock_is_logged_once() {
         let mut lockout = Lockout::default();
         fail(&mut lockout, 5, "ann", peer(1), Tick::ZERO);
-        let told = [0; 3].map(|_| lockout.tell_lock("ann", peer(1), LIMITS));
-        assert_eq!(told, [true, false, false]);
-        // The next one is news again.
+        let logged = [0; 3].map(|_| lockout.mark_logged("ann", peer(1), LIMITS));
+        assert_eq!(logged, [true, false, false]);
+        // A new lock is logged again.
         let later = Tick::from_ms(300_000);
         fail(&mut lockout, 5, "ann", peer(1), later);
-        assert!(lockout.tell_lock("ann", peer(1), LIMITS));
+        assert!(lockout.mark_logged("ann", peer(1), LIMITS));
     }
 
     #[test]
-    fn other_settings_hold_at_once() {
+    fn new_limits_apply_immediately() {
         let mut lockout = Lockout::default();
         fail(&mut lockout, 3, "ann", peer(1), Tick::ZERO);
         let strict = Limits { failures_max: 3, lock: Duration::from_secs(10) };

@@ -1,3 +1,5 @@
+//! Assembly of the OpenAPI document.
+
 use crate::dialects;
 use crate::http::router::Paths;
 use api::types::ErrorBody;
@@ -12,7 +14,7 @@ use utoipa::openapi::{
 };
 use utoipa::{Modify, OpenApi};
 
-/// Tags of what every node knows; all else tells of one node alone, and its reads have no level.
+/// Tags of operations on replicated state. All others report on a single node, so `consistency` has no effect on them.
 const REPLICATED: [&str; 9] = [
     "auth",
     "subscribers",
@@ -29,45 +31,45 @@ const REPLICATED: [&str; 9] = [
 #[openapi(
     info(
         title = "Tandem API",
-        description = "Any node answers any request; writes reach the leader by themselves.",
+        description = "Every node accepts every request. Writes are forwarded to the Raft leader automatically.",
     ),
     components(schemas(ErrorBody)),
     tags(
-        (name = "auth", description = "Logins, users, roles, keys, audit"),
-        (name = "subscribers", description = "Sessions, and users that the cluster itself lets in"),
-        (name = "events", description = "What happens to subscribers: a stream, and webhooks"),
+        (name = "auth", description = "Logins, API users, roles, API keys and the audit log"),
+        (name = "subscribers", description = "Subscriber sessions and local users"),
+        (name = "events", description = "Subscriber events: event stream and webhooks"),
         (name = "interfaces", description = "Interfaces and VLAN tags"),
         (name = "dhcp", description = "DHCP pools, reservations and leases"),
-        (name = "qos", description = "Rates"),
+        (name = "qos", description = "Subscriber rate limits"),
         (name = "routing", description = "Kernel routes and FRR"),
-        (name = "cgnat", description = "Port-block NAT"),
-        (name = "policy", description = "Static subscribers, bans, sources that wait"),
-        (name = "radius", description = "Users, sessions and outcomes that RADIUS servers share"),
-        (name = "firewall", description = "Filter rules, address translation, aliases, schedules"),
-        (name = "time", description = "The time service of all data nodes"),
-        (name = "dns", description = "The name service of all data nodes"),
-        (name = "ddns", description = "Names that the cluster keeps up to date in a name server"),
-        (name = "vpn", description = "Tunnels of WireGuard and IPsec that end at the gateway"),
-        (name = "uplinks", description = "Several ways out: gateways that are probed, groups of them, policies"),
-        (name = "updates", description = "Packages and power of the machine below the node that answers"),
-        (name = "cluster", description = "Members, init, join"),
-        (name = "groups", description = "Redundancy groups: who owns what"),
-        (name = "system", description = "This node"),
+        (name = "cgnat", description = "CGNAT with port block allocation"),
+        (name = "policy", description = "Static IPoE subscribers, bans, and unknown hosts that await approval"),
+        (name = "radius", description = "Users, accounting sessions and authentication outcomes stored for external RADIUS servers"),
+        (name = "firewall", description = "Firewall rules, NAT rules, aliases and schedules"),
+        (name = "time", description = "NTP service on the data nodes"),
+        (name = "dns", description = "DNS resolver on the data nodes"),
+        (name = "ddns", description = "Dynamic DNS updates (RFC 2136)"),
+        (name = "vpn", description = "WireGuard and IPsec tunnels that terminate on the gateway"),
+        (name = "uplinks", description = "Multi-WAN: monitored gateways, gateway groups and policy routing"),
+        (name = "updates", description = "Package updates, reboot and shutdown of the responding node's host"),
+        (name = "cluster", description = "Cluster membership, bootstrap and join"),
+        (name = "groups", description = "Redundancy groups and their active nodes (`owner`)"),
+        (name = "system", description = "Status and settings of the responding node"),
         (name = "configuration", description = "Candidate, running and archived configuration"),
-        (name = "purenas", description = "The PureNAS dialect: GET changes things; a refusal is a 200 with `error`, or with `success` false"),
-        (name = "declined", description = "Parts of the AiFw dialect that this product does not provide: every one answers 501"),
-        (name = "freeradius", description = "The dialect of django-freeradius, for rlm_rest. What the cluster cannot do now is a 5xx"),
+        (name = "purenas", description = "The PureNAS dialect. GET requests make changes; errors have status 200 with `error` set or `success` false"),
+        (name = "declined", description = "Parts of the AiFw dialect that this product does not implement. All return 501"),
+        (name = "freeradius", description = "The django-freeradius dialect, for rlm_rest. Cluster errors are always 5xx"),
     ),
 )]
 struct Document;
 
-/// The OpenAPI document of everything that [`crate::http::router`] serves.
+/// Returns the OpenAPI document of everything that [`crate::http::router`] serves.
 #[must_use]
 pub fn openapi() -> utoipa::openapi::OpenApi {
     of(&mut Paths::all())
 }
 
-/// The same, made of the parts that the paths bring.
+/// Builds the document, taking the fragments out of `paths`.
 pub(super) fn of(paths: &mut Paths) -> utoipa::openapi::OpenApi {
     let mut document = Document::openapi();
     let Paths { ordinary, long, open, own_credentials, declined } = paths;
@@ -78,7 +80,7 @@ pub(super) fn of(paths: &mut Paths) -> utoipa::openapi::OpenApi {
     document
 }
 
-/// What is the same for all operations: credentials, headers, `consistency`, error answers.
+/// Adds the parts common to all operations: security schemes, headers, `consistency` and error responses.
 struct Common;
 
 impl Modify for Common {
@@ -95,9 +97,9 @@ impl Modify for Common {
         );
         components.add_security_scheme(
             "local",
-            bearer("opaque", "The same file, also when the node belongs to a cluster"),
+            bearer("opaque", "The file `bootstrap-token`; also valid on a cluster member"),
         );
-        let text = "`ApiKey` and a key from `POST /api/v1/auth/api-keys`";
+        let text = "`ApiKey` followed by a key from `POST /api/v1/auth/api-keys`";
         components.add_security_scheme(
             "api_key",
             SecurityScheme::ApiKey(ApiKey::Header(ApiKeyValue::with_description(
@@ -109,11 +111,11 @@ impl Modify for Common {
             "ticket",
             SecurityScheme::ApiKey(ApiKey::Query(ApiKeyValue::with_description(
                 "ticket",
-                "From `POST /api/v1/auth/ws-ticket`, once; for streams only",
+                "Single-use ticket from `POST /api/v1/auth/ws-ticket`; for streams only",
             ))),
         );
-        let about = "`api.purenas.key` of the configuration";
-        let key = ApiKeyValue::with_description("key", about);
+        let description = "`api.purenas.key` of the configuration";
+        let key = ApiKeyValue::with_description("key", description);
         components.add_security_scheme("purenas_key", SecurityScheme::ApiKey(ApiKey::Query(key)));
         let text = "`api.freeradius.token` of the configuration; also as `?token=`";
         components.add_security_scheme("freeradius_token", bearer("opaque", text));
@@ -131,14 +133,14 @@ fn operations(item: &mut PathItem) -> impl Iterator<Item = (&mut Operation, bool
     reads.chain(writes.into_iter().flatten().map(|o| (o, true)))
 }
 
-/// Each scheme that the operation accepts, with what it asks of it.
+/// Returns the security schemes that an operation accepts, with their required scopes.
 pub(crate) fn security_of(operation: &Operation) -> BTreeMap<String, Vec<String>> {
     let all = operation.security.as_ref().and_then(|all| serde_json::to_value(all).ok());
     let all = all.and_then(|all| serde_json::from_value::<Vec<BTreeMap<_, _>>>(all).ok());
     all.unwrap_or_default().into_iter().flatten().collect()
 }
 
-/// Whether what the operation changes has a version that `If-Match` can name.
+/// Returns whether the operation supports `If-Match`.
 pub(crate) fn is_versioned(operation: &Operation) -> bool {
     operation.responses.responses.contains_key("412")
 }
@@ -152,12 +154,13 @@ fn complete(operation: &mut Operation, is_write: bool) {
     if let Some(scopes) = scopes {
         let all = operation.security.get_or_insert_default();
         all.push(SecurityRequirement::new("api_key", scopes));
-        let words = match scopes.as_slice() {
+        let requirement = match scopes.as_slice() {
             [] => "Any valid credential.".to_owned(),
             needed => format!("Needs `{}`.", needed.join("`, `")),
         };
-        let about = operation.description.take().filter(|d| !d.is_empty());
-        operation.description = Some(about.map_or(words.clone(), |d| format!("{d}\n\n{words}")));
+        let description = operation.description.take().filter(|d| !d.is_empty());
+        operation.description =
+            Some(description.map_or(requirement.clone(), |d| format!("{d}\n\n{requirement}")));
     }
     let declined = operation.tags.iter().flatten().any(|tag| tag == dialects::DECLINED);
     if jwt && !is_write && !declined {
@@ -165,26 +168,28 @@ fn complete(operation: &mut Operation, is_write: bool) {
             .schema_type(Type::String)
             .enum_values(Some(["linearizable", "local"]))
             .default(Some("linearizable".into()));
-        let about = if operation.tags.iter().flatten().any(|t| REPLICATED.contains(&t.as_str())) {
-            "`local` answers from this node without asking the leader"
-        } else {
-            "Without effect: this is always the view of the node that answers"
-        };
-        push_parameter(operation, "consistency", ParameterIn::Query, about, levels.build());
+        let description =
+            if operation.tags.iter().flatten().any(|t| REPLICATED.contains(&t.as_str())) {
+                "`local` reads this node's state without contacting the leader, and may be stale"
+            } else {
+                "No effect: the response is always the responding node's own view"
+            };
+        push_parameter(operation, "consistency", ParameterIn::Query, description, levels.build());
     }
     if is_write && (jwt || bootstrap) && !declined {
-        let about = "The same key from the same caller is done once";
+        let description = "Requests from one caller with the same key are applied only once";
         let at = ParameterIn::Header;
-        push_parameter(operation, IDEMPOTENCY_HEADER, at, about, text(Type::String));
+        push_parameter(operation, IDEMPOTENCY_HEADER, at, description, text(Type::String));
     }
     if is_versioned(operation) {
-        let about = "Only when this is the present version: the `ETag` of a read, or `*`";
-        push_parameter(operation, "If-Match", ParameterIn::Header, about, text(Type::String));
+        let description =
+            "Apply only if the resource has this version: the `ETag` of a read, or `*`";
+        push_parameter(operation, "If-Match", ParameterIn::Header, description, text(Type::String));
     }
     if jwt {
         let revision = HeaderBuilder::new()
             .schema(text(Type::Integer))
-            .description(Some("Revision that the answer shows or made"))
+            .description(Some("Revision that the response reflects or the write created"))
             .build();
         for good in ["200", "201"] {
             if let Some(RefOr::T(ok)) = operation.responses.responses.get_mut(good) {
@@ -197,14 +202,15 @@ fn complete(operation: &mut Operation, is_write: bool) {
         failures.push(("401", "Could not validate credentials"));
     }
     if scopes.is_some_and(|scopes| !scopes.is_empty()) {
-        failures.push(("403", "Admin role required"));
+        failures.push(("403", "A permission is required that the credential does not have"));
     }
     if jwt {
         failures.push(("503", "No leader, or overloaded; see Retry-After"));
     }
-    for (status, about) in failures {
+    for (status, description) in failures {
         let body = ContentBuilder::new().schema(Some(Ref::from_schema_name("ErrorBody"))).build();
-        let response = ResponseBuilder::new().description(about).content("application/json", body);
+        let response =
+            ResponseBuilder::new().description(description).content("application/json", body);
         let all = &mut operation.responses.responses;
         all.entry(status.to_owned()).or_insert_with(|| RefOr::T(response.build()));
     }
@@ -214,14 +220,14 @@ fn push_parameter(
     operation: &mut Operation,
     name: &str,
     at: ParameterIn,
-    about: &str,
+    description: &str,
     schema: utoipa::openapi::Object,
 ) {
     let parameter = ParameterBuilder::new()
         .name(name)
         .parameter_in(at)
         .required(Required::False)
-        .description(Some(about))
+        .description(Some(description))
         .schema(Some(schema));
     operation.parameters.get_or_insert_default().push(parameter.build());
 }

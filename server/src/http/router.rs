@@ -1,3 +1,5 @@
+//! Routers and common middleware: timeouts, concurrency limits and request IDs.
+
 use crate::dialects;
 use crate::http::access::{self, Rules};
 use crate::http::lockout::Lockout;
@@ -12,8 +14,7 @@ use axum::Router;
 use axum::extract::{DefaultBodyLimit, FromRef, OriginalUri, Request, State};
 use axum::http::{HeaderMap, HeaderValue, Uri, header};
 use axum::middleware::{Next, from_fn, from_fn_with_state};
-use axum::response::{IntoResponse, Redirect, Response};
-use axum::routing::get;
+use axum::response::{IntoResponse, Response};
 use management::counters::Counters;
 use management::service::Api;
 use model::Secret;
@@ -24,35 +25,35 @@ use std::time::Duration;
 use tokio::sync::Semaphore;
 use utoipa::openapi::OpenApi;
 
-/// The largest body of an ordinary request, in octets.
-const BODY_OCTETS_MAX: usize = 64 * 1024;
-/// How long an ordinary request may take.
+/// Maximum body size of an ordinary request.
+const BODY_BYTES_MAX: usize = 64 * 1024;
+/// Timeout of an ordinary request.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
-/// How long init, join and admission may take: they write a store and wait for a quorum.
+/// Timeout of bootstrap, join and admission, which write a store and wait for a quorum.
 const MEMBERSHIP_TIMEOUT: Duration = Duration::from_secs(120);
-/// Requests that are worked on at once; more are refused, not queued.
+/// Maximum number of concurrent requests. Further ones are rejected, not queued.
 const REQUESTS_MAX: usize = 512;
-/// Logins that wait for others; more are refused. They must not take all places of requests.
+/// Maximum number of logins that wait for other attempts, so that they cannot occupy all request slots.
 const LOGINS_WAITING_MAX: usize = 128;
-/// Streams of events that are open at once.
+/// Maximum number of open streams.
 const STREAMS_MAX: usize = 256;
-/// The longest request id that a caller may give, in octets.
-const REQUEST_ID_OCTETS_MAX: usize = 64;
+/// Maximum length of a client-supplied request ID.
+const REQUEST_ID_BYTES_MAX: usize = 64;
 
-/// What stands behind the paths of an address. An operation takes the part that it needs, most of them the [`Api`].
+/// Router state of one listener. Handlers extract the part that they need, usually the [`Api`].
 #[derive(Clone)]
 pub(crate) struct App {
     shared: Arc<Shared>,
     pub(crate) rules: Arc<Rules>,
 }
 
-/// The API of the node, and what the server keeps beside it for all its addresses.
+/// State shared by all listeners.
 pub(crate) struct Shared {
     pub(crate) api: Arc<Api>,
     pub(crate) lockout: Mutex<Lockout>,
     pub(crate) tokens: Tokens,
     pub(crate) counters: Counters,
-    /// Logins that may wait because there are too many at one time.
+    /// Slots for logins that wait because too many attempts are pending.
     pub(crate) waiting: Semaphore,
     pub(crate) streams: Arc<Semaphore>,
     requests: Arc<Semaphore>,
@@ -66,11 +67,11 @@ impl Deref for App {
     }
 }
 
-/// What a node serves, by address. Credentials, permissions and limits are the same at all of them.
+/// The router of each listener. All share the same credentials, permissions and limits.
 pub struct Routers {
-    /// The API.
+    /// The native API.
     pub own: Router,
-    /// AiFw's own words, for its clients.
+    /// The AiFw dialect.
     pub aifw: Router,
 }
 
@@ -84,14 +85,14 @@ impl FromRef<App> for Arc<Api> {
 #[derive(Clone, Debug)]
 pub(crate) struct RequestId(pub(crate) String);
 
-/// The credential of a dialect whose clients put it into the query.
+/// A dialect's credential, taken from the query string.
 #[derive(Clone, Debug)]
 pub(crate) struct QueryCredential(pub(crate) Secret);
 
-/// Every path, ready to be served.
+/// Builds the routers.
 ///
-/// Serve them with `into_make_service_with_connect_info::<SocketAddr>()`, so that the lockout of
-/// logins can tell peers apart.
+/// Serve them with `into_make_service_with_connect_info::<SocketAddr>()`, so that the login lockout can distinguish
+/// clients.
 pub fn routers(api: Arc<Api>) -> Routers {
     let mut paths = Paths::all();
     let document = openapi::of(&mut paths);
@@ -105,13 +106,13 @@ pub fn routers(api: Arc<Api>) -> Routers {
         streams: Arc::new(Semaphore::new(STREAMS_MAX)),
         requests: Arc::new(Semaphore::new(REQUESTS_MAX)),
     });
-    let more = rules.clone().with(&dialects::aifw::MORE);
+    let more = rules.clone().with(&dialects::aifw::EXTRA_METHODS);
     let aifw = App { shared: shared.clone(), rules: Arc::new(more) };
     let own = App { shared, rules: Arc::new(rules) };
-    Routers { own: own_paths(own, paths, document), aifw: dialects::aifw::router(aifw) }
+    Routers { own: native_router(own, paths, document), aifw: dialects::aifw::router(aifw) }
 }
 
-/// All paths of the API, by how they are served. It takes long enough to make them that a node does it once.
+/// All routes of the native API, grouped by middleware. Building them is slow, so a node does it once.
 pub(crate) struct Paths {
     pub(crate) ordinary: Routes,
     pub(crate) long: Routes,
@@ -132,7 +133,7 @@ impl Paths {
     }
 }
 
-fn own_paths(app: App, paths: Paths, document: OpenApi) -> Router {
+fn native_router(app: App, paths: Paths, document: OpenApi) -> Router {
     let ordinary = guarded(&app, paths.ordinary.router.merge(paths.declined.router))
         .merge(paths.own_credentials.router)
         .layer(from_fn(|request: Request, next: Next| limit_time(REQUEST_TIMEOUT, request, next)));
@@ -143,36 +144,36 @@ fn own_paths(app: App, paths: Paths, document: OpenApi) -> Router {
     let limited = ordinary
         .merge(membership)
         .layer(from_fn_with_state(app.clone(), access::check_conditions))
-        .layer(from_fn_with_state(app.requests.clone(), limit_number));
+        .layer(from_fn_with_state(app.requests.clone(), limit_concurrency));
     let routes = paths.open.router.merge(limited);
-    let router = answer_all(app, routes).merge(swagger_ui::router(document));
+    let router = with_method_fallback(app, routes).merge(swagger_ui::router(document));
     with_limits(router)
 }
 
-/// Routes at another address, as the ordinary ones of the API: behind the same credentials, permissions and limits.
+/// Wraps another listener's routes in the authentication, permissions and limits of ordinary routes.
 pub(crate) fn serve(app: App, routes: Router<App>) -> Router {
     let routes = guarded(&app, routes)
         .layer(from_fn(|request: Request, next: Next| limit_time(REQUEST_TIMEOUT, request, next)))
-        .layer(from_fn_with_state(app.requests.clone(), limit_number));
-    with_limits(answer_all(app, routes))
+        .layer(from_fn_with_state(app.requests.clone(), limit_concurrency));
+    with_limits(with_method_fallback(app, routes))
 }
 
 fn guarded(app: &App, routes: Router<App>) -> Router<App> {
     routes.layer(from_fn_with_state(app.clone(), access::check))
 }
 
-fn answer_all(app: App, routes: Router<App>) -> Router {
+fn with_method_fallback(app: App, routes: Router<App>) -> Router {
     routes.method_not_allowed_fallback(async || ApiError::MethodNotAllowed).with_state(app)
 }
 
 fn with_limits(router: Router) -> Router {
     router
         .fallback(async || ApiError::NoSuchPath)
-        .layer(DefaultBodyLimit::max(BODY_OCTETS_MAX))
+        .layer(DefaultBodyLimit::max(BODY_BYTES_MAX))
         .layer(from_fn(identify))
 }
 
-/// Gives every request an id, and forbids caches to keep any answer.
+/// Middleware that assigns a request ID and disables response caching.
 async fn identify(mut request: Request, next: Next) -> Response {
     let id =
         given_id(request.headers()).unwrap_or_else(|| format!("{:016x}", rand::random::<u64>()));
@@ -188,8 +189,7 @@ async fn identify(mut request: Request, next: Next) -> Response {
     response
 }
 
-/// Takes the credential of a dialect out of the URI, before anything that may log or trace the URI sees
-/// it.
+/// Strips a dialect's credential from the URI before it can be logged or traced.
 fn hide_credential(request: &mut Request) {
     let Some(parameter) = dialects::query_credential(request.uri().path()) else { return };
     let mut url = Url::parse("http://x/").expect("a constant URL");
@@ -200,11 +200,11 @@ fn hide_credential(request: &mut Request) {
     let query = url.query().filter(|q| !q.is_empty()).map_or_else(String::new, |q| format!("?{q}"));
     let mut parts = request.uri().clone().into_parts();
     parts.path_and_query = format!("{}{query}", request.uri().path()).parse().ok();
-    // The path of a URI is one, and what was encoded just now a query: this never fails.
+    // Cannot fail: the path came from a URI and the query was just encoded.
     let uri = Uri::from_parts(parts).unwrap_or_default();
     request.extensions_mut().insert(OriginalUri(uri.clone()));
     *request.uri_mut() = uri;
-    // Of two it is not known which one is meant.
+    // Two credentials are ambiguous, so use neither.
     if let [(_, credential)] = found.as_slice() {
         request.extensions_mut().insert(QueryCredential(Secret::new(credential.as_str())));
     }
@@ -212,7 +212,7 @@ fn hide_credential(request: &mut Request) {
 
 fn given_id(headers: &HeaderMap) -> Option<String> {
     let id = headers.get(REQUEST_ID_HEADER)?.to_str().ok()?;
-    let fits = (1..=REQUEST_ID_OCTETS_MAX).contains(&id.len())
+    let fits = (1..=REQUEST_ID_BYTES_MAX).contains(&id.len())
         && id.bytes().all(|b| b.is_ascii_alphanumeric() || b"-_.".contains(&b));
     fits.then(|| id.to_owned())
 }
@@ -224,13 +224,13 @@ async fn limit_time(limit: Duration, request: Request, next: Next) -> Response {
     }
 }
 
-async fn limit_number(
-    State(places): State<Arc<Semaphore>>,
+async fn limit_concurrency(
+    State(slots): State<Arc<Semaphore>>,
     request: Request,
     next: Next,
 ) -> Response {
-    match places.try_acquire() {
-        Ok(_place) => next.run(request).await,
+    match slots.try_acquire() {
+        Ok(_slot) => next.run(request).await,
         Err(_) => ApiError::Overloaded { retry_after_s: 1 }.into_response(),
     }
 }
@@ -239,30 +239,31 @@ async fn limit_number(
 mod tests {
     use super::*;
     use axum::body::Body;
+    use axum::routing::get;
     use futures::future::join_all;
     use tower::ServiceExt as _;
 
     #[tokio::test(start_paused = true)]
-    async fn requests_that_hang_are_given_up_and_until_then_the_next_one_too_many_is_refused() {
+    async fn hung_requests_time_out_and_excess_requests_are_rejected() {
         let app = Router::new()
             .route("/", get(std::future::pending::<()>))
             .layer(from_fn(|request: Request, next: Next| {
                 limit_time(REQUEST_TIMEOUT, request, next)
             }))
-            .layer(from_fn_with_state(Arc::new(Semaphore::new(2)), limit_number));
-        let ask = || async { app.clone().oneshot(Request::new(Body::empty())).await.unwrap() };
+            .layer(from_fn_with_state(Arc::new(Semaphore::new(2)), limit_concurrency));
+        let send = || async { app.clone().oneshot(Request::new(Body::empty())).await.unwrap() };
         for _ in 0..2 {
-            let answers = join_all([ask(), ask(), ask()]).await;
+            let responses = join_all([send(), send(), send()]).await;
             assert_eq!(
-                answers.iter().map(|a| a.status().as_u16()).collect::<Vec<_>>(),
+                responses.iter().map(|a| a.status().as_u16()).collect::<Vec<_>>(),
                 [504, 504, 503]
             );
-            assert_eq!(answers[2].headers()["retry-after"], "1");
+            assert_eq!(responses[2].headers()["retry-after"], "1");
         }
     }
 
     #[test]
-    fn a_credential_in_the_query_is_seen_by_nobody_who_looks_at_the_uri() {
+    fn a_query_credential_is_stripped_from_the_uri() {
         for (uri, want, hidden) in [
             (
                 "/api/subscriber/allow/192.0.2.1?key=open+sesame%21",

@@ -1,4 +1,4 @@
-//! Access tokens whose signature was checked already: a caller sends the same one with each request.
+//! Cache of verified access tokens. A client sends the same token with every request.
 
 use api::ApiError;
 use management::caller::jwt::{self, Claims};
@@ -6,23 +6,23 @@ use model::{ClusterId, Secret, UnixMs};
 use std::collections::BTreeMap;
 use std::sync::{Mutex, PoisonError};
 
-/// Tokens that are remembered. With one more, all are forgotten and checked anew.
+/// Cache capacity. A full cache is cleared.
 const TOKENS_MAX: usize = 1024;
 
-/// What was read from tokens with one key. Only good ones are kept, so nobody fills it without a login.
+/// Claims of the tokens verified with the current key. Only valid tokens are cached, so filling it requires a login.
 #[derive(Default)]
-pub(crate) struct Tokens(Mutex<Checked>);
+pub(crate) struct Tokens(Mutex<Cache>);
 
 #[derive(Default)]
-struct Checked {
+struct Cache {
     key: Secret,
     iss: ClusterId,
     claims: BTreeMap<String, Claims>,
 }
 
 impl Tokens {
-    /// [`jwt::verify`], with a signature checked once. Whether the token has expired is asked each time, and
-    /// whether it was revoked is the service's question.
+    /// Like [`jwt::verify`], but checks each signature only once. Expiry is checked on every call; revocation is left
+    /// to the caller.
     pub(crate) fn verify(
         &self,
         token: &str,
@@ -31,20 +31,20 @@ impl Tokens {
         key: &Secret,
     ) -> Result<Claims, ApiError> {
         if let Some(claims) = self.find(token, iss, key) {
-            return jwt::in_time(claims, now);
+            return jwt::check_lifetime(claims, now);
         }
         let claims = jwt::verify(token, iss, now, key)?;
-        let mut checked = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        if checked.key != *key || checked.iss != *iss || checked.claims.len() >= TOKENS_MAX {
-            *checked = Checked { key: key.clone(), iss: iss.clone(), claims: BTreeMap::new() };
+        let mut cache = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        if cache.key != *key || cache.iss != *iss || cache.claims.len() >= TOKENS_MAX {
+            *cache = Cache { key: key.clone(), iss: iss.clone(), claims: BTreeMap::new() };
         }
-        checked.claims.insert(token.to_owned(), claims.clone());
+        cache.claims.insert(token.to_owned(), claims.clone());
         Ok(claims)
     }
 
     fn find(&self, token: &str, iss: &ClusterId, key: &Secret) -> Option<Claims> {
-        let checked = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        (checked.key == *key && checked.iss == *iss).then(|| checked.claims.get(token).cloned())?
+        let cache = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        (cache.key == *key && cache.iss == *iss).then(|| cache.claims.get(token).cloned())?
     }
 }
 
@@ -70,7 +70,7 @@ mod tests {
     }
 
     #[test]
-    fn a_remembered_token_still_expires_and_ends_with_its_key() {
+    fn a_cached_token_still_expires_and_depends_on_its_key() {
         let (iss, key) = (ClusterId("one".into()), Secret::new("a key of the cluster"));
         let (text, claims) = jwt::sign(&session(), &iss, NOW, &key).unwrap();
         let text = text.expose();

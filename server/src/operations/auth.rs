@@ -1,4 +1,4 @@
-//! Access to the management plane, on the replicated state.
+//! Authentication and access control of the management plane, backed by the replicated state.
 
 pub mod account;
 mod attempt;
@@ -18,19 +18,21 @@ pub use management::password::hash_user;
 use crate::http::routes::Routes;
 use api::ApiError;
 
-/// How often a write is tried anew when somebody else was faster.
-const RACES_MAX: u64 = 4;
-/// Characters of the name of a user or role.
+/// Maximum number of attempts when a write conflicts with a concurrent one.
+const ATTEMPTS_MAX: u64 = 4;
+/// Maximum length of a user or role name.
 const NAME_CHARS_MAX: usize = 64;
 
-/// Says what is wrong with the name of a new user or role.
+/// Validates the name of a new user or role.
 fn check_name(field: &str, name: &str) -> Result<(), ApiError> {
     let fits = (1..=NAME_CHARS_MAX).contains(&name.len())
         && name.bytes().all(|b| b.is_ascii_alphanumeric() || b"._@-".contains(&b));
     if fits {
         return Ok(());
     }
-    let message = format!("has 1 to {NAME_CHARS_MAX} of a-z, A-Z, 0-9, '.', '_', '@' and '-'");
+    let message = format!(
+        "must be 1 to {NAME_CHARS_MAX} characters from a-z, A-Z, 0-9, '.', '_', '@' and '-'"
+    );
     Err(ApiError::invalid(field, message))
 }
 

@@ -1,55 +1,57 @@
-//! The time of the cluster.
+//! Cluster time.
 
-use crate::http::extract::{Answer, Enveloped, NoQuery, Read};
+use crate::http::extract::{ApiResult, Enveloped, NoQuery, Read};
 use crate::http::routes::{Routes, routes};
 use api::ApiError;
 use api::types::clock::ClockInfo;
 use api::types::{Envelope, ErrorBody};
 use axum::extract::State;
 use gateway::cluster::time::{self, Plan};
-use management::audit::{Act, Write};
+use management::audit::{AuditEvent, Write};
 use management::caller::{Caller, Meta};
 use management::service::Api;
 use serde_json::json;
 use std::sync::Arc;
 
-/// The cluster's time
+/// Show the cluster time
 ///
-/// And how far the clocks of the members are from it.
+/// Also shows the offset of each member's clock.
 #[utoipa::path(
     get, path = "/api/v1/cluster/clock", tag = "cluster",
     responses((status = 200, description = "Time and clocks", body = Envelope<ClockInfo>)),
     security(("jwt" = ["cluster:read"])),
 )]
-pub async fn show_clock(State(api): State<Arc<Api>>, _: Read<NoQuery>) -> Answer<ClockInfo> {
+pub async fn show_clock(State(api): State<Arc<Api>>, _: Read<NoQuery>) -> ApiResult<ClockInfo> {
     let clock = time::look(&api.member()?.local).await;
     Ok(Enveloped(clock, Meta::default()))
 }
 
-/// Put the cluster's time right
+/// Correct the cluster time
 ///
-/// Brings it to the clocks of the members, which have to agree. No lease ends early by it: a time that is ahead runs at half its speed
-/// until the clocks have caught up; one that is behind steps forward, and leases that were given before last as much longer.
+/// Aligns the cluster time with the members' clocks, which must agree. No lease expires early as a result. If the
+/// cluster time is ahead, it runs at half speed until the clocks catch up. If it is behind, it steps forward and
+/// existing leases are extended by the same amount.
 #[utoipa::path(
     post, path = "/api/v1/cluster/clock", tag = "cluster",
     responses(
-        (status = 200, description = "It is being put right", body = Envelope<ClockInfo>),
+        (status = 200, description = "The correction has started", body = Envelope<ClockInfo>),
         (status = 409, description = "The clocks of most members do not agree", body = ErrorBody),
     ),
     security(("jwt" = ["ha:manage"])),
 )]
-pub async fn set_clock(caller: Caller, State(api): State<Arc<Api>>) -> Answer<ClockInfo> {
+pub async fn set_clock(caller: Caller, State(api): State<Arc<Api>>) -> ApiResult<ClockInfo> {
     let local = &api.member()?.local;
     let clock = time::look(local).await;
     let Some(offset_s) = clock.offset_s else {
         return Err(ApiError::conflict(
-            "the clocks of most members do not agree, or too few answer: `bngctl cluster clock` shows them. Set them first, best by NTP",
+            "the clocks of most members do not agree, or too few members respond: see `bngctl cluster clock`. Synchronize them first, preferably with NTP",
         ));
     };
     let plan = Plan { asked: true, ..Plan::of(&local.store.state()) };
-    let act = Act::new("cluster.clock", "cluster/clock").before(json!({ "offset_s": offset_s }));
+    let audit =
+        AuditEvent::new("cluster.clock", "cluster/clock").before(json!({ "offset_s": offset_s }));
     let write = Write { ops: vec![plan.op()], ..Write::default() };
-    let committed = api.commit(&(&caller).into(), write, act).await?;
+    let committed = api.commit(&(&caller).into(), write, audit).await?;
     Ok(Enveloped(ClockInfo { is_being_set: true, ..clock }, Meta::at(committed.revision)))
 }
 

@@ -1,6 +1,6 @@
-//! The configuration: a candidate that is edited, what runs, and what ran before.
+//! Candidate, running and archived configuration.
 
-use crate::http::extract::{Answer, Body, Enveloped, NoQuery, OptionalBody, PathArg, Read};
+use crate::http::extract::{ApiResult, Body, Enveloped, NoQuery, OptionalBody, PathArg, Read};
 use crate::http::routes::{Routes, routes};
 use api::ApiError;
 use api::types::config::{
@@ -11,103 +11,103 @@ use api::types::{Configuration, Envelope, ErrorBody};
 use axum::Json;
 use axum::extract::{DefaultBodyLimit, State};
 use management::caller::{Caller, Meta};
-use management::config::{Amendment, ConfigStore};
+use management::config::{ConfigStore, Planner};
 use management::service::Api;
 use serde_json::Value;
 use std::sync::Arc;
 use utoipa::{IntoResponses, OpenApi};
 
-/// The largest tree that a load may bring, in octets.
-pub(crate) const TREE_OCTETS_MAX: usize = 2 * 1024 * 1024;
-/// Versions that a history shows when the caller does not say.
+/// Maximum body size of a configuration tree.
+pub(crate) const TREE_BYTES_MAX: usize = 2 * 1024 * 1024;
+/// Default number of versions in a history listing.
 const HISTORY_DEFAULT: u32 = 50;
 
-/// How every write of the configuration may be refused.
+/// Error responses common to all configuration writes.
 #[derive(IntoResponses)]
-#[expect(dead_code, reason = "only describes answers")]
-pub(super) enum Refusals {
-    /// Somebody else was faster, or there is nothing to do
+#[expect(dead_code, reason = "only documents responses")]
+pub(super) enum WriteErrors {
+    /// A concurrent change came first, or there is nothing to do
     #[response(status = 409)]
     Conflict(ErrorBody),
-    /// Not the version that `If-Match` names
+    /// The version does not match `If-Match`
     #[response(status = 412)]
     Changed(ErrorBody),
-    /// Everything that is wrong
+    /// Validation failed; all errors are listed
     #[response(status = 422)]
     Invalid(ErrorBody),
 }
 
-/// The configuration as this node can read and propose it.
+/// Returns this node's configuration store.
 pub(crate) fn configuration(api: &Api) -> Result<ConfigStore, ApiError> {
     Ok(ConfigStore::new(api.member()?.local.clone()))
 }
 
-/// Changes the running configuration in one step.
+/// Edits and commits the running configuration in one step.
 pub(crate) async fn amend(
     api: &Api,
     comment: &str,
     caller: &Caller,
-    plan: impl Fn(&raft_store::State) -> Result<Vec<Amendment>, ApiError> + Send + Sync,
+    plan: &Planner<'_>,
 ) -> Result<Meta, ApiError> {
     Ok(configuration(api)?.amend(comment, &caller.into(), plan).await?.1)
 }
 
 /// Show the running configuration
 ///
-/// Secrets are masked; a masked tree may be sent back.
+/// Secrets are masked. A masked tree can be sent back, and keeps its secrets.
 #[utoipa::path(
     get, path = "/api/v1/system/config", tag = "configuration",
     responses(
-        (status = 200, description = "Show the running configuration", body = Envelope<ConfigView>),
+        (status = 200, description = "The running configuration", body = Envelope<ConfigView>),
     ),
     security(("jwt" = ["backup:read"])),
 )]
 pub async fn show_config(
     State(api): State<Arc<Api>>,
     Read { level, .. }: Read<NoQuery>,
-) -> Answer<ConfigView> {
+) -> ApiResult<ConfigView> {
     let state = api.read(level).await?;
     let (view, meta) = configuration(&api)?.view(&state)?;
     Ok(Enveloped(view, meta))
 }
 
-/// Show the candidate
+/// Show the candidate configuration
 ///
-/// The running configuration when there is none; secrets are masked.
+/// Returns the running configuration if there is no candidate. Secrets are masked.
 #[utoipa::path(
     get, path = "/api/v1/system/config/candidate", tag = "configuration",
     responses(
-        (status = 200, description = "Show the candidate", body = Envelope<ConfigView>),
+        (status = 200, description = "The candidate", body = Envelope<ConfigView>),
     ),
     security(("jwt" = ["backup:read"])),
 )]
 pub async fn show_config_candidate(
     State(api): State<Arc<Api>>,
     Read { level, .. }: Read<NoQuery>,
-) -> Answer<ConfigView> {
+) -> ApiResult<ConfigView> {
     let state = api.read(level).await?;
     let (view, meta) = configuration(&api)?.view_candidate(&state)?;
     Ok(Enveloped(view, meta))
 }
 
-/// Compare candidate and running configuration
+/// Compare the candidate with the running configuration
 ///
-/// Also tells everything that a commit would refuse.
+/// Also lists all errors that a commit would report.
 #[utoipa::path(
     get, path = "/api/v1/system/config/compare", tag = "configuration",
     responses(
-        (status = 200, description = "Compare candidate and running configuration", body = Envelope<CompareResponse>),
+        (status = 200, description = "The differences", body = Envelope<CompareResponse>),
     ),
     security(("jwt" = ["backup:read"])),
 )]
 pub async fn compare_config(
     State(api): State<Arc<Api>>,
     Read { level, .. }: Read<NoQuery>,
-) -> Answer<CompareResponse> {
+) -> ApiResult<CompareResponse> {
     let state = api.read(level).await?;
     let store = configuration(&api)?;
     let (mut compared, meta) = store.compare(&state)?;
-    compared.warnings.extend(store.lacking(&state).await);
+    compared.warnings.extend(store.missing_services(&state).await);
     Ok(Enveloped(compared, meta))
 }
 
@@ -117,14 +117,14 @@ pub async fn compare_config(
 #[utoipa::path(
     get, path = "/api/v1/system/config/archive", tag = "configuration", params(HistoryQuery),
     responses(
-        (status = 200, description = "List archived configurations", body = Envelope<ArchiveList>),
+        (status = 200, description = "The archived versions", body = Envelope<ArchiveList>),
     ),
     security(("jwt" = ["backup:read"])),
 )]
 pub async fn list_config_versions(
     State(api): State<Arc<Api>>,
     Read { level, query }: Read<HistoryQuery>,
-) -> Answer<ArchiveList> {
+) -> ApiResult<ArchiveList> {
     let state = api.read(level).await?;
     let limit = usize::try_from(query.limit.unwrap_or(HISTORY_DEFAULT)).unwrap_or(usize::MAX);
     let (list, meta) = configuration(&api)?.history(&state, limit);
@@ -135,9 +135,9 @@ pub async fn list_config_versions(
 ///
 /// Secrets are masked.
 #[utoipa::path(
-    get, path = "/api/v1/system/config/archive/{version}", tag = "configuration", params(("version" = u64, Path, description = "Its version")),
+    get, path = "/api/v1/system/config/archive/{version}", tag = "configuration", params(("version" = u64, Path, description = "Version number")),
     responses(
-        (status = 200, description = "Show an archived configuration", body = Envelope<ConfigView>),
+        (status = 200, description = "The archived configuration", body = Envelope<ConfigView>),
         (status = 404, description = "No such version", body = ErrorBody),
     ),
     security(("jwt" = ["backup:read"])),
@@ -146,33 +146,33 @@ pub async fn show_config_version(
     State(api): State<Arc<Api>>,
     PathArg(version): PathArg<u64>,
     Read { level, .. }: Read<NoQuery>,
-) -> Answer<ConfigView> {
+) -> ApiResult<ConfigView> {
     let state = api.read(level).await?;
     let (view, meta) = configuration(&api)?.version(&state, version)?;
     Ok(Enveloped(view, meta))
 }
 
-/// Show the schema of the configuration
+/// Show the configuration schema
 ///
-/// JSON Schema 2020-12; a property of the format `password` is a secret.
+/// JSON Schema 2020-12. Properties with the format `password` are secrets.
 #[utoipa::path(
     get, path = "/api/v1/system/config/schema", tag = "configuration",
-    responses((status = 200, description = "The schema itself, not enveloped", body = Value)),
+    responses((status = 200, description = "The schema, without an envelope", body = Value)),
     security(("jwt" = ["backup:read"])),
 )]
 pub async fn show_config_schema(_: Read<NoQuery>) -> Json<&'static Value> {
     Json(Configuration::schema())
 }
 
-/// Set one value of the candidate
+/// Set a value in the candidate
 ///
-/// The answer tells what a commit would refuse; nothing is applied.
+/// Nothing is applied. The response lists the errors that a commit would report.
 #[utoipa::path(
     post, path = "/api/v1/system/config/set", tag = "configuration",
     request_body = SetRequest,
     responses(
         (status = 200, description = "Done", body = Envelope<EditResponse>),
-        Refusals,
+        WriteErrors,
     ),
     security(("jwt" = ["backup:write"])),
 )]
@@ -180,20 +180,20 @@ pub async fn set_config(
     caller: Caller,
     State(api): State<Arc<Api>>,
     Body(request): Body<SetRequest>,
-) -> Answer<EditResponse> {
+) -> ApiResult<EditResponse> {
     let (edit, meta) = configuration(&api)?.set(&request, &(&caller).into()).await?;
     Ok(Enveloped(edit, meta))
 }
 
-/// Delete one key of the candidate
+/// Delete a key from the candidate
 ///
-/// With everything below it; nothing is applied.
+/// Deletes the whole subtree. Nothing is applied.
 #[utoipa::path(
     post, path = "/api/v1/system/config/delete", tag = "configuration",
     request_body = DeleteRequest,
     responses(
         (status = 200, description = "Done", body = Envelope<EditResponse>),
-        Refusals,
+        WriteErrors,
         (status = 404, description = "No such key or version", body = ErrorBody),
     ),
     security(("jwt" = ["backup:write"])),
@@ -202,7 +202,7 @@ pub async fn delete_config(
     caller: Caller,
     State(api): State<Arc<Api>>,
     Body(request): Body<DeleteRequest>,
-) -> Answer<EditResponse> {
+) -> ApiResult<EditResponse> {
     let (edit, meta) = configuration(&api)?.delete(&request, &(&caller).into()).await?;
     Ok(Enveloped(edit, meta))
 }
@@ -215,7 +215,7 @@ pub async fn delete_config(
     request_body = Value,
     responses(
         (status = 200, description = "Done", body = Envelope<EditResponse>),
-        Refusals,
+        WriteErrors,
     ),
     security(("jwt" = ["backup:write"])),
 )]
@@ -223,21 +223,21 @@ pub async fn load_config(
     caller: Caller,
     State(api): State<Arc<Api>>,
     Body(tree): Body<Value>,
-) -> Answer<EditResponse> {
+) -> ApiResult<EditResponse> {
     let (edit, meta) = configuration(&api)?.replace(&tree, &(&caller).into()).await?;
     Ok(Enveloped(edit, meta))
 }
 
 /// Commit the candidate
 ///
-/// Checked here and on every data node, then applied everywhere by one entry of the log. With `confirm_s` it
-/// goes back by itself unless a second commit confirms it, whichever node leads then.
+/// The candidate is validated on every data node, then applied everywhere by one Raft log entry. With `confirm_s`, it
+/// is rolled back automatically unless a second commit confirms it in time, even if the leader changes.
 #[utoipa::path(
     post, path = "/api/v1/system/config/commit", tag = "configuration",
     request_body = CommitRequest,
     responses(
         (status = 200, description = "Done", body = Envelope<CommitResponse>),
-        Refusals,
+        WriteErrors,
     ),
     security(("jwt" = ["backup:write"])),
 )]
@@ -245,7 +245,7 @@ pub async fn commit_config(
     caller: Caller,
     State(api): State<Arc<Api>>,
     OptionalBody(request): OptionalBody<CommitRequest>,
-) -> Answer<CommitResponse> {
+) -> ApiResult<CommitResponse> {
     let (done, meta) = configuration(&api)?.commit(&request, &(&caller).into()).await?;
     Ok(Enveloped(done, meta))
 }
@@ -258,7 +258,7 @@ pub async fn commit_config(
     request_body = RollbackRequest,
     responses(
         (status = 200, description = "Done", body = Envelope<EditResponse>),
-        Refusals,
+        WriteErrors,
         (status = 404, description = "No such key or version", body = ErrorBody),
     ),
     security(("jwt" = ["backup:write"])),
@@ -267,31 +267,31 @@ pub async fn rollback_config(
     caller: Caller,
     State(api): State<Arc<Api>>,
     OptionalBody(request): OptionalBody<RollbackRequest>,
-) -> Answer<EditResponse> {
+) -> ApiResult<EditResponse> {
     let (edit, meta) = configuration(&api)?.rollback(&request, &(&caller).into()).await?;
     Ok(Enveloped(edit, meta))
 }
 
-/// Drop the candidate
+/// Discard the candidate
 ///
-/// The running configuration stays.
+/// The running configuration is not affected.
 #[utoipa::path(
     post, path = "/api/v1/system/config/discard", tag = "configuration",
     responses(
         (status = 200, description = "Done", body = Envelope<DiscardResponse>),
-        Refusals,
+        WriteErrors,
     ),
     security(("jwt" = ["backup:write"])),
 )]
 pub async fn discard_config(
     caller: Caller,
     State(api): State<Arc<Api>>,
-) -> Answer<DiscardResponse> {
+) -> ApiResult<DiscardResponse> {
     let (dropped, meta) = configuration(&api)?.discard(&(&caller).into()).await?;
     Ok(Enveloped(dropped, meta))
 }
 
-/// The type of the tree. Operations take and give plain JSON, so that none of their documents names it.
+/// Adds the schema of the tree. Operations use plain JSON, so none of them references it.
 #[derive(OpenApi)]
 #[openapi(components(schemas(Configuration)))]
 struct Schemas;
@@ -305,7 +305,7 @@ pub(crate) fn routes() -> Routes {
         show_config_version,
         show_config_schema,
     ];
-    let tree = routes![load_config].layer(DefaultBodyLimit::max(TREE_OCTETS_MAX));
+    let tree = routes![load_config].layer(DefaultBodyLimit::max(TREE_BYTES_MAX));
     let mut all = reads.merge(routes![set_config, delete_config]).merge(tree).merge(routes![
         commit_config,
         rollback_config,

@@ -1,6 +1,6 @@
-//! What is not in force yet, and what goes back by itself.
+//! Commit-confirm windows and uncommitted changes.
 
-use crate::http::extract::{Answer, Enveloped, NoQuery, OptionalBody, Read, Told};
+use crate::http::extract::{ApiResult, Enveloped, NoQuery, OptionalBody, Read, WithMessage};
 use crate::http::router::App;
 use crate::http::routes::{Routes, routes};
 use crate::operations::config::{configuration, show_config};
@@ -15,19 +15,19 @@ use management::service::Api;
 use std::convert::Infallible;
 use std::sync::Arc;
 
-/// Open a window that must be confirmed
+/// Open a confirmation window
 ///
-/// Remembers what runs. Then change what you want, through any path and any node: unless the window is confirmed in
-/// time, everything goes back to what was remembered. The deadline is in the log and fires on whichever node leads then. 409
-/// while one is open.
+/// Saves the running configuration. Changes made afterwards, through any path and on any node, are rolled back unless
+/// the window is confirmed in time. The deadline is replicated, so it survives a leader change. Returns 409 while a
+/// window is open.
 #[utoipa::path(
     post, path = "/api/v1/config/commit-confirm", tag = "configuration",
     request_body = ArmRequest,
     responses(
         (status = 200, description = "The window is open", body = ActionAnswer<ConfirmStatus>),
-        (status = 409, description = "One is open already", body = ErrorBody),
-        (status = 412, description = "The configuration is not at the version that `If-Match` names", body = ErrorBody),
-        (status = 422, description = "Too short, too long, or too many words", body = ErrorBody),
+        (status = 409, description = "A window is already open", body = ErrorBody),
+        (status = 412, description = "The configuration's version does not match `If-Match`", body = ErrorBody),
+        (status = 422, description = "The timeout is out of range, or the description is too long", body = ErrorBody),
     ),
     security(("jwt" = ["backup:write"])),
 )]
@@ -35,37 +35,37 @@ pub async fn open_window(
     caller: Caller,
     State(api): State<Arc<Api>>,
     OptionalBody(request): OptionalBody<ArmRequest>,
-) -> Result<Told<ConfirmStatus>, ApiError> {
-    let within = request.timeout_secs;
+) -> Result<WithMessage<ConfirmStatus>, ApiError> {
+    let timeout_s = request.timeout_secs;
     let (pending, meta) = configuration(&api)?.arm(request, &(&caller).into()).await?;
-    let words = format!("Changes go back in {within} s unless confirmed");
-    Ok(Told(words, ConfirmStatus::at(Some(pending), api.now()), meta))
+    let message = format!("Changes roll back in {timeout_s} s unless confirmed");
+    Ok(WithMessage(message, ConfirmStatus::at(Some(pending), api.now()), meta))
 }
 
-/// Keep what runs
+/// Confirm the running configuration
 ///
-/// Also confirms a commit that was made with a time.
+/// Closes the confirmation window. Also confirms a commit made with `confirm_s`.
 #[utoipa::path(
     post, path = "/api/v1/config/commit-confirm/confirm", tag = "configuration",
     responses(
-        (status = 200, description = "Nothing goes back any more", body = ActionAnswer<ConfirmStatus>),
-        (status = 412, description = "The configuration is not at the version that `If-Match` names", body = ErrorBody),
+        (status = 200, description = "No rollback is pending", body = ActionAnswer<ConfirmStatus>),
+        (status = 412, description = "The configuration's version does not match `If-Match`", body = ErrorBody),
     ),
     security(("jwt" = ["backup:write"])),
 )]
 pub async fn confirm_window(
     caller: Caller,
     State(api): State<Arc<Api>>,
-) -> Result<Told<ConfirmStatus>, ApiError> {
-    let (kept, meta) = configuration(&api)?.keep(&(&caller).into()).await?;
-    let words = match kept {
-        Some(version) => format!("Confirmed: version {version} stays"),
+) -> Result<WithMessage<ConfirmStatus>, ApiError> {
+    let (confirmed, meta) = configuration(&api)?.confirm_pending(&(&caller).into()).await?;
+    let message = match confirmed {
+        Some(version) => format!("Confirmed: version {version} is kept"),
         None => "No pending commit-confirm".to_owned(),
     };
-    Ok(Told(words, ConfirmStatus::default(), meta))
+    Ok(WithMessage(message, ConfirmStatus::default(), meta))
 }
 
-/// Show what goes back by itself
+/// Show the pending confirmation
 #[utoipa::path(
     get, path = "/api/v1/config/commit-confirm/status", tag = "configuration",
     responses((status = 200, description = "The window, if one is open", body = Envelope<ConfirmStatus>)),
@@ -74,31 +74,31 @@ pub async fn confirm_window(
 pub async fn show_window(
     State(api): State<Arc<Api>>,
     read: Read<NoQuery>,
-) -> Answer<ConfirmStatus> {
+) -> ApiResult<ConfirmStatus> {
     let Enveloped(view, meta) = show_config(State(api.clone()), read).await?;
     Ok(Enveloped(ConfirmStatus::at(view.confirm, api.now()), meta))
 }
 
-/// Show what is not in force yet
+/// Show uncommitted changes
 ///
-/// The candidate of the configuration, where it differs from what runs.
+/// Summarizes how the candidate differs from the running configuration.
 #[utoipa::path(
     get, path = "/api/v1/pending", tag = "configuration",
-    responses((status = 200, description = "What differs", body = Envelope<Pending>)),
+    responses((status = 200, description = "Summary of the differences", body = Envelope<Pending>)),
     security(("jwt" = ["dashboard:view"])),
 )]
-pub async fn show_pending(State(api): State<Arc<Api>>, _: Read<NoQuery>) -> Answer<Pending> {
+pub async fn show_pending(State(api): State<Arc<Api>>, _: Read<NoQuery>) -> ApiResult<Pending> {
     let mut pending = configuration(&api)?.follow_pending();
     let now = pending.next().await.ok_or(ApiError::NotInitialised)?;
     Ok(Enveloped(now, Meta::default()))
 }
 
-/// Follow what is not in force yet
+/// Stream uncommitted changes
 ///
-/// Server-sent events without a name; `data` is as in `GET /api/v1/pending`. The present state comes first.
+/// Unnamed server-sent events whose `data` is as in `GET /api/v1/pending`. The first event is the current state.
 #[utoipa::path(
     get, path = "/api/v1/pending/stream", tag = "configuration",
-    responses((status = 200, description = "States without end", body = String, content_type = "text/event-stream")),
+    responses((status = 200, description = "A stream of summaries", body = String, content_type = "text/event-stream")),
     security(("jwt" = ["dashboard:view"]), ("ticket" = ["dashboard:view"])),
 )]
 pub(crate) async fn follow_pending(
@@ -107,10 +107,10 @@ pub(crate) async fn follow_pending(
 ) -> Result<Sse<impl Stream<Item = Result<Event, Infallible>>>, ApiError> {
     let slot = app.stream_slot()?;
     let events = configuration(&app.api)?.follow_pending().map(move |pending| {
-        let _held_while_the_stream_lives = &slot;
+        let _held_until_the_stream_ends = &slot;
         Ok(Event::default().data(serde_json::to_string(&pending).unwrap_or_default()))
     });
-    // A comment every 15 seconds, so that a dead connection is noticed.
+    // Send a comment every 15 seconds to detect dead connections.
     Ok(Sse::new(events).keep_alive(KeepAlive::default()))
 }
 

@@ -1,8 +1,8 @@
-//! Names that the cluster keeps up to date in a name server: those of DHCP clients, and its own.
+//! Dynamic DNS for DHCP clients and for the gateway itself.
 
-use crate::http::extract::{Answer, Body, Enveloped, NoQuery, PathArg, Read};
+use crate::http::extract::{ApiResult, Body, Enveloped, NoQuery, PathArg, Read};
 use crate::http::routes::{Routes, routes};
-use crate::operations::config::Refusals;
+use crate::operations::config::WriteErrors;
 use crate::operations::items::Items;
 use crate::operations::services::change_settings;
 use api::types::config::DdnsRecordConfig;
@@ -22,33 +22,33 @@ use std::time::Duration;
 const SECTION: &str = "ddns";
 const RECORDS: Items<DdnsRecordConfig> =
     Items { at: &[SECTION, "records"], of: |all| &all.ddns.records };
-/// How long a caller waits for the node that writes.
-const WRITTEN_WITHIN: Duration = Duration::from_secs(8);
+/// Maximum time that a caller waits for the active node to send an update.
+const UPDATE_TIMEOUT: Duration = Duration::from_secs(8);
 
 fn server(state: &raft_store::State) -> DdnsServer {
-    let set = running(state).config.ddns.clone();
+    let config = running(state).config.ddns.clone();
     DdnsServer {
-        leases: Some(set.leases),
-        dns_server: Some(set.dns_server),
-        tsig_key: Some(set.tsig_key),
-        tsig_algorithm: Some(set.tsig_algorithm),
+        leases: Some(config.leases),
+        dns_server: Some(config.dns_server),
+        tsig_key: Some(config.tsig_key),
+        tsig_algorithm: Some(config.tsig_algorithm),
         tsig_secret: None,
-        forward_zone: Some(set.forward_zone),
-        reverse_zone_v4: Some(set.reverse_zone_v4),
-        ttl: Some(set.ttl),
+        forward_zone: Some(config.forward_zone),
+        reverse_zone_v4: Some(config.reverse_zone_v4),
+        ttl: Some(config.ttl),
     }
 }
 
 fn polling(state: &raft_store::State) -> DdnsPolling {
-    let set = running(state).config.ddns.clone();
+    let config = running(state).config.ddns.clone();
     DdnsPolling {
-        poll_interval_secs: Some(set.poll_interval_secs),
-        ip_echo_url_v4: Some(set.ip_echo_url_v4),
-        ip_echo_url_v6: Some(set.ip_echo_url_v6),
+        poll_interval_secs: Some(config.poll_interval_secs),
+        ip_echo_url_v4: Some(config.ip_echo_url_v4),
+        ip_echo_url_v6: Some(config.ip_echo_url_v6),
     }
 }
 
-/// Show the name server that takes updates
+/// Show the dynamic DNS server
 #[utoipa::path(
     get, path = "/api/v1/dhcp/ddns", tag = "ddns",
     responses((status = 200, description = "The settings, without the secret", body = Envelope<DdnsServer>)),
@@ -57,29 +57,29 @@ fn polling(state: &raft_store::State) -> DdnsPolling {
 pub async fn show_ddns_server(
     State(api): State<Arc<Api>>,
     Read { level, .. }: Read<NoQuery>,
-) -> Answer<DdnsServer> {
+) -> ApiResult<DdnsServer> {
     let state = api.read(level).await?;
     Ok(Enveloped(server(&state), meta_of_running(&state)))
 }
 
-/// Set the name server that takes updates
+/// Set the dynamic DNS server
 ///
-/// With `leases`, each DHCP client that tells a host name has it in the zone for as long as it has its lease.
+/// With `leases`, each DHCP client that sends a hostname is registered in the zone for the duration of its lease.
 #[utoipa::path(
     put, path = "/api/v1/dhcp/ddns", tag = "ddns", request_body = DdnsServer,
-    responses((status = 200, description = "As it is now", body = Envelope<DdnsServer>), Refusals),
+    responses((status = 200, description = "The updated object", body = Envelope<DdnsServer>), WriteErrors),
     security(("jwt" = ["dhcp:write"])),
 )]
 pub async fn set_ddns_server(
     caller: Caller,
     State(api): State<Arc<Api>>,
     Body(request): Body<DdnsServer>,
-) -> Answer<DdnsServer> {
+) -> ApiResult<DdnsServer> {
     let (_, state, meta) = change_settings(&api, SECTION, &request, &caller).await?;
     Ok(Enveloped(server(&state), meta))
 }
 
-/// Show how the gateway finds its own addresses
+/// Show the address detection settings
 #[utoipa::path(
     get, path = "/api/v1/ddns/config", tag = "ddns",
     responses((status = 200, description = "The settings", body = Envelope<DdnsPolling>)),
@@ -88,49 +88,49 @@ pub async fn set_ddns_server(
 pub async fn show_ddns_polling(
     State(api): State<Arc<Api>>,
     Read { level, .. }: Read<NoQuery>,
-) -> Answer<DdnsPolling> {
+) -> ApiResult<DdnsPolling> {
     let state = api.read(level).await?;
     Ok(Enveloped(polling(&state), meta_of_running(&state)))
 }
 
-/// Set how the gateway finds its own addresses
+/// Update the address detection settings
 #[utoipa::path(
     put, path = "/api/v1/ddns/config", tag = "ddns", request_body = DdnsPolling,
-    responses((status = 200, description = "As it is now", body = Envelope<DdnsPolling>), Refusals),
+    responses((status = 200, description = "The updated object", body = Envelope<DdnsPolling>), WriteErrors),
     security(("jwt" = ["settings:write"])),
 )]
 pub async fn set_ddns_polling(
     caller: Caller,
     State(api): State<Arc<Api>>,
     Body(request): Body<DdnsPolling>,
-) -> Answer<DdnsPolling> {
+) -> ApiResult<DdnsPolling> {
     let (_, state, meta) = change_settings(&api, SECTION, &request, &caller).await?;
     Ok(Enveloped(polling(&state), meta))
 }
 
-/// List the names of the gateway itself
+/// List the gateway's dynamic DNS records
 #[utoipa::path(
     get, path = "/api/v1/ddns/records", tag = "ddns",
-    responses((status = 200, description = "Each with what has become of it", body = Envelope<DdnsRecordList>)),
+    responses((status = 200, description = "All records, with the outcome of their last update", body = Envelope<DdnsRecordList>)),
     security(("jwt" = ["settings:read"])),
 )]
 pub async fn list_ddns_records(
     State(api): State<Arc<Api>>,
     Read { level, .. }: Read<NoQuery>,
-) -> Answer<DdnsRecordList> {
+) -> ApiResult<DdnsRecordList> {
     let state = api.read(level).await?;
-    let shown =
+    let to_info =
         |(id, record): (String, _)| DdnsRecord { outcome: outcome_of(&state, &id), id, record };
-    let records: Vec<_> = RECORDS.all(&state).into_iter().map(shown).collect();
+    let records: Vec<_> = RECORDS.all(&state).into_iter().map(to_info).collect();
     Ok(Enveloped(DdnsRecordList { count: records.len(), records }, meta_of_running(&state)))
 }
 
-/// Add a name of the gateway itself
+/// Create a dynamic DNS record
 ///
-/// It is written to the server of `dhcp/ddns` within seconds.
+/// The record is sent to the server configured at `dhcp/ddns` within seconds.
 #[utoipa::path(
     post, path = "/api/v1/ddns/records", tag = "ddns", request_body = DdnsRecordConfig,
-    responses((status = 201, description = "The record", body = Envelope<DdnsRecord>), Refusals),
+    responses((status = 201, description = "The record", body = Envelope<DdnsRecord>), WriteErrors),
     security(("jwt" = ["settings:write"])),
 )]
 pub async fn create_ddns_record(
@@ -142,17 +142,15 @@ pub async fn create_ddns_record(
     Ok((StatusCode::CREATED, Enveloped(DdnsRecord { id, record, outcome: None }, meta)))
 }
 
-/// Change a name of the gateway itself
-///
-/// The body takes the place of what is there.
+/// Replace a dynamic DNS record
 #[utoipa::path(
     put, path = "/api/v1/ddns/records/{id}", tag = "ddns",
-    params(("id" = String, Path, description = "Its id")),
+    params(("id" = String, Path, description = "Object ID")),
     request_body = DdnsRecordConfig,
     responses(
-        (status = 200, description = "As it is now", body = Envelope<DdnsRecord>),
+        (status = 200, description = "The updated object", body = Envelope<DdnsRecord>),
         (status = 404, description = "No such record", body = ErrorBody),
-        Refusals,
+        WriteErrors,
     ),
     security(("jwt" = ["settings:write"])),
 )]
@@ -161,22 +159,22 @@ pub async fn update_ddns_record(
     State(api): State<Arc<Api>>,
     PathArg(id): PathArg<String>,
     Body(record): Body<DdnsRecordConfig>,
-) -> Answer<DdnsRecord> {
+) -> ApiResult<DdnsRecord> {
     let meta = RECORDS.replace(&api, &id, &record, &caller).await?;
     let outcome = outcome_of(&api.member()?.local.store.state(), &id);
     Ok(Enveloped(DdnsRecord { id, record, outcome }, meta))
 }
 
-/// Stop keeping a name up to date
+/// Delete a dynamic DNS record
 ///
-/// The server keeps what it has.
+/// Stops the updates. The record stays on the DNS server.
 #[utoipa::path(
     delete, path = "/api/v1/ddns/records/{id}", tag = "ddns",
-    params(("id" = String, Path, description = "Its id")),
+    params(("id" = String, Path, description = "Object ID")),
     responses(
-        (status = 200, description = "It is gone", body = Envelope<Deleted>),
+        (status = 200, description = "Deleted", body = Envelope<Deleted>),
         (status = 404, description = "No such record", body = ErrorBody),
-        Refusals,
+        WriteErrors,
     ),
     security(("jwt" = ["settings:write"])),
 )]
@@ -184,39 +182,41 @@ pub async fn delete_ddns_record(
     caller: Caller,
     State(api): State<Arc<Api>>,
     PathArg(id): PathArg<String>,
-) -> Answer<Deleted> {
+) -> ApiResult<Deleted> {
     let meta = RECORDS.remove(&api, &id, &caller).await?;
     Ok(Enveloped(Deleted { id }, meta))
 }
 
-/// Write a name of the gateway now
+/// Update a dynamic DNS record now
 #[utoipa::path(
     post, path = "/api/v1/ddns/records/{id}/update", tag = "ddns",
-    params(("id" = String, Path, description = "Its id")),
+    params(("id" = String, Path, description = "Object ID")),
     responses(
-        (status = 200, description = "What has become of it, good or bad", body = Envelope<DdnsOutcome>),
+        (status = 200, description = "Outcome of the update, successful or not", body = Envelope<DdnsOutcome>),
         (status = 404, description = "No such record", body = ErrorBody),
-        (status = 409, description = "It is off, or no node has tried it in time", body = ErrorBody),
+        (status = 409, description = "The record is disabled, or no node attempted the update in time", body = ErrorBody),
     ),
     security(("jwt" = ["settings:write"])),
 )]
 pub async fn write_ddns_record(
     State(api): State<Arc<Api>>,
     PathArg(id): PathArg<String>,
-) -> Answer<DdnsOutcome> {
+) -> ApiResult<DdnsOutcome> {
     if !RECORDS.one(&*api.read(ReadLevel::Linearizable).await?, &id)?.enabled {
-        return Err(ApiError::conflict(format!("record {id} is switched off")));
+        return Err(ApiError::conflict(format!("record {id} is disabled")));
     }
     let local = &api.member()?.local;
     forget(local, &id).await?;
     api.read(ReadLevel::Linearizable).await?;
     let (mut applied, outcome) = (local.store.applied(), || outcome_of(&local.store.state(), &id));
-    // Whether it came is seen below.
-    let _ = tokio::time::timeout(WRITTEN_WITHIN, applied.wait_for(|_| outcome().is_some())).await;
-    let late = || {
-        ApiError::conflict("the owner of the first group has not written it yet: look again soon")
+    // A timeout is detected below.
+    let _ = tokio::time::timeout(UPDATE_TIMEOUT, applied.wait_for(|_| outcome().is_some())).await;
+    let timed_out = || {
+        ApiError::conflict(
+            "the active node of the first group has not sent the update yet: check again shortly",
+        )
     };
-    Ok(Enveloped(outcome().ok_or_else(late)?, Meta::at(local.store.state().applied())))
+    Ok(Enveloped(outcome().ok_or_else(timed_out)?, Meta::at(local.store.state().applied())))
 }
 
 pub(crate) fn routes() -> Routes {

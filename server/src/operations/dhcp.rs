@@ -1,4 +1,4 @@
-//! DHCP as the dialect of AiFw asks for it: pools of the service `dhcp`, their reservations, their leases.
+//! DHCP server operations, modelled on AiFw's API: DHCP pools, reservations and leases.
 
 mod leases;
 mod options;
@@ -12,7 +12,7 @@ pub use reservations::{
 };
 pub use subnets::{create_subnet, delete_subnet, list_subnets, update_subnet};
 
-use crate::http::extract::{Answer, Body, Enveloped, Message, NoQuery, Read};
+use crate::http::extract::{ApiResult, Body, Enveloped, Message, NoQuery, Read};
 use crate::http::router::App;
 use crate::http::routes::{Routes, routes};
 use crate::operations::cluster::status_of_all;
@@ -37,34 +37,34 @@ use serde::Serialize;
 use std::sync::Arc;
 use utoipa::IntoResponses;
 
-/// How the log keeps the leases, in the words of the dialect.
+/// HA mode to report: leases are replicated by Raft.
 const MODE: &str = "raft";
-/// Families of the metrics that are about leases.
+/// Name prefixes of the metrics about leases.
 const METRICS: [&str; 2] = ["tandem_sessions", "tandem_pool_"];
 
-/// How a write may be refused.
+/// Error responses of a DHCP write.
 #[derive(IntoResponses)]
-#[expect(dead_code, reason = "only describes answers")]
-enum Refusals {
+#[expect(dead_code, reason = "only documents responses")]
+enum WriteErrors {
     /// No such object
     #[response(status = 404)]
     NotFound(ErrorBody),
-    /// It is there already, in use, or others keep changing the configuration
+    /// The object already exists or is in use, or there are too many concurrent changes
     #[response(status = 409)]
     Conflict(ErrorBody),
-    /// The configuration, or the lease, is not at the version that `If-Match` names
+    /// The version of the configuration or lease does not match `If-Match`
     #[response(status = 412)]
     Changed(ErrorBody),
-    /// Everything that is wrong, also what a data node refuses
+    /// Validation failed, here or on a data node
     #[response(status = 422)]
     Invalid(ErrorBody),
 }
 
-/// The state of this node once it has what was committed.
+/// Waits until this node has applied the revision in `meta`; returns the state.
 pub(crate) async fn caught_up(api: &Api, meta: Meta) -> Result<Arc<raft_store::State>, ApiError> {
     let store = &api.member()?.local.store;
     let revision = meta.revision.unwrap_or(Revision(0));
-    // A store that stopped says so at the next request.
+    // If the store has stopped, the next request reports it.
     let _ = store.applied().wait_for(|at| *at >= revision).await;
     Ok(store.state())
 }
@@ -101,8 +101,8 @@ fn stats(state: &raft_store::State, pool: &Pool) -> DhcpPoolStats {
     }
 }
 
-/// How DHCP survives a node.
-async fn survival(api: &Api) -> Result<DhcpHaStatus, ApiError> {
+/// Returns the high availability status of DHCP, which is that of the cluster.
+async fn ha_status(api: &Api) -> Result<DhcpHaStatus, ApiError> {
     let cluster = status_of_all(api).await?;
     let me = &api.process.config.name;
     let reachable = cluster.nodes.iter().filter(|node| node.reachable).count();
@@ -116,13 +116,13 @@ async fn survival(api: &Api) -> Result<DhcpHaStatus, ApiError> {
     })
 }
 
-/// The value that all have, if they have one.
+/// Returns the value if all are equal.
 fn common<T: PartialEq>(mut values: impl Iterator<Item = T>) -> Option<T> {
     let first = values.next()?;
     values.all(|other| other == first).then_some(first)
 }
 
-/// `api_port` is that of the node that answers.
+/// Returns the settings common to all DHCP pools. `api_port` is this node's.
 fn general(state: &raft_store::State, api_port: u16) -> DhcpV4Config {
     let lease_s = common(pools(state).map(|pool| pool.lease_s));
     let (log_level, log_format) = telemetry::lines();
@@ -145,12 +145,12 @@ fn general(state: &raft_store::State, api_port: u16) -> DhcpV4Config {
     options::show_all(&settings(state).dhcp.options, plain)
 }
 
-/// Sets one value of a pool.
+/// Returns the amendment that sets one value of a pool.
 fn set<T: Serialize>(pool: &str, key: &str, value: &T) -> Result<Amendment, ApiError> {
     Amendment::put(&["pools", pool, key], value)
 }
 
-/// Show how DHCP is
+/// Show the DHCP server status
 #[utoipa::path(
     get, path = "/api/v1/dhcp/status", tag = "dhcp",
     responses((status = 200, description = "Counts and pools", body = Envelope<DhcpStatus>)),
@@ -159,9 +159,9 @@ fn set<T: Serialize>(pool: &str, key: &str, value: &T) -> Result<Amendment, ApiE
 pub async fn dhcp_status(
     State(api): State<Arc<Api>>,
     Read { level, .. }: Read<NoQuery>,
-) -> Answer<DhcpStatus> {
+) -> ApiResult<DhcpStatus> {
     let state = api.read(level).await?;
-    let ha = survival(&api).await?;
+    let ha = ha_status(&api).await?;
     let mut serving = state.groups().filter(|group| serves(group));
     let has_lease =
         |s: &&Arc<Session>| matches!(s.kind, SessionKind::Dhcp(_)) && !s.waits_for_dhcp();
@@ -182,25 +182,31 @@ pub async fn dhcp_status(
     Ok(Enveloped(status, Meta::at(state.applied())))
 }
 
-/// Show how DHCP survives a node
+/// Show the DHCP high availability status
 #[utoipa::path(
     get, path = "/api/v1/dhcp/ha/status", tag = "dhcp",
-    responses((status = 200, description = "The cluster that keeps the leases", body = Envelope<DhcpHaStatus>)),
+    responses((status = 200, description = "Status of the cluster that replicates the leases", body = Envelope<DhcpHaStatus>)),
     security(("jwt" = ["dhcp:read"])),
 )]
-pub async fn dhcp_ha_status(State(api): State<Arc<Api>>, _: Read<NoQuery>) -> Answer<DhcpHaStatus> {
-    Ok(Enveloped(survival(&api).await?, Meta::default()))
+pub async fn dhcp_ha_status(
+    State(api): State<Arc<Api>>,
+    _: Read<NoQuery>,
+) -> ApiResult<DhcpHaStatus> {
+    Ok(Enveloped(ha_status(&api).await?, Meta::default()))
 }
 
-/// Show who keeps the leases
+/// Show the nodes that replicate the leases
 ///
-/// Members join and leave under `/api/v1/cluster`.
+/// Membership is managed under `/api/v1/cluster`.
 #[utoipa::path(
     get, path = "/api/v1/dhcp/ha/config", tag = "dhcp",
     responses((status = 200, description = "The members", body = Envelope<DhcpHaConfig>)),
     security(("jwt" = ["dhcp:read"])),
 )]
-pub async fn dhcp_ha_config(State(api): State<Arc<Api>>, _: Read<NoQuery>) -> Answer<DhcpHaConfig> {
+pub async fn dhcp_ha_config(
+    State(api): State<Arc<Api>>,
+    _: Read<NoQuery>,
+) -> ApiResult<DhcpHaConfig> {
     let node_id = api.process.config.name.clone();
     let state = api.member()?.local.store.state();
     let peers = state.nodes().map(|node| node.name.clone()).filter(|name| *name != node_id);
@@ -208,7 +214,7 @@ pub async fn dhcp_ha_config(State(api): State<Arc<Api>>, _: Read<NoQuery>) -> An
     Ok(Enveloped(config, Meta::default()))
 }
 
-/// Show how full the DHCP pools are
+/// Show DHCP pool utilization
 #[utoipa::path(
     get, path = "/api/v1/dhcp/pool-stats", tag = "dhcp",
     responses((status = 200, description = "All DHCP pools", body = Envelope<DhcpPoolStatsList>)),
@@ -217,16 +223,16 @@ pub async fn dhcp_ha_config(State(api): State<Arc<Api>>, _: Read<NoQuery>) -> An
 pub async fn dhcp_pool_stats(
     State(api): State<Arc<Api>>,
     Read { level, .. }: Read<NoQuery>,
-) -> Answer<DhcpPoolStatsList> {
+) -> ApiResult<DhcpPoolStatsList> {
     let state = api.read(level).await?;
     let pools: Vec<_> = pools(&state).map(|pool| stats(&state, pool)).collect();
     let list = DhcpPoolStatsList { count: pools.len(), pools };
     Ok(Enveloped(list, Meta::at(state.applied())))
 }
 
-/// Metrics about leases
+/// Show DHCP metrics
 ///
-/// Those of `/metrics` that count sessions and pools.
+/// The session and pool metrics of `/metrics`.
 #[utoipa::path(
     get, path = "/api/v1/dhcp/metrics", tag = "dhcp",
     responses((status = 200, description = "Prometheus text format", body = String, content_type = "text/plain")),
@@ -242,7 +248,7 @@ pub(crate) async fn dhcp_metrics(State(app): State<App>, _: Read<NoQuery>) -> im
     ([(header::CONTENT_TYPE, "text/plain; version=0.0.4")], text)
 }
 
-/// Show what is the same for all DHCP pools
+/// Show the settings common to all DHCP pools
 #[utoipa::path(
     get, path = "/api/v1/dhcp/v4/config", tag = "dhcp",
     responses((status = 200, description = "The settings", body = Envelope<DhcpV4Config>)),
@@ -251,26 +257,26 @@ pub(crate) async fn dhcp_metrics(State(app): State<App>, _: Read<NoQuery>) -> im
 pub async fn dhcp_config(
     State(api): State<Arc<Api>>,
     Read { level, .. }: Read<NoQuery>,
-) -> Answer<DhcpV4Config> {
+) -> ApiResult<DhcpV4Config> {
     let state = api.read(level).await?;
     let config = general(&state, api.process.config.api_addr.port());
     Ok(Enveloped(config, meta_of_running(&state)))
 }
 
-/// Change what is the same for all DHCP pools
+/// Update the settings common to all DHCP pools
 ///
-/// Each pool gets the value; what is left out stays.
+/// Each value is set on every pool. Omitted fields keep their values.
 #[utoipa::path(
     put, path = "/api/v1/dhcp/v4/config", tag = "dhcp",
     request_body = DhcpV4Config,
-    responses((status = 200, description = "As it is now", body = Envelope<DhcpV4Config>), Refusals),
+    responses((status = 200, description = "The updated object", body = Envelope<DhcpV4Config>), WriteErrors),
     security(("jwt" = ["dhcp:write"])),
 )]
 pub async fn set_dhcp_config(
     caller: Caller,
     State(api): State<Arc<Api>>,
     Body(request): Body<DhcpV4Config>,
-) -> Answer<DhcpV4Config> {
+) -> ApiResult<DhcpV4Config> {
     let api_port = api.process.config.api_addr.port();
     let plan = |state: &raft_store::State| {
         let now = general(state, api_port);
@@ -286,22 +292,22 @@ pub async fn set_dhcp_config(
         }
         Ok(all)
     };
-    let meta = amend(&api, "all DHCP pools", &caller, plan).await?;
+    let meta = amend(&api, "all DHCP pools", &caller, &plan).await?;
     let state = caught_up(&api, meta).await?;
     Ok(Enveloped(general(&state, api_port), meta))
 }
 
-/// Apply the configuration of DHCP
+/// Apply the DHCP configuration
 ///
-/// Every change is in force when it is answered, so there is nothing left to do.
+/// Does nothing: every change takes effect before its response is sent.
 #[utoipa::path(
     post, path = "/api/v1/dhcp/v4/apply", tag = "dhcp",
-    responses((status = 200, description = "Says so", body = MessageAnswer)),
+    responses((status = 200, description = "Nothing to apply", body = MessageAnswer)),
     security(("jwt" = ["dhcp:write"])),
 )]
 pub async fn apply_dhcp(State(api): State<Arc<Api>>) -> Result<Message, ApiError> {
     let state = api.read(ReadLevel::Linearizable).await?;
-    let text = "Nothing to apply: changes are in force when they are answered";
+    let text = "Nothing to apply: changes take effect immediately";
     Ok(Message(text, meta_of_running(&state)))
 }
 

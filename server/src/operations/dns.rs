@@ -1,13 +1,13 @@
-//! The name service: unbound on every data node.
+//! DNS resolver: Unbound on every data node.
 
 pub mod blocklists;
 pub mod records;
 pub(crate) mod stream;
 
-use crate::http::extract::{Answer, Body, Enveloped, Message, NoQuery, Read, Told};
+use crate::http::extract::{ApiResult, Body, Enveloped, Message, NoQuery, Read, WithMessage};
 use crate::http::routes::{Routes, routes};
-use crate::operations::config::Refusals;
-use crate::operations::services::{change_settings, here, log, restart, switch};
+use crate::operations::config::WriteErrors;
+use crate::operations::services::{change_settings, local_status, log, restart, switch};
 use api::types::config::DnsConfig;
 use api::types::dns::{
     DnsBlockStats, DnsCacheStats, DnsSettings, DnsStats, DnsStatus, DnsZoneStats, NameServers,
@@ -30,20 +30,20 @@ fn config(state: &raft_store::State) -> DnsConfig {
     running(state).config.dns.clone()
 }
 
-/// What it has counted on this node; nothing while it does not run.
-async fn counted(api: &Api) -> Result<Statistics, ApiError> {
+/// Returns the resolver's counters on this node; zero while it is not running.
+async fn statistics(api: &Api) -> Result<Statistics, ApiError> {
     let member = api.member()?;
     let is_running = member.companions.is_running(DNS.name);
-    let counted = if is_running { name_statistics(&member.local).await } else { None };
-    Ok(counted.unwrap_or_default())
+    let statistics = if is_running { name_statistics(&member.local).await } else { None };
+    Ok(statistics.unwrap_or_default())
 }
 
-/// Show the name servers of the machine
+/// Show the host's DNS servers
 ///
-/// Those that the node that answers asks for itself, not those of subscribers.
+/// These are the servers that the responding node itself uses, not those assigned to subscribers.
 #[utoipa::path(
     get, path = "/api/v1/dns", tag = "dns",
-    responses((status = 200, description = "As `/etc/resolv.conf` has them", body = Envelope<NameServers>)),
+    responses((status = 200, description = "The servers in `/etc/resolv.conf`", body = Envelope<NameServers>)),
     security(("jwt" = ["dns:read"])),
 )]
 pub async fn list_name_servers(
@@ -54,21 +54,21 @@ pub async fn list_name_servers(
     Enveloped(NameServers { node, count: servers.len(), servers }, Meta::default())
 }
 
-/// Show how the name service is
+/// Show the DNS resolver status
 ///
-/// Of the node that answers; `/api/v1/services` tells of all of them.
+/// For the responding node; `/api/v1/services` covers all nodes.
 #[utoipa::path(
     get, path = "/api/v1/dns/resolver/status", tag = "dns",
-    responses((status = 200, description = "Whether it runs, and what it was asked", body = Envelope<DnsStatus>)),
+    responses((status = 200, description = "Service state and query counts", body = Envelope<DnsStatus>)),
     security(("jwt" = ["dns:read"])),
 )]
 pub async fn dns_status(
     State(api): State<Arc<Api>>,
     Read { level, .. }: Read<NoQuery>,
-) -> Answer<DnsStatus> {
+) -> ApiResult<DnsStatus> {
     let state = api.read(level).await?;
-    let (dns, service) = (config(&state), here(&api, &DNS).await?);
-    let counted = counted(&api).await?;
+    let (dns, service) = (config(&state), local_status(&api, &DNS).await?);
+    let statistics = statistics(&api).await?;
     let status = DnsStatus {
         node: api.process.config.name.clone(),
         running: service.running,
@@ -77,30 +77,30 @@ pub async fn dns_status(
         total_hosts: dns.hosts.len(),
         total_domains: dns.domains.len(),
         total_acls: dns.acls.len(),
-        queries_total: counted.queries,
-        cache_hits: counted.hits,
-        cache_misses: counted.misses,
+        queries_total: statistics.queries,
+        cache_hits: statistics.hits,
+        cache_misses: statistics.misses,
         problem: service.problem,
     };
     Ok(Enveloped(status, meta_of_running(&state)))
 }
 
-/// Show what the name service has counted
+/// Show DNS resolver statistics
 ///
-/// Of the node that answers, since the service started there.
+/// For the responding node, since its resolver started.
 #[utoipa::path(
     get, path = "/api/v1/dns/stats", tag = "dns",
-    responses((status = 200, description = "Questions, memory, block lists", body = Envelope<DnsStats>)),
+    responses((status = 200, description = "Query, cache and blocklist statistics", body = Envelope<DnsStats>)),
     security(("jwt" = ["dns:read"])),
 )]
 pub async fn dns_stats(
     State(api): State<Arc<Api>>,
     Read { level, .. }: Read<NoQuery>,
-) -> Answer<DnsStats> {
+) -> ApiResult<DnsStats> {
     let state = api.read(level).await?;
     let dns = config(&state);
     let Statistics { queries, hits, misses, entries, nxdomain, failed, limited } =
-        counted(&api).await?;
+        statistics(&api).await?;
     let used = dns.blocklists.iter().filter(|(_, list)| is_used(&dns, list));
     let per_zone: Vec<_> = used
         .map(|(id, list)| {
@@ -125,29 +125,29 @@ pub async fn dns_stats(
     Ok(Enveloped(stats, meta_of_running(&state)))
 }
 
-/// Show the settings of the name service
+/// Show the DNS resolver settings
 #[utoipa::path(
     get, path = "/api/v1/dns/resolver/config", tag = "dns",
-    responses((status = 200, description = "All but hosts, domains, rules and lists", body = Envelope<DnsSettings>)),
+    responses((status = 200, description = "The settings, without hosts, domains, access rules and blocklists", body = Envelope<DnsSettings>)),
     security(("jwt" = ["dns:read"])),
 )]
 pub async fn dns_config(
     State(api): State<Arc<Api>>,
     Read { level, .. }: Read<NoQuery>,
-) -> Answer<DnsSettings> {
+) -> ApiResult<DnsSettings> {
     let state = api.read(level).await?;
     Ok(Enveloped(DnsSettings::from(&config(&state)), meta_of_running(&state)))
 }
 
-/// Change the settings of the name service
+/// Update the DNS resolver settings
 ///
-/// On all data nodes, at once; what is left out stays.
+/// Takes effect immediately on all data nodes. Omitted fields keep their values.
 #[utoipa::path(
     put, path = "/api/v1/dns/resolver/config", tag = "dns", request_body = DnsSettings,
     responses(
-        (status = 200, description = "As they are now", body = ActionAnswer<DnsSettings>),
-        (status = 503, description = "The Debian package unbound is on no data node", body = ErrorBody),
-        Refusals,
+        (status = 200, description = "The updated settings", body = ActionAnswer<DnsSettings>),
+        (status = 503, description = "No data node has the Debian package unbound", body = ErrorBody),
+        WriteErrors,
     ),
     security(("jwt" = ["dns:write"])),
 )]
@@ -155,95 +155,95 @@ pub async fn set_dns_config(
     caller: Caller,
     State(api): State<Arc<Api>>,
     Body(request): Body<DnsSettings>,
-) -> Result<Told<DnsSettings>, ApiError> {
+) -> Result<WithMessage<DnsSettings>, ApiError> {
     let (text, state, meta) = change_settings(&api, DNS.name, &request, &caller).await?;
-    Ok(Told(text, DnsSettings::from(&config(&state)), meta))
+    Ok(WithMessage(text, DnsSettings::from(&config(&state)), meta))
 }
 
-/// Apply the settings of the name service
+/// Apply the DNS resolver settings
 ///
-/// Every change is in force when it is answered, so there is nothing left to do.
+/// Does nothing: every change takes effect before its response is sent.
 #[utoipa::path(
     post, path = "/api/v1/dns/resolver/apply", tag = "dns",
-    responses((status = 200, description = "Says so", body = MessageAnswer)),
+    responses((status = 200, description = "Nothing to apply", body = MessageAnswer)),
     security(("jwt" = ["dns:write"])),
 )]
 pub async fn apply_dns(State(api): State<Arc<Api>>) -> Result<Message, ApiError> {
     let state = api.read(ReadLevel::Linearizable).await?;
-    let text = "Nothing to apply: changes are in force when they are answered";
+    let text = "Nothing to apply: changes take effect immediately";
     Ok(Message(text, meta_of_running(&state)))
 }
 
-/// Start the name service
+/// Start the DNS resolver
 ///
-/// On all data nodes, for good: `dns.enabled` of the configuration.
+/// Sets `dns.enabled`, which is persistent and affects all data nodes.
 #[utoipa::path(
     post, path = "/api/v1/dns/resolver/start", tag = "dns",
     responses(
-        (status = 200, description = "It runs, or is about to", body = ActionAnswer<ServiceSwitched>),
-        (status = 503, description = "The Debian package unbound is on no data node", body = ErrorBody),
-        Refusals,
+        (status = 200, description = "The service is running or starting", body = ActionAnswer<ServiceSwitched>),
+        (status = 503, description = "No data node has the Debian package unbound", body = ErrorBody),
+        WriteErrors,
     ),
     security(("jwt" = ["dns:write"])),
 )]
 pub async fn start_dns(
     caller: Caller,
     State(api): State<Arc<Api>>,
-) -> Result<Told<ServiceSwitched>, ApiError> {
+) -> Result<WithMessage<ServiceSwitched>, ApiError> {
     switch(&api, &DNS, true, &caller).await
 }
 
-/// Restart the name service
+/// Restart the DNS resolver
 ///
-/// On all data nodes.
+/// Affects all data nodes.
 #[utoipa::path(
     post, path = "/api/v1/dns/resolver/restart", tag = "dns",
     responses(
-        (status = 200, description = "It starts anew", body = ActionAnswer<ServiceSwitched>),
-        (status = 409, description = "It is off", body = ErrorBody),
-        (status = 503, description = "The Debian package unbound is on no data node", body = ErrorBody),
+        (status = 200, description = "The service is restarting", body = ActionAnswer<ServiceSwitched>),
+        (status = 409, description = "The service is disabled", body = ErrorBody),
+        (status = 503, description = "No data node has the Debian package unbound", body = ErrorBody),
     ),
     security(("jwt" = ["dns:write"])),
 )]
 pub async fn restart_dns(
     caller: Caller,
     State(api): State<Arc<Api>>,
-) -> Result<Told<ServiceSwitched>, ApiError> {
+) -> Result<WithMessage<ServiceSwitched>, ApiError> {
     let state = api.read(ReadLevel::Linearizable).await?;
     restart(&api, &DNS, config(&state).enabled, &caller).await
 }
 
-/// Stop the name service
+/// Stop the DNS resolver
 ///
-/// On all data nodes, for good. A machine whose own unbound is enabled goes on with that.
+/// Persistent, and affects all data nodes. A host whose own Unbound service is enabled keeps running that one.
 #[utoipa::path(
     post, path = "/api/v1/dns/resolver/stop", tag = "dns",
     responses(
-        (status = 200, description = "It is off", body = ActionAnswer<ServiceSwitched>),
-        Refusals,
+        (status = 200, description = "The service is disabled", body = ActionAnswer<ServiceSwitched>),
+        WriteErrors,
     ),
     security(("jwt" = ["dns:write"])),
 )]
 pub async fn stop_dns(
     caller: Caller,
     State(api): State<Arc<Api>>,
-) -> Result<Told<ServiceSwitched>, ApiError> {
+) -> Result<WithMessage<ServiceSwitched>, ApiError> {
     switch(&api, &DNS, false, &caller).await
 }
 
-/// Show the log of the name service
+/// Show the DNS resolver log
 #[utoipa::path(
     get, path = "/api/v1/dns/resolver/logs", tag = "dns", params(ServiceLogQuery),
     responses(
-        (status = 200, description = "The newest lines of the node that answers", body = Envelope<ServiceLog>),
-        (status = 503, description = "It lacks the Debian package unbound", body = ErrorBody),
+        (status = 200, description = "The latest lines on the responding node", body = Envelope<ServiceLog>),
+        (status = 503, description = "This node lacks the Debian package unbound", body = ErrorBody),
     ),
     security(("jwt" = ["dns:read"])),
 )]
 pub async fn dns_log(
     State(api): State<Arc<Api>>,
     Read { query, .. }: Read<ServiceLogQuery>,
-) -> Answer<ServiceLog> {
+) -> ApiResult<ServiceLog> {
     log(&api, &DNS, query).await
 }
 

@@ -1,6 +1,6 @@
-//! What happens to subscribers: a stream of it, and webhooks.
+//! Subscriber event stream and webhooks.
 
-use crate::http::extract::{Answer, Body, Enveloped, NoQuery, PathArg, Read, check_limit};
+use crate::http::extract::{ApiResult, Body, Enveloped, NoQuery, PathArg, Read, check_limit};
 use crate::http::router::App;
 use crate::http::routes::{Routes, routes};
 use api::types::event::{EventId, EventQuery, StreamItem};
@@ -21,32 +21,33 @@ use model::Secret;
 use std::convert::Infallible;
 use std::sync::Arc;
 
-/// The header of a client that comes back (HTML, section 9.2.4).
+/// Header with which a client resumes a stream (HTML, section 9.2.4).
 const LAST_EVENT_ID: &str = "Last-Event-ID";
-/// The longest URL of a webhook, in octets.
-const URL_OCTETS_MAX: usize = 2048;
-/// How long the key of a signature may be, in octets.
-const SECRET_OCTETS: std::ops::RangeInclusive<usize> = 16..=256;
+/// Maximum length of a webhook URL.
+const URL_BYTES_MAX: usize = 2048;
+/// Allowed length of a signing secret.
+const SECRET_BYTES: std::ops::RangeInclusive<usize> = 16..=256;
 
 fn hooks(api: &Api) -> Result<Webhooks, ApiError> {
     Ok(Webhooks::new(api.member()?.local.clone()))
 }
 
-/// Follow subscriber events
+/// Stream subscriber events
 ///
-/// Server-sent events. `event` is the name, `data` the event in JSON, `id` its place in the stream, which is the same on every node: a client whose
-/// node died goes on at another with `Last-Event-ID` and neither misses an event nor sees one twice. Every 15 seconds without an event, a bare `id`
-/// keeps the connection alive and the client's place fresh. When a place is no longer kept (65,536 revisions), the event `resync` says so,
-/// and the stream goes on from there.
+/// Server-sent events. `event` is the event name, `data` the event as JSON, and `id` its position in the stream. IDs
+/// are the same on every node, so a client can resume on another node with `Last-Event-ID` without gaps or duplicates.
+/// After 15 seconds without an event, a bare `id` keeps the connection alive and updates the client's position. If a
+/// position is older than the retained 65,536 revisions, a `resync` event reports the gap and the stream continues from
+/// there.
 #[utoipa::path(
     get, path = "/api/v1/events/subscribers", tag = "events",
     params(
         EventQuery,
-        ("Last-Event-ID" = Option<String>, Header, description = "Begin after this event"),
+        ("Last-Event-ID" = Option<String>, Header, description = "Resume after this event"),
     ),
     responses(
-        (status = 200, description = "Events without end", body = String, content_type = "text/event-stream"),
-        (status = 400, description = "No such filter, or a place that the cluster has not come to", body = ErrorBody),
+        (status = 200, description = "A stream of events", body = String, content_type = "text/event-stream"),
+        (status = 400, description = "Invalid filter, or an event ID in the future", body = ErrorBody),
     ),
     security(("jwt" = ["subscribers:read"]), ("ticket" = ["subscribers:read"])),
 )]
@@ -58,7 +59,7 @@ pub(crate) async fn subscriber_events(
     let bad = |message: String| ApiError::BadRequest { message };
     let filter = query.filter().map_err(bad)?;
     let after = match headers.get(LAST_EVENT_ID) {
-        // A browser that has seen no id yet sends none, or an empty one.
+        // A browser that has not received an ID yet omits the header or sends it empty.
         Some(value) if !value.is_empty() => {
             let text = value.to_str().unwrap_or_default();
             Some(text.parse::<EventId>().map_err(|e| bad(format!("{LAST_EVENT_ID}: {e}")))?)
@@ -68,7 +69,7 @@ pub(crate) async fn subscriber_events(
     let slot = app.stream_slot()?;
     let events = events::stream(&app.api.member()?.local.store, after, filter).await?;
     Ok(Sse::new(events.map(move |item| {
-        let _held_while_the_stream_lives = &slot;
+        let _held_until_the_stream_ends = &slot;
         Ok(frame(&item))
     })))
 }
@@ -95,23 +96,24 @@ fn frame(item: &StreamItem) -> Event {
 pub async fn list_webhooks(
     State(api): State<Arc<Api>>,
     Read { level, .. }: Read<NoQuery>,
-) -> Answer<WebhookList> {
+) -> ApiResult<WebhookList> {
     let state = api.read(level).await?;
     let (list, meta) = hooks(&api)?.list(&state);
     Ok(Enveloped(list, meta))
 }
 
-/// Make a webhook
+/// Create a webhook
 ///
-/// From now on each of the named events is posted to the URL as JSON, in order, one at a time, at least once, with `X-Tandem-Event`,
-/// `X-Tandem-Delivery` (webhook and event id: the same when a delivery is repeated) and `X-Tandem-Signature: sha256=` with the HMAC-SHA256 of the
-/// body under the secret. Anything but a 2xx within ten seconds is tried again after 1, 2, 4 … 60 seconds; after ten tries the event becomes a
-/// dead letter and the next one has its turn.
+/// Each selected event is posted to the URL as JSON, in order, one at a time and at least once. The headers are
+/// `X-Tandem-Event`, `X-Tandem-Delivery` (webhook ID and event ID; unchanged on redelivery) and `X-Tandem-Signature:
+/// sha256=` followed by the HMAC-SHA256 of the body, keyed with the secret. Without a 2xx response within ten seconds,
+/// the delivery is retried after 1, 2, 4 … 60 seconds. After ten attempts the event becomes a dead letter and delivery
+/// continues with the next one.
 #[utoipa::path(
     post, path = "/api/v1/webhooks", tag = "events", request_body = WebhookRequest,
     responses(
-        (status = 200, description = "The webhook, with its secret this once", body = Envelope<WebhookCreated>),
-        (status = 422, description = "URL, events or secret cannot be used", body = ErrorBody),
+        (status = 200, description = "The webhook and its secret, which is shown only once", body = Envelope<WebhookCreated>),
+        (status = 422, description = "The URL, events or secret are invalid", body = ErrorBody),
     ),
     security(("jwt" = ["webhooks:write"])),
 )]
@@ -119,7 +121,7 @@ pub async fn add_webhook(
     caller: Caller,
     State(api): State<Arc<Api>>,
     Body(mut request): Body<WebhookRequest>,
-) -> Answer<WebhookCreated> {
+) -> ApiResult<WebhookCreated> {
     check(&request)?;
     request.events.sort_unstable();
     request.events.dedup();
@@ -135,37 +137,37 @@ fn check(request: &WebhookRequest) -> Result<(), ApiError> {
         errors.push(FieldError::new("url", why));
     }
     if request.events.is_empty() {
-        errors.push(FieldError::new("events", "names no event"));
+        errors.push(FieldError::new("events", "must list at least one event"));
     }
-    if request.secret.as_ref().is_some_and(|s| !SECRET_OCTETS.contains(&s.expose().len())) {
-        let (low, high) = SECRET_OCTETS.into_inner();
-        errors.push(FieldError::new("secret", format!("must have {low} to {high} octets")));
+    if request.secret.as_ref().is_some_and(|s| !SECRET_BYTES.contains(&s.expose().len())) {
+        let (low, high) = SECRET_BYTES.into_inner();
+        errors.push(FieldError::new("secret", format!("must be {low} to {high} bytes")));
     }
     if errors.is_empty() { Ok(()) } else { Err(ApiError::Invalid { errors }) }
 }
 
 fn check_url(url: &str) -> Result<(), String> {
-    if url.len() > URL_OCTETS_MAX {
-        return Err(format!("has more than {URL_OCTETS_MAX} octets"));
+    if url.len() > URL_BYTES_MAX {
+        return Err(format!("has more than {URL_BYTES_MAX} bytes"));
     }
     let url = reqwest::Url::parse(url).map_err(|e| format!("is not a URL: {e}"))?;
     if !matches!(url.scheme(), "http" | "https") {
         return Err("must begin with http:// or https://".to_owned());
     }
     if !url.username().is_empty() || url.password().is_some() {
-        return Err("must not hold a password: URLs are shown; check the signature".to_owned());
+        return Err("must not contain credentials, because URLs are displayed; verify the signature instead".to_owned());
     }
     Ok(())
 }
 
-/// End a webhook
+/// Delete a webhook
 #[utoipa::path(
     delete, path = "/api/v1/webhooks/{id}", tag = "events",
-    params(("id" = String, Path, description = "Id of the webhook")),
+    params(("id" = String, Path, description = "ID of the webhook")),
     responses(
-        (status = 200, description = "It gets nothing more", body = Envelope<WebhookDeleted>),
+        (status = 200, description = "Deleted", body = Envelope<WebhookDeleted>),
         (status = 404, description = "No such webhook", body = ErrorBody),
-        (status = 412, description = "Not at the revision that `If-Match` names", body = ErrorBody),
+        (status = 412, description = "The revision does not match `If-Match`", body = ErrorBody),
     ),
     security(("jwt" = ["webhooks:write"])),
 )]
@@ -173,15 +175,15 @@ pub async fn delete_webhook(
     caller: Caller,
     State(api): State<Arc<Api>>,
     PathArg(id): PathArg<String>,
-) -> Answer<WebhookDeleted> {
+) -> ApiResult<WebhookDeleted> {
     let state = api.read(ReadLevel::Linearizable).await?;
     let (deleted, meta) = hooks(&api)?.delete(&state, &id, &(&caller).into()).await?;
     Ok(Enveloped(deleted, meta))
 }
 
-/// List deliveries that were given up
+/// List dead letters
 ///
-/// The newest 1,000 are kept.
+/// These are deliveries that were abandoned. The newest 1,000 are kept.
 #[utoipa::path(
     get, path = "/api/v1/webhooks/dead-letters", tag = "events", params(DeadLetterQuery),
     responses((status = 200, description = "A page, newest first", body = Envelope<DeadLetterList>)),
@@ -190,19 +192,19 @@ pub async fn delete_webhook(
 pub async fn list_dead_letters(
     State(api): State<Arc<Api>>,
     Read { level, query }: Read<DeadLetterQuery>,
-) -> Answer<DeadLetterList> {
+) -> ApiResult<DeadLetterList> {
     check_limit(query.limit, DeadLetterQuery::LIMIT_MAX)?;
     let state = api.read(level).await?;
     let (list, meta) = hooks(&api)?.dead_letters(&state, &query)?;
     Ok(Enveloped(list, meta))
 }
 
-/// Take a dead letter off the list
+/// Delete a dead letter
 #[utoipa::path(
     delete, path = "/api/v1/webhooks/dead-letters/{id}", tag = "events",
-    params(("id" = String, Path, description = "Id of the dead letter")),
+    params(("id" = String, Path, description = "ID of the dead letter")),
     responses(
-        (status = 200, description = "It is gone", body = Envelope<WebhookDeleted>),
+        (status = 200, description = "Deleted", body = Envelope<WebhookDeleted>),
         (status = 404, description = "No such dead letter", body = ErrorBody),
     ),
     security(("jwt" = ["webhooks:write"])),
@@ -211,7 +213,7 @@ pub async fn delete_dead_letter(
     caller: Caller,
     State(api): State<Arc<Api>>,
     PathArg(id): PathArg<String>,
-) -> Answer<WebhookDeleted> {
+) -> ApiResult<WebhookDeleted> {
     let state = api.read(ReadLevel::Linearizable).await?;
     let (deleted, meta) = hooks(&api)?.delete_letter(&state, &id, &(&caller).into()).await?;
     Ok(Enveloped(deleted, meta))

@@ -1,19 +1,19 @@
-//! Rules, translations, aliases and schedules one by one, in the words of AiFw. Each change runs at once; what is
-//! to run together is edited as `firewall` of the configuration.
+//! Per-object operations on firewall rules, NAT rules, aliases and schedules, modelled on AiFw's API. Each change takes
+//! effect immediately. To apply several atomically, edit the `firewall` section of the candidate configuration.
 
 pub mod countries;
 pub mod named;
 pub mod nat;
 pub mod observed;
 
-use crate::http::extract::{Answer, Body, Enveloped, Message, NoQuery, PathArg, Read};
+use crate::http::extract::{ApiResult, Body, Enveloped, Message, NoQuery, PathArg, Read};
 use crate::http::routes::{Routes, routes};
 use crate::operations::config::configuration;
 use api::types::firewall::{
     BlockLogging, FirewallConfig, Item, RenderedRules, Rule, RuleConfig, RuleList, RuleOrder,
     RuleRequest, item_id,
 };
-use api::types::zone::local as here;
+use api::types::zone::local as local_time;
 use api::types::{Envelope, ErrorBody, MessageAnswer};
 use api::{ApiError, ReadLevel};
 use axum::extract::State;
@@ -26,33 +26,33 @@ use management::service::Api;
 use std::sync::Arc;
 use utoipa::IntoResponses;
 
-/// How a change may be refused.
+/// Error responses of a firewall write.
 #[derive(IntoResponses)]
-#[expect(dead_code, reason = "only describes answers")]
-enum Refusals {
-    /// A candidate has something else in this place, or others keep changing the configuration
+#[expect(dead_code, reason = "only documents responses")]
+enum WriteErrors {
+    /// The candidate has a conflicting change, or there are too many concurrent changes
     #[response(status = 409)]
     Conflict(ErrorBody),
-    /// The configuration is not at the version that `If-Match` names
+    /// The configuration's version does not match `If-Match`
     #[response(status = 412)]
     Changed(ErrorBody),
-    /// Everything that is wrong, here or on a data node
+    /// Validation failed, here or on a data node
     #[response(status = 422)]
     Invalid(ErrorBody),
 }
 
-/// The packet filter that runs.
+/// Returns the running firewall configuration.
 async fn running(api: &Api, level: ReadLevel) -> Reply<FirewallConfig> {
     let state = api.read(level).await?;
     Ok((settings(&state).firewall, meta_of_running(&state)))
 }
 
-/// Rules as nftables text, as this node has them or would have them.
+/// Renders the rules as nftables text, as this node has or would have them.
 async fn rendered(api: &Api, level: ReadLevel) -> Reply<FirewallText> {
     let state = api.read(level).await?;
     let local = &api.member()?.local;
     let (firewall, cluster) = (wanted_firewall(&state)?, cluster_access(&state));
-    let now = here(&settings(&state).system.timezone, local.store.now());
+    let now = local_time(&settings(&state).system.timezone, local.store.now());
     let text = match &local.dataplane {
         Some(plane) => plane.firewall_text(&firewall, &cluster, now),
         None => dataplane::firewall_text(&firewall, &cluster, now),
@@ -60,72 +60,72 @@ async fn rendered(api: &Api, level: ReadLevel) -> Reply<FirewallText> {
     Ok((text, Meta::at(state.applied())))
 }
 
-/// An id that no other item has; the same one for the same `Idempotency-Key` of the same user.
+/// Returns a unique item ID, which is stable across retries with the same `Idempotency-Key`.
 fn new_id(api: &Api, caller: &Caller) -> Result<String, ApiError> {
     Ok(item_id(api.now(), &api.secret_for(caller, "firewall-id")?))
 }
 
-/// Makes an item.
-async fn create<I: Item>(api: &Api, caller: &Caller, request: I::Request) -> Answer<I::View> {
+/// Creates an item.
+async fn create<I: Item>(api: &Api, caller: &Caller, request: I::Request) -> ApiResult<I::View> {
     let id = new_id(api, caller)?;
-    let what = format!("{} made", I::WHAT);
+    let what = format!("{} created", I::WHAT);
     let edit = |firewall: &mut FirewallConfig| firewall.add_item::<I>(&id, request.clone());
-    let (made, meta) = configuration(api)?.change_firewall(&what, &caller.into(), edit).await?;
-    Ok(Enveloped(made, meta))
+    let (created, meta) = configuration(api)?.change_firewall(&what, &caller.into(), edit).await?;
+    Ok(Enveloped(created, meta))
 }
 
-/// Changes an item.
+/// Updates an item.
 async fn update<I: Item>(
     api: &Api,
     caller: &Caller,
     id: &str,
     request: I::Request,
-) -> Answer<I::View> {
+) -> ApiResult<I::View> {
     let what = format!("{} {id} changed", I::WHAT);
     let edit = |firewall: &mut FirewallConfig| firewall.change_item::<I>(id, request.clone());
     let (now, meta) = configuration(api)?.change_firewall(&what, &caller.into(), edit).await?;
     Ok(Enveloped(now, meta))
 }
 
-/// Removes an item.
+/// Deletes an item.
 async fn remove<I: Item>(api: &Api, caller: &Caller, id: &str) -> Result<Meta, ApiError> {
     let what = format!("{} {id} removed", I::WHAT);
     let edit = |firewall: &mut FirewallConfig| firewall.remove_item::<I>(id);
     Ok(configuration(api)?.change_firewall(&what, &caller.into(), edit).await?.1)
 }
 
-/// Gives the items of a kind another order.
+/// Reorders the items of one kind.
 async fn reorder<I: Item>(api: &Api, caller: &Caller, order: &RuleOrder) -> Result<Meta, ApiError> {
     let what = format!("{} order changed", I::WHAT);
     let edit = |firewall: &mut FirewallConfig| firewall.reorder::<I>(order);
     Ok(configuration(api)?.change_firewall(&what, &caller.into(), edit).await?.1)
 }
 
-/// List filter rules
+/// List firewall rules
 ///
-/// In the order of their evaluation.
+/// In evaluation order.
 #[utoipa::path(
     get, path = "/api/v1/rules", tag = "firewall",
-    responses((status = 200, description = "All of them", body = Envelope<RuleList>)),
+    responses((status = 200, description = "The complete list", body = Envelope<RuleList>)),
     security(("jwt" = ["rules:read"])),
 )]
 pub async fn list_rules(
     State(api): State<Arc<Api>>,
     Read { level, .. }: Read<NoQuery>,
-) -> Answer<RuleList> {
+) -> ApiResult<RuleList> {
     let (firewall, meta) = running(&api, level).await?;
     let rules = firewall.items::<RuleConfig>();
     Ok(Enveloped(RuleList { count: rules.len(), rules }, meta))
 }
 
-/// Make a filter rule
+/// Create a firewall rule
 ///
-/// It comes last unless `priority` says otherwise, and is in force on every data node when this answers. Flows that have
-/// passed before go on.
+/// The rule is appended unless `priority` is given, and is in effect on every data node when the response is sent.
+/// Established flows are not affected.
 #[utoipa::path(
     post, path = "/api/v1/rules", tag = "firewall",
     request_body = RuleRequest,
-    responses((status = 201, description = "The rule", body = Envelope<Rule>), Refusals),
+    responses((status = 201, description = "The rule", body = Envelope<Rule>), WriteErrors),
     security(("jwt" = ["rules:write"])),
 )]
 pub async fn create_rule(
@@ -136,10 +136,10 @@ pub async fn create_rule(
     Ok((StatusCode::CREATED, create::<RuleConfig>(&api, &caller, request).await?))
 }
 
-/// Show a filter rule
+/// Show a firewall rule
 #[utoipa::path(
     get, path = "/api/v1/rules/{id}", tag = "firewall",
-    params(("id" = String, Path, description = "Its id")),
+    params(("id" = String, Path, description = "Object ID")),
     responses(
         (status = 200, description = "The rule", body = Envelope<Rule>),
         (status = 404, description = "No such rule", body = ErrorBody),
@@ -150,22 +150,22 @@ pub async fn show_rule(
     State(api): State<Arc<Api>>,
     PathArg(id): PathArg<String>,
     Read { level, .. }: Read<NoQuery>,
-) -> Answer<Rule> {
+) -> ApiResult<Rule> {
     let (firewall, meta) = running(&api, level).await?;
     Ok(Enveloped(firewall.item::<RuleConfig>(&id)?, meta))
 }
 
-/// Change a filter rule
+/// Update a firewall rule
 ///
-/// What the body leaves off stays.
+/// Omitted fields keep their values.
 #[utoipa::path(
     put, path = "/api/v1/rules/{id}", tag = "firewall",
-    params(("id" = String, Path, description = "Its id")),
+    params(("id" = String, Path, description = "Object ID")),
     request_body = RuleRequest,
     responses(
-        (status = 200, description = "The rule as it is now", body = Envelope<Rule>),
+        (status = 200, description = "The updated rule", body = Envelope<Rule>),
         (status = 404, description = "No such rule", body = ErrorBody),
-        Refusals,
+        WriteErrors,
     ),
     security(("jwt" = ["rules:write"])),
 )]
@@ -174,18 +174,18 @@ pub async fn update_rule(
     State(api): State<Arc<Api>>,
     PathArg(id): PathArg<String>,
     Body(request): Body<RuleRequest>,
-) -> Answer<Rule> {
+) -> ApiResult<Rule> {
     update::<RuleConfig>(&api, &caller, &id, request).await
 }
 
-/// Remove a filter rule
+/// Delete a firewall rule
 #[utoipa::path(
     delete, path = "/api/v1/rules/{id}", tag = "firewall",
-    params(("id" = String, Path, description = "Its id")),
+    params(("id" = String, Path, description = "Object ID")),
     responses(
-        (status = 200, description = "It is gone", body = MessageAnswer),
+        (status = 200, description = "Deleted", body = MessageAnswer),
         (status = 404, description = "No such rule", body = ErrorBody),
-        Refusals,
+        WriteErrors,
     ),
     security(("jwt" = ["rules:write"])),
 )]
@@ -197,13 +197,13 @@ pub async fn delete_rule(
     Ok(Message("Rule removed", remove::<RuleConfig>(&api, &caller, &id).await?))
 }
 
-/// Reorder filter rules
+/// Reorder firewall rules
 ///
-/// The list names each rule once.
+/// The list must contain each rule exactly once.
 #[utoipa::path(
     put, path = "/api/v1/rules/reorder", tag = "firewall",
     request_body = RuleOrder,
-    responses((status = 200, description = "They have this order", body = MessageAnswer), Refusals),
+    responses((status = 200, description = "Reordered", body = MessageAnswer), WriteErrors),
     security(("jwt" = ["rules:write"])),
 )]
 pub async fn reorder_rules(
@@ -214,49 +214,51 @@ pub async fn reorder_rules(
     Ok(Message("Rules reordered", reorder::<RuleConfig>(&api, &caller, &order).await?))
 }
 
-/// Show the rules that are not the operators'
+/// Show the built-in rules
 ///
-/// nftables text of the node that answers: what keeps the cluster reachable, port blocks, and what subscribers may
-/// send to the node itself.
+/// The responding node's nftables rules for cluster traffic, CGNAT port blocks, and subscriber traffic to the node
+/// itself.
 #[utoipa::path(
     get, path = "/api/v1/rules/system", tag = "firewall",
-    responses((status = 200, description = "The lines", body = Envelope<RenderedRules>)),
+    responses((status = 200, description = "The lines of text", body = Envelope<RenderedRules>)),
     security(("jwt" = ["rules:read"])),
 )]
 pub async fn show_system_rules(
     State(api): State<Arc<Api>>,
     Read { level, .. }: Read<NoQuery>,
-) -> Answer<RenderedRules> {
+) -> ApiResult<RenderedRules> {
     let (text, meta) = rendered(&api, level).await?;
     Ok(Enveloped(RenderedRules { count: text.fixed.len(), lines: text.fixed }, meta))
 }
 
-/// Show whether all that is blocked is logged
+/// Show whether all blocked packets are logged
 #[utoipa::path(
     get, path = "/api/v1/rules/block-logging", tag = "firewall",
-    responses((status = 200, description = "Whether it is", body = Envelope<BlockLogging>)),
+    responses((status = 200, description = "The current setting", body = Envelope<BlockLogging>)),
     security(("jwt" = ["rules:read"])),
 )]
 pub async fn show_block_logging(
     State(api): State<Arc<Api>>,
     Read { level, .. }: Read<NoQuery>,
-) -> Answer<BlockLogging> {
+) -> ApiResult<BlockLogging> {
     let (firewall, meta) = running(&api, level).await?;
     Ok(Enveloped(BlockLogging { enabled: firewall.block_logging }, meta))
 }
 
-/// Log all that is blocked, or only what rules with `log` match
+/// Enable or disable logging of all blocked packets
+///
+/// When disabled, only rules with `log` log their packets.
 #[utoipa::path(
     put, path = "/api/v1/rules/block-logging", tag = "firewall",
     request_body = BlockLogging,
-    responses((status = 200, description = "As it is now", body = Envelope<BlockLogging>), Refusals),
+    responses((status = 200, description = "The updated object", body = Envelope<BlockLogging>), WriteErrors),
     security(("jwt" = ["rules:write"])),
 )]
 pub async fn set_block_logging(
     caller: Caller,
     State(api): State<Arc<Api>>,
     Body(wanted): Body<BlockLogging>,
-) -> Answer<BlockLogging> {
+) -> ApiResult<BlockLogging> {
     let edit = |firewall: &mut FirewallConfig| {
         firewall.block_logging = wanted.enabled;
         Ok(wanted)

@@ -1,6 +1,8 @@
-//! Redundancy groups: who owns what, and planned moves.
+//! Redundancy groups: status, takeover history and planned switchover.
 
-use crate::http::extract::{Answer, Enveloped, NoQuery, OptionalBody, PathArg, Read, check_limit};
+use crate::http::extract::{
+    ApiResult, Enveloped, NoQuery, OptionalBody, PathArg, Read, check_limit,
+};
 use crate::http::routes::{Routes, routes};
 use crate::operations::cluster::status_of_all;
 use api::ApiError;
@@ -8,23 +10,23 @@ use api::types::past::{PastQuery, Takeover, TakeoverList, TakeoverQuery};
 use api::types::{Envelope, ErrorBody, FailoverRequest, FailoverResponse, GroupList, GroupStatus};
 use axum::extract::State;
 use gateway::clock;
-use management::audit::Act;
+use management::audit::AuditEvent;
 use management::caller::{Caller, Meta};
-use management::moves::{switch, wait_open};
 use management::service::Api;
+use management::switchover::{switch, wait_open};
 use model::{MoveReason, NodeId};
 use serde_json::{Value, json};
 use std::sync::Arc;
 
 /// List redundancy groups
 ///
-/// As the answering node sees them, also without a quorum.
+/// Returns the responding node's view. Works without a quorum.
 #[utoipa::path(
     get, path = "/api/v1/groups", tag = "groups",
     responses((status = 200, description = "All groups", body = Envelope<GroupList>)),
     security(("jwt" = ["cluster:read"])),
 )]
-pub async fn list_groups(State(api): State<Arc<Api>>, _: Read<NoQuery>) -> Answer<GroupList> {
+pub async fn list_groups(State(api): State<Arc<Api>>, _: Read<NoQuery>) -> ApiResult<GroupList> {
     let status = status_of_all(&api).await?;
     let list = GroupList { count: status.groups.len(), groups: status.groups };
     Ok(Enveloped(list, Meta::at(status.revision)))
@@ -44,7 +46,7 @@ pub async fn show_group(
     State(api): State<Arc<Api>>,
     PathArg(name): PathArg<String>,
     _: Read<NoQuery>,
-) -> Answer<GroupStatus> {
+) -> ApiResult<GroupStatus> {
     let status = status_of_all(&api).await?;
     let group = status.groups.into_iter().find(|g| g.name == name);
     let group = group.ok_or_else(|| ApiError::not_found(format!("group {name}")))?;
@@ -53,7 +55,7 @@ pub async fn show_group(
 
 /// List takeovers
 ///
-/// Newest first, planned moves among them, as the answering node knows them, also without a quorum.
+/// Newest first, including planned switchovers. Returns the responding node's view and works without a quorum.
 #[utoipa::path(
     get, path = "/api/v1/groups/takeovers", tag = "groups", params(TakeoverQuery),
     responses((status = 200, description = "Newest first", body = Envelope<TakeoverList>)),
@@ -62,11 +64,11 @@ pub async fn show_group(
 pub async fn list_takeovers(
     State(api): State<Arc<Api>>,
     Read { query, .. }: Read<TakeoverQuery>,
-) -> Answer<TakeoverList> {
+) -> ApiResult<TakeoverList> {
     check_limit(query.limit, PastQuery::LIMIT_MAX)?;
     let limit = query.limit.unwrap_or(PastQuery::LIMIT_DEFAULT);
     let state = api.member()?.local.store.state();
-    let shown = |takeover: &raft_store::Takeover| Takeover {
+    let to_info = |takeover: &raft_store::Takeover| Takeover {
         at: takeover.at.as_secs(),
         group: takeover.group_name.clone(),
         from: takeover.from.clone(),
@@ -82,22 +84,22 @@ pub async fn list_takeovers(
     };
     let wanted = state.takeovers().rev().filter(is_wanted);
     let takeovers: Vec<_> =
-        wanted.take(usize::try_from(limit).unwrap_or(usize::MAX)).map(shown).collect();
+        wanted.take(usize::try_from(limit).unwrap_or(usize::MAX)).map(to_info).collect();
     Ok(Enveloped(TakeoverList { count: takeovers.len(), takeovers }, Meta::at(state.applied())))
 }
 
-/// Give a group to another node
+/// Switch a group over to another node
 ///
-/// A planned change: the owner stops first. The answer comes when the change is committed; the new
-/// owner forwards when its fence is `open`.
+/// A planned switchover: the active node stops forwarding first. The response is sent once the change is committed; the
+/// new active node forwards as soon as its fence is `open`.
 #[utoipa::path(
     post, path = "/api/v1/groups/{name}/failover", tag = "groups",
     params(("name" = String, Path, description = "Name of the group")),
-    request_body(content = Option<FailoverRequest>, description = "May be left off"),
+    request_body(content = Option<FailoverRequest>, description = "Optional"),
     responses(
-        (status = 200, description = "The new owner", body = Envelope<FailoverResponse>),
+        (status = 200, description = "The new active node", body = Envelope<FailoverResponse>),
         (status = 404, description = "No such group or node", body = ErrorBody),
-        (status = 409, description = "The node is not ready to own it", body = ErrorBody),
+        (status = 409, description = "The node is not eligible", body = ErrorBody),
     ),
     security(("jwt" = ["cluster:write"])),
 )]
@@ -106,7 +108,7 @@ pub async fn failover_group(
     State(api): State<Arc<Api>>,
     PathArg(group): PathArg<String>,
     OptionalBody(request): OptionalBody<FailoverRequest>,
-) -> Answer<FailoverResponse> {
+) -> ApiResult<FailoverResponse> {
     let member = api.member()?;
     let started = clock::now();
     let state = member.local.store.state();
@@ -126,21 +128,21 @@ pub async fn failover_group(
         by = caller.username,
         "planned switch requested"
     );
-    // The leader moves the group, not an entry of this caller: the record comes before, so that
-    // it is there also when this node stops in between.
-    let act = Act::new("group.failover", format!("group/{group}"))
+    // The leader performs the move, so it has no entry to carry the audit record. Write the record first, so that it
+    // exists even if this node stops midway.
+    let audit = AuditEvent::new("group.failover", format!("group/{group}"))
         .before(json!({ "owner": record.owner, "epoch": record.epoch }));
     let journal = api.journal()?;
-    let note = journal.begin(&(&caller).into(), act).await;
+    let pending = journal.begin(&(&caller).into(), audit).await;
     let moved = match switch(member, record.id, to).await {
         Ok(moved) => moved,
         Err(error) => {
-            journal.end(note, &format!("refused: {error}"), Value::Null).await;
+            journal.end(pending, &format!("refused: {error}"), Value::Null).await;
             return Err(error);
         }
     };
     let after = json!({ "owner": moved.to, "epoch": moved.epoch });
-    journal.end(note, "done", after).await;
+    journal.end(pending, "done", after).await;
     wait_open(member, record.id, &moved).await?;
     let state = member.local.store.state();
     let name = |id: NodeId| state.node(id).map_or_else(|| id.to_string(), |n| n.name.clone());

@@ -1,12 +1,13 @@
-//! Versions of the configuration in the words of AiFw: they take effect at once, where
-//! `/api/v1/system/config` edits a candidate first. Both are the same store.
+//! Configuration history, import and restore, modelled on AiFw's API. These operations take effect immediately, whereas
+//! `/api/v1/system/config` edits a candidate. Both use the same store.
 
 use super::config::{
-    Refusals, TREE_OCTETS_MAX, configuration, list_config_versions, show_config,
+    TREE_BYTES_MAX, WriteErrors, configuration, list_config_versions, show_config,
     show_config_version,
 };
 use crate::http::extract::{
-    Answer, Body, Enveloped, Flat, NoQuery, OptionalBody, PathArg, Read, Told, check_limit,
+    ApiResult, Body, Enveloped, Flat, NoQuery, OptionalBody, PathArg, Read, WithMessage,
+    check_limit,
 };
 use crate::http::routes::{Routes, routes};
 use api::ApiError;
@@ -20,19 +21,19 @@ use api::types::history::{
 use api::types::machine::SettingsChanged;
 use api::types::{ActionAnswer, Envelope, ErrorBody};
 use axum::extract::{DefaultBodyLimit, State};
-use management::audit::Who;
+use management::audit::Actor;
 use management::caller::Caller;
-use management::config::Wanted;
+use management::config::TreeSource;
 use management::service::Api;
 use serde_json::{Value, json};
 use std::sync::Arc;
 
-/// Versions that are kept, as the configuration sets it or by default.
+/// Default and maximum number of archived versions.
 const VERSIONS_MAX: u32 = 50;
 
-/// List versions of the configuration
+/// List configuration versions
 ///
-/// Newest first. The same versions as under `/api/v1/system/config/archive`.
+/// Newest first. These are the same versions as under `/api/v1/system/config/archive`.
 #[utoipa::path(
     get, path = "/api/v1/config/history", tag = "configuration", params(HistoryQuery),
     responses((status = 200, description = "The versions", body = Envelope<HistoryList>)),
@@ -41,16 +42,16 @@ const VERSIONS_MAX: u32 = 50;
 pub async fn list_history(
     State(api): State<Arc<Api>>,
     read: Read<HistoryQuery>,
-) -> Answer<HistoryList> {
+) -> ApiResult<HistoryList> {
     check_limit(read.query.limit, VERSIONS_MAX)?;
     let Enveloped(list, meta) = list_config_versions(State(api), read).await?;
     let versions = list.versions.into_iter().map(Into::into).collect();
     Ok(Enveloped(HistoryList { versions, count: list.count }, meta))
 }
 
-/// Show a version of the configuration
+/// Show a configuration version
 ///
-/// What runs, unless `version` names another. Secrets are masked.
+/// Defaults to the running version. Secrets are masked.
 #[utoipa::path(
     get, path = "/api/v1/config/version", tag = "configuration", params(VersionQuery),
     responses(
@@ -62,7 +63,7 @@ pub async fn list_history(
 pub async fn show_history_version(
     State(api): State<Arc<Api>>,
     Read { level, query }: Read<VersionQuery>,
-) -> Answer<ConfigView> {
+) -> ApiResult<ConfigView> {
     let read = Read { level, query: NoQuery {} };
     match query.version {
         Some(version) => show_config_version(State(api), PathArg(version), read).await,
@@ -70,9 +71,9 @@ pub async fn show_history_version(
     }
 }
 
-/// Compare two versions of the configuration
+/// Compare two configuration versions
 ///
-/// As `v1` and `v2`, or as `from` and `to`; without the second, with what runs.
+/// Specify them as `v1` and `v2`, or as `from` and `to`. The second defaults to the running version.
 #[utoipa::path(
     get, path = "/api/v1/config/diff", tag = "configuration", params(DiffQuery),
     responses(
@@ -84,38 +85,37 @@ pub async fn show_history_version(
 pub async fn diff_versions(
     State(api): State<Arc<Api>>,
     Read { level, query }: Read<DiffQuery>,
-) -> Answer<DiffResponse> {
+) -> ApiResult<DiffResponse> {
     let (from, to) = query.versions().map_err(|message| ApiError::BadRequest { message })?;
     let state = api.read(level).await?;
     let (diff, meta) = configuration(&api)?.diff(&state, from, to)?;
     Ok(Enveloped(diff, meta))
 }
 
-/// Check what runs
+/// Validate the running configuration
 ///
-/// Warnings tell of a candidate that waits, of what it would be refused for, and of a window that
-/// nobody has confirmed.
+/// Warnings report an uncommitted candidate, its errors, and an unconfirmed window.
 #[utoipa::path(
     get, path = "/api/v1/config/check", tag = "configuration",
-    responses((status = 200, description = "What was found", body = Envelope<CheckResponse>)),
+    responses((status = 200, description = "Errors, warnings and information", body = Envelope<CheckResponse>)),
     security(("jwt" = ["backup:read"])),
 )]
 pub async fn check_running_config(
     State(api): State<Arc<Api>>,
     Read { level, .. }: Read<NoQuery>,
-) -> Answer<CheckResponse> {
+) -> ApiResult<CheckResponse> {
     let state = api.read(level).await?;
     let (found, meta) = configuration(&api)?.check(&state)?;
     Ok(Enveloped(found, meta))
 }
 
-/// Export what runs
+/// Export the running configuration
 ///
-/// The tree itself, as an import takes it. Secrets are masked: this cluster puts its own in their place,
-/// another one refuses them by name.
+/// Returns the bare tree, in the format that an import accepts. Secrets are masked. On import, this cluster restores
+/// its own secrets; another cluster reports each missing one as an error.
 #[utoipa::path(
     get, path = "/api/v1/config/export", tag = "configuration",
-    responses((status = 200, description = "The tree, not enveloped", body = Value)),
+    responses((status = 200, description = "The tree, without an envelope", body = Value)),
     security(("jwt" = ["backup:read"])),
 )]
 pub async fn export_config(
@@ -128,13 +128,13 @@ pub async fn export_config(
 
 /// Import a configuration
 ///
-/// The body is the tree itself. It is checked here and on every data node and runs at once, as one entry of the
-/// log. Refused with 409 while somebody edits a candidate, whose commit would undo it.
+/// The body is the bare tree. It is validated on every data node and applied immediately, in one Raft log entry.
+/// Returns 409 while the candidate has changes, since its commit would undo the import.
 #[utoipa::path(
     post, path = "/api/v1/config/import", tag = "configuration", request_body = Value,
     responses(
-        (status = 200, description = "It runs", body = ActionAnswer<CommitResponse>),
-        Refusals,
+        (status = 200, description = "Applied", body = ActionAnswer<CommitResponse>),
+        WriteErrors,
     ),
     security(("jwt" = ["backup:write"])),
 )]
@@ -142,40 +142,40 @@ pub async fn import_config(
     caller: Caller,
     State(api): State<Arc<Api>>,
     Body(tree): Body<Value>,
-) -> Result<Told<CommitResponse>, ApiError> {
-    let (wanted, who) = (Wanted::Tree(tree), Who::from(&caller));
-    let (done, meta) = configuration(&api)?.apply(wanted, "imported", &who).await?;
-    let words = format!("Imported: version {} runs, {} values changed", done.version, done.count);
-    Ok(Told(words, done, meta))
+) -> Result<WithMessage<CommitResponse>, ApiError> {
+    let (source, actor) = (TreeSource::Tree(tree), Actor::from(&caller));
+    let (done, meta) = configuration(&api)?.apply(source, "imported", &actor).await?;
+    let message = format!("Imported as version {}, {} values changed", done.version, done.count);
+    Ok(WithMessage(message, done, meta))
 }
 
 /// Preview an import
 ///
-/// What would change, and everything that would be refused. Changes nothing.
+/// Lists the changes and all errors, without applying anything.
 #[utoipa::path(
     post, path = "/api/v1/config/import-preview", tag = "configuration", request_body = Value,
     responses(
-        (status = 200, description = "What would change", body = Envelope<CompareResponse>),
-        (status = 422, description = "A masked secret that is not there", body = ErrorBody),
+        (status = 200, description = "The changes that would be applied", body = Envelope<CompareResponse>),
+        (status = 422, description = "A masked secret has no current value", body = ErrorBody),
     ),
     security(("jwt" = ["backup:write"])),
 )]
 pub async fn preview_import(
     State(api): State<Arc<Api>>,
     Body(tree): Body<Value>,
-) -> Answer<CompareResponse> {
-    let (preview, meta) = configuration(&api)?.preview(Wanted::Tree(tree)).await?;
+) -> ApiResult<CompareResponse> {
+    let (preview, meta) = configuration(&api)?.preview(TreeSource::Tree(tree)).await?;
     Ok(Enveloped(preview, meta))
 }
 
-/// Archive what runs
+/// Archive the running configuration
 ///
-/// Every commit does so by itself; this adds a version with a comment, such as before a change of the network.
+/// Every commit is archived automatically. This adds a version with a comment, for example before network maintenance.
 #[utoipa::path(
     post, path = "/api/v1/config/save", tag = "configuration", request_body = SaveRequest,
     responses(
         (status = 200, description = "The version", body = ActionAnswer<CommitResponse>),
-        Refusals,
+        WriteErrors,
     ),
     security(("jwt" = ["backup:write"])),
 )]
@@ -183,20 +183,20 @@ pub async fn save_config(
     caller: Caller,
     State(api): State<Arc<Api>>,
     OptionalBody(request): OptionalBody<SaveRequest>,
-) -> Result<Told<CommitResponse>, ApiError> {
-    let (comment, who) = (request.comment, Who::from(&caller));
-    let (done, meta) = configuration(&api)?.apply(Wanted::Running, &comment, &who).await?;
-    Ok(Told(format!("Saved as version {}", done.version), done, meta))
+) -> Result<WithMessage<CommitResponse>, ApiError> {
+    let (comment, actor) = (request.comment, Actor::from(&caller));
+    let (done, meta) = configuration(&api)?.apply(TreeSource::Running, &comment, &actor).await?;
+    Ok(WithMessage(format!("Saved as version {}", done.version), done, meta))
 }
 
 /// Restore a version
 ///
-/// It runs at once, as a new version. `POST /api/v1/system/config/rollback` only loads it as the candidate.
+/// Applies it immediately, as a new version. `POST /api/v1/system/config/rollback` only loads it as the candidate.
 #[utoipa::path(
     post, path = "/api/v1/config/restore", tag = "configuration", request_body = RestoreRequest,
     responses(
-        (status = 200, description = "It runs", body = ActionAnswer<CommitResponse>),
-        Refusals,
+        (status = 200, description = "Applied", body = ActionAnswer<CommitResponse>),
+        WriteErrors,
         (status = 404, description = "No such version", body = ErrorBody),
     ),
     security(("jwt" = ["backup:write"])),
@@ -205,33 +205,33 @@ pub async fn restore_config(
     caller: Caller,
     State(api): State<Arc<Api>>,
     Body(request): Body<RestoreRequest>,
-) -> Result<Told<CommitResponse>, ApiError> {
-    let wanted = wanted(&request)?;
+) -> Result<WithMessage<CommitResponse>, ApiError> {
+    let source = restore_source(&request)?;
     let comment = format!("version {} restored", request.version);
-    let (done, meta) = configuration(&api)?.apply(wanted, &comment, &(&caller).into()).await?;
-    let words = format!(
-        "Version {} runs again as version {}, {} values changed",
+    let (done, meta) = configuration(&api)?.apply(source, &comment, &(&caller).into()).await?;
+    let message = format!(
+        "Version {} restored as version {}, {} values changed",
         request.version, done.version, done.count
     );
-    Ok(Told(words, done, meta))
+    Ok(WithMessage(message, done, meta))
 }
 
-fn wanted(request: &RestoreRequest) -> Result<Wanted, ApiError> {
+fn restore_source(request: &RestoreRequest) -> Result<TreeSource, ApiError> {
     if !request.interface_map.is_empty() {
-        let why = "a version names no interfaces: they stand in the file of each node (bngd.toml)";
+        let why = "is not supported: interfaces are assigned in each node's bngd.toml";
         return Err(ApiError::invalid("interface_map", why));
     }
-    Ok(Wanted::Version(request.version))
+    Ok(TreeSource::Version(request.version))
 }
 
 /// Preview a restore
 ///
-/// What would change, and everything that would be refused. Changes nothing.
+/// Lists the changes and all errors, without applying anything.
 #[utoipa::path(
     post, path = "/api/v1/config/restore-preview", tag = "configuration",
     request_body = RestoreRequest,
     responses(
-        (status = 200, description = "What would change", body = Envelope<CompareResponse>),
+        (status = 200, description = "The changes that would be applied", body = Envelope<CompareResponse>),
         (status = 404, description = "No such version", body = ErrorBody),
     ),
     security(("jwt" = ["backup:write"])),
@@ -239,17 +239,17 @@ fn wanted(request: &RestoreRequest) -> Result<Wanted, ApiError> {
 pub async fn preview_restore(
     State(api): State<Arc<Api>>,
     Body(request): Body<RestoreRequest>,
-) -> Answer<CompareResponse> {
-    let wanted = wanted(&request)?;
-    let (preview, meta) = configuration(&api)?.preview(wanted).await?;
+) -> ApiResult<CompareResponse> {
+    let source = restore_source(&request)?;
+    let (preview, meta) = configuration(&api)?.preview(source).await?;
     Ok(Enveloped(preview, meta))
 }
 
-/// Preview a restore, without a body
+/// Preview a restore, with the version in the query
 #[utoipa::path(
     get, path = "/api/v1/config/restore-preview", tag = "configuration", params(VersionQuery),
     responses(
-        (status = 200, description = "What would change", body = Envelope<CompareResponse>),
+        (status = 200, description = "The changes that would be applied", body = Envelope<CompareResponse>),
         (status = 404, description = "No such version", body = ErrorBody),
     ),
     security(("jwt" = ["backup:read"])),
@@ -257,22 +257,22 @@ pub async fn preview_restore(
 pub async fn show_restore_preview(
     State(api): State<Arc<Api>>,
     Read { query, .. }: Read<VersionQuery>,
-) -> Answer<CompareResponse> {
-    let wanted = query.version.map_or(Wanted::Running, Wanted::Version);
-    let (preview, meta) = configuration(&api)?.preview(wanted).await?;
+) -> ApiResult<CompareResponse> {
+    let source = query.version.map_or(TreeSource::Running, TreeSource::Version);
+    let (preview, meta) = configuration(&api)?.preview(source).await?;
     Ok(Enveloped(preview, meta))
 }
 
-/// Show how many versions are kept
+/// Show the archive size
 #[utoipa::path(
     get, path = "/api/v1/config/retention", tag = "configuration",
-    responses((status = 200, description = "The bound, and how many there are", body = Envelope<Retention>)),
+    responses((status = 200, description = "The limit and the current number of versions", body = Envelope<Retention>)),
     security(("jwt" = ["backup:read"])),
 )]
 pub async fn show_retention(
     State(api): State<Arc<Api>>,
     Read { level, .. }: Read<NoQuery>,
-) -> Answer<Retention> {
+) -> ApiResult<Retention> {
     let state = api.read(level).await?;
     let store = configuration(&api)?;
     let (view, meta) = store.view(&state)?;
@@ -282,15 +282,15 @@ pub async fn show_retention(
     Ok(Enveloped(Retention { max_versions, current_count: list.count }, meta))
 }
 
-/// Change how many versions are kept
+/// Set the archive size
 ///
-/// Sets `archive.versions` of the configuration. Older versions go at once.
+/// Sets `archive.versions`. Excess versions are deleted immediately.
 #[utoipa::path(
     put, path = "/api/v1/config/retention", tag = "configuration",
     request_body = RetentionRequest,
     responses(
         (status = 200, description = "Done", body = ActionAnswer<SettingsChanged>),
-        Refusals,
+        WriteErrors,
     ),
     security(("jwt" = ["backup:write"])),
 )]
@@ -298,7 +298,7 @@ pub async fn set_retention(
     caller: Caller,
     State(api): State<Arc<Api>>,
     Body(request): Body<RetentionRequest>,
-) -> Result<Told<SettingsChanged>, ApiError> {
+) -> Result<WithMessage<SettingsChanged>, ApiError> {
     if !(1..=VERSIONS_MAX).contains(&request.max_versions) {
         let why = format!("must be 1 to {VERSIONS_MAX}");
         return Err(ApiError::invalid("max_versions", why));
@@ -306,12 +306,12 @@ pub async fn set_retention(
     change(&api, &[("archive.versions", json!(request.max_versions))], &caller).await
 }
 
-/// Sets values of the running configuration at once.
+/// Sets values of the running configuration immediately.
 pub(crate) async fn change(
     api: &Api,
     values: &[(&str, Value)],
     caller: &Caller,
-) -> Result<Told<SettingsChanged>, ApiError> {
+) -> Result<WithMessage<SettingsChanged>, ApiError> {
     let set = |(path, value): &(&str, Value)| SetRequest {
         path: (*path).to_owned(),
         value: value.clone(),
@@ -323,15 +323,15 @@ pub(crate) async fn change(
         requires_reboot: false,
         requires_service_restart: false,
         warning: done.confirm_deadline.map(|at| {
-            format!("goes back at {at} (seconds since 1970) unless the open window is confirmed")
+            format!("rolls back at {at} (Unix time) unless the open window is confirmed")
         }),
         version: done.version,
     };
-    let words = match done.count {
+    let message = match done.count {
         0 => "Nothing to change".to_owned(),
         _ => format!("Changed:\n{}", text(&done.changes)),
     };
-    Ok(Told(words, changed, meta))
+    Ok(WithMessage(message, changed, meta))
 }
 
 pub(crate) fn routes() -> Routes {
@@ -342,8 +342,7 @@ pub(crate) fn routes() -> Routes {
         check_running_config,
         export_config,
     ];
-    let trees =
-        routes![import_config, preview_import].layer(DefaultBodyLimit::max(TREE_OCTETS_MAX));
+    let trees = routes![import_config, preview_import].layer(DefaultBodyLimit::max(TREE_BYTES_MAX));
     reads.merge(trees).merge(routes![
         save_config,
         restore_config,

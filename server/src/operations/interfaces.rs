@@ -1,8 +1,8 @@
-//! Interfaces of the nodes, and what operators set on them.
+//! Network interfaces of the nodes and their settings.
 
 pub(super) mod edit;
 
-use crate::http::extract::{Answer, Body, Enveloped, PathArg, Read, Told};
+use crate::http::extract::{ApiResult, Body, Enveloped, PathArg, Read, WithMessage};
 use crate::http::routes::{Routes, routes};
 use crate::operations::config::{amend, configuration};
 use api::ApiError;
@@ -11,31 +11,30 @@ use api::types::interface::{
     InterfaceDetail, InterfaceDetailList, InterfaceRequest, InterfaceRole, InterfaceRoleList,
     InterfaceSettings, InterfaceStats, NodeQuery, RoleRequest,
 };
-use api::types::network::Interface;
+
 use api::types::{ActionAnswer, Envelope, ErrorBody};
 use axum::extract::State;
-use dataplane::host::{self, HostLink};
+
 use edit::{amendments, config_of, edited, merge, overlay};
-use gateway::config::{AccessConfig, Config};
+
 use gateway::peer::Request;
 use gateway::settings::settings;
 use management::caller::{Caller, Meta};
 use management::config::{meta_of_running, unchanged};
-use management::errors::internal;
-use management::interfaces::{interface_details, shown};
+
+use management::interfaces::interface_details;
 use management::service::Api;
-use model::{Ipv4Net, Node};
-use std::net::Ipv4Addr;
+use model::Node;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// How long another node may take to tell its interfaces.
+/// Timeout for another node to report its interfaces.
 const ANSWER: Duration = Duration::from_secs(2);
 
-/// Puts what the configuration says in the place of what another node has told, which may lag behind.
-fn relabel(list: &mut InterfaceDetailList, set: &NodeConfig) {
+/// Overwrites the roles and descriptions in another node's report, which may be stale, with the configured ones.
+fn relabel(list: &mut InterfaceDetailList, node: &NodeConfig) {
     for detail in &mut list.interfaces {
-        let config = set.interfaces.get(&detail.interface.name).cloned().unwrap_or_default();
+        let config = node.interfaces.get(&detail.interface.name).cloned().unwrap_or_default();
         if !matches!(detail.interface.role.as_str(), "access" | "core") {
             config.role.as_str().clone_into(&mut detail.interface.role);
         }
@@ -43,7 +42,7 @@ fn relabel(list: &mut InterfaceDetailList, set: &NodeConfig) {
     }
 }
 
-/// The member that is meant: this one, unless another is named.
+/// Returns the member `name`; defaults to this node.
 pub(super) fn node_named(api: &Api, name: Option<String>) -> Result<Node, ApiError> {
     let local = &api.member()?.local;
     let state = local.store.state();
@@ -52,7 +51,7 @@ pub(super) fn node_named(api: &Api, name: Option<String>) -> Result<Node, ApiErr
     node.cloned().ok_or_else(|| ApiError::not_found(format!("member {name}")))
 }
 
-/// The interface of that name with the node that it is of, and what stands beside the answer.
+/// Looks up an interface; returns it with its node's name and the response metadata.
 async fn find(
     api: &Arc<Api>,
     name: &str,
@@ -63,7 +62,7 @@ async fn find(
     Ok((detail, node, meta))
 }
 
-/// The label for a role that people can give, to an interface that is no port of `bngd.toml`.
+/// Parses an assignable role. Ports that `bngd.toml` defines cannot change their role.
 fn label(role: &str, now: &InterfaceRole) -> Result<InterfaceLabel, ApiError> {
     use InterfaceLabel::{Cluster, Management, Other, Upstream};
     let key = |role: &str| match role {
@@ -73,8 +72,8 @@ fn label(role: &str, now: &InterfaceRole) -> Result<InterfaceLabel, ApiError> {
     };
     if let Some(key) = key(&now.role).or_else(|| key(role)) {
         return Err(ApiError::conflict(format!(
-            "{} of node {} is {}: {key} in its bngd.toml says which ports are attached when bngd starts; change \
-             that and restart it",
+            "{} of node {} is {}: {key} in its bngd.toml defines the ports that bngd attaches at startup; edit \
+             that and restart bngd",
             now.name, now.node, now.role
         )));
     }
@@ -85,22 +84,23 @@ fn label(role: &str, now: &InterfaceRole) -> Result<InterfaceLabel, ApiError> {
     })
 }
 
-/// Changes what the configuration says of an interface; what changes nothing in `now` makes no version.
+/// Edits an interface's configuration. Creates no version if that changes nothing in `now`.
 async fn change(
     api: &Api,
     now: &raft_store::State,
-    (node, name): (&str, &str),
+    node: &str,
+    name: &str,
     caller: &Caller,
-    edit: impl Fn(InterfaceConfig) -> Result<InterfaceConfig, ApiError> + Send + Sync,
+    edit: &(dyn Fn(InterfaceConfig) -> Result<InterfaceConfig, ApiError> + Sync),
 ) -> Result<Meta, ApiError> {
     let plan = |state: &raft_store::State| {
         let config = settings(state);
-        amendments(&config, (node, name), &edit(config_of(&config, node, name))?)
+        amendments(&config, node, name, &edit(config_of(&config, node, name))?)
     };
     if plan(now)?.is_empty() {
         return Ok(unchanged(now));
     }
-    amend(api, &format!("interface {name} of {node}"), caller, plan).await
+    amend(api, &format!("interface {name} of {node}"), caller, &plan).await
 }
 
 /// List interfaces with their settings
@@ -112,7 +112,7 @@ async fn change(
 pub async fn list_interface_details(
     State(api): State<Arc<Api>>,
     Read { query, .. }: Read<NodeQuery>,
-) -> Answer<InterfaceDetailList> {
+) -> ApiResult<InterfaceDetailList> {
     let (node, local) = (node_named(&api, query.node)?, &api.member()?.local);
     let state = local.store.state();
     let meta = meta_of_running(&state);
@@ -121,18 +121,18 @@ pub async fn list_interface_details(
     }
     let told = local.ask::<InterfaceDetailList>(node.id, &Request::Interfaces, ANSWER).await;
     let mut list = told.map_err(|why| {
-        ApiError::conflict(format!("node {} does not tell its interfaces: {why}", node.name))
+        ApiError::conflict(format!("node {} did not report its interfaces: {why}", node.name))
     })?;
     relabel(&mut list, &settings(&state).nodes.remove(&node.name).unwrap_or_default());
     Ok(Enveloped(list, meta))
 }
 
-/// Show what an interface has carried
+/// Show an interface's traffic counters
 #[utoipa::path(
     get, path = "/api/v1/interfaces/{name}/stats", tag = "interfaces",
-    params(("name" = String, Path, description = "Linux name"), NodeQuery),
+    params(("name" = String, Path, description = "Linux interface name"), NodeQuery),
     responses(
-        (status = 200, description = "Its counters", body = Envelope<InterfaceStats>),
+        (status = 200, description = "The counters", body = Envelope<InterfaceStats>),
         (status = 404, description = "The node has no such interface", body = ErrorBody),
     ),
     security(("jwt" = ["interfaces:read"])),
@@ -141,18 +141,18 @@ pub async fn interface_stats(
     State(api): State<Arc<Api>>,
     PathArg(name): PathArg<String>,
     read: Read<NodeQuery>,
-) -> Answer<InterfaceStats> {
-    // What it has carried has no version.
+) -> ApiResult<InterfaceStats> {
+    // Counters have no version.
     let (detail, node, _) = find(&api, &name, read).await?;
     Ok(Enveloped(detail.stats(node), Meta::default()))
 }
 
-/// Show what an interface is for
+/// Show an interface's role
 #[utoipa::path(
     get, path = "/api/v1/interfaces/{name}/role", tag = "interfaces",
-    params(("name" = String, Path, description = "Linux name"), NodeQuery),
+    params(("name" = String, Path, description = "Linux interface name"), NodeQuery),
     responses(
-        (status = 200, description = "Its role", body = Envelope<InterfaceRole>),
+        (status = 200, description = "The role", body = Envelope<InterfaceRole>),
         (status = 404, description = "The node has no such interface", body = ErrorBody),
     ),
     security(("jwt" = ["interfaces:read"])),
@@ -161,39 +161,39 @@ pub async fn interface_role(
     State(api): State<Arc<Api>>,
     PathArg(name): PathArg<String>,
     read: Read<NodeQuery>,
-) -> Answer<InterfaceRole> {
+) -> ApiResult<InterfaceRole> {
     let (detail, node, meta) = find(&api, &name, read).await?;
     Ok(Enveloped(detail.role(node), meta))
 }
 
-/// Show what all interfaces are for
+/// List the roles of all interfaces
 #[utoipa::path(
     get, path = "/api/v1/interfaces/roles", tag = "interfaces", params(NodeQuery),
-    responses((status = 200, description = "Their roles", body = Envelope<InterfaceRoleList>)),
+    responses((status = 200, description = "The roles", body = Envelope<InterfaceRoleList>)),
     security(("jwt" = ["interfaces:read"])),
 )]
 pub async fn list_interface_roles(
     api: State<Arc<Api>>,
     read: Read<NodeQuery>,
-) -> Answer<InterfaceRoleList> {
+) -> ApiResult<InterfaceRoleList> {
     let Enveloped(list, meta) = list_interface_details(api, read).await?;
     let InterfaceDetailList { node, interfaces, count } = list;
     let roles = interfaces.into_iter().map(|detail| detail.role(node.clone())).collect();
     Ok(Enveloped(InterfaceRoleList { roles, count }, meta))
 }
 
-/// Say what an interface is for
+/// Set an interface's role
 ///
-/// `access` and `core` are given by `bngd.toml` of the node, because the ports are attached when the daemon starts: changing to or
-/// from them answers 409. The other roles are words for people.
+/// `access` and `core` are set in the node's `bngd.toml`, because ports are attached when the daemon starts; changing
+/// to or from them returns 409. The other roles are informational labels.
 #[utoipa::path(
     put, path = "/api/v1/interfaces/{name}/role", tag = "interfaces", request_body = RoleRequest,
-    params(("name" = String, Path, description = "Linux name"), NodeQuery),
+    params(("name" = String, Path, description = "Linux interface name"), NodeQuery),
     responses(
         (status = 200, description = "Done", body = ActionAnswer<InterfaceRole>),
         (status = 404, description = "The node has no such interface", body = ErrorBody),
-        (status = 409, description = "`bngd.toml` says what it is for", body = ErrorBody),
-        (status = 412, description = "The configuration is not at the version that `If-Match` names", body = ErrorBody),
+        (status = 409, description = "The role is defined in `bngd.toml`", body = ErrorBody),
+        (status = 412, description = "The configuration's version does not match `If-Match`", body = ErrorBody),
     ),
     security(("jwt" = ["interfaces:write"])),
 )]
@@ -203,30 +203,33 @@ pub async fn set_interface_role(
     PathArg(name): PathArg<String>,
     read: Read<NodeQuery>,
     Body(request): Body<RoleRequest>,
-) -> Result<Told<InterfaceRole>, ApiError> {
+) -> Result<WithMessage<InterfaceRole>, ApiError> {
     let state = configuration(&api)?.fresh_for(&(&caller).into()).await?;
     let (detail, node, _) = find(&api, &name, read).await?;
-    let mut set = detail.role(node);
-    let meta = if request.role == set.role {
+    let mut interface_info = detail.role(node);
+    let meta = if request.role == interface_info.role {
         unchanged(&state)
     } else {
-        let role = label(&request.role, &set)?;
+        let role = label(&request.role, &interface_info)?;
         let edit = |config| Ok(InterfaceConfig { role, ..config });
-        change(&api, &state, (&set.node, &name), &caller, edit).await?
+        change(&api, &state, &interface_info.node, &name, &caller, &edit).await?
     };
-    set.role = request.role;
-    let words = format!("{} of node {} is {} now", set.name, set.node, set.role);
-    Ok(Told(words, set, meta))
+    interface_info.role = request.role;
+    let message = format!(
+        "{} of node {} is now {}",
+        interface_info.name, interface_info.node, interface_info.role
+    );
+    Ok(WithMessage(message, interface_info, meta))
 }
 
-/// Show how an interface is set up
+/// Show an interface's settings
 ///
-/// As the configuration says, and where it says nothing, as the machine has it.
+/// Configured values take precedence; the others are read from the host.
 #[utoipa::path(
     get, path = "/api/v1/interfaces/config/{name}", tag = "interfaces",
-    params(("name" = String, Path, description = "Linux name"), NodeQuery),
+    params(("name" = String, Path, description = "Linux interface name"), NodeQuery),
     responses(
-        (status = 200, description = "As the machine of the node that answers has it", body = Envelope<InterfaceSettings>),
+        (status = 200, description = "The effective settings", body = Envelope<InterfaceSettings>),
         (status = 404, description = "The node has no such interface", body = ErrorBody),
     ),
     security(("jwt" = ["interfaces:read"])),
@@ -235,7 +238,7 @@ pub async fn interface_settings(
     State(api): State<Arc<Api>>,
     PathArg(name): PathArg<String>,
     read: Read<NodeQuery>,
-) -> Answer<InterfaceSettings> {
+) -> ApiResult<InterfaceSettings> {
     let (detail, node, _) = find(&api, &name, read).await?;
     let mut found = detail.settings(node);
     let state = api.member()?.local.store.state();
@@ -244,20 +247,21 @@ pub async fn interface_settings(
     Ok(Enveloped(found, meta_of_running(&state)))
 }
 
-/// Change how an interface is set up
+/// Update an interface's settings
 ///
-/// A change of the running configuration, which the node puts into its kernel at once, and again when it is lost there. What the
-/// machine's own tools have set is not touched: an IPv4 address of theirs is in the way of another one. What would cut the node off is refused.
+/// Changes the running configuration. The node applies it to its kernel immediately and repairs any drift. Settings
+/// made by the host's own network tools are left alone, so an IPv4 address from them blocks a new one. Changes that
+/// would cut off the node are rejected.
 #[utoipa::path(
     put, path = "/api/v1/interfaces/config/{name}", tag = "interfaces",
-    params(("name" = String, Path, description = "Linux name"), NodeQuery),
+    params(("name" = String, Path, description = "Linux interface name"), NodeQuery),
     request_body = InterfaceRequest,
     responses(
-        (status = 200, description = "As it is to be", body = ActionAnswer<InterfaceSettings>),
+        (status = 200, description = "The new settings", body = ActionAnswer<InterfaceSettings>),
         (status = 404, description = "The node has no such interface", body = ErrorBody),
-        (status = 409, description = "The machine's own tools have set it", body = ErrorBody),
-        (status = 412, description = "The configuration is not at the version that `If-Match` names", body = ErrorBody),
-        (status = 422, description = "Everything that is wrong", body = ErrorBody),
+        (status = 409, description = "The host's own network tools manage this setting", body = ErrorBody),
+        (status = 412, description = "The configuration's version does not match `If-Match`", body = ErrorBody),
+        (status = 422, description = "Validation failed; all errors are listed", body = ErrorBody),
     ),
     security(("jwt" = ["interfaces:write"])),
 )]
@@ -267,16 +271,20 @@ pub async fn set_interface(
     PathArg(name): PathArg<String>,
     Read { level, query }: Read<NodeQuery>,
     Body(request): Body<InterfaceRequest>,
-) -> Result<Told<InterfaceSettings>, ApiError> {
+) -> Result<WithMessage<InterfaceSettings>, ApiError> {
     let node = query.node.or_else(|| request.node.clone());
     let state = configuration(&api)?.fresh_for(&(&caller).into()).await?;
     let read = Read { level, query: NodeQuery { node } };
-    let Enveloped(mut set, _) =
+    let Enveloped(mut interface_info, _) =
         interface_settings(State(api.clone()), PathArg(name.clone()), read).await?;
-    let edit = |config| edited(config, &request, &set);
-    let meta = change(&api, &state, (&set.node, &name), &caller, edit).await?;
-    merge(&mut set, request);
-    Ok(Told(format!("{} of node {} is set", set.name, set.node), set, meta))
+    let edit = |config| edited(config, &request, &interface_info);
+    let meta = change(&api, &state, &interface_info.node, &name, &caller, &edit).await?;
+    merge(&mut interface_info, request);
+    Ok(WithMessage(
+        format!("{} of node {} updated", interface_info.name, interface_info.node),
+        interface_info,
+        meta,
+    ))
 }
 
 pub(crate) fn routes() -> Routes {

@@ -1,4 +1,4 @@
-//! Items of the configuration that operations make, change and remove one by one, each under an id of its own.
+//! CRUD helpers for maps of items in the configuration.
 
 use crate::operations::config::amend;
 use api::ApiError;
@@ -11,18 +11,18 @@ use raft_store::State;
 use serde::Serialize;
 use std::collections::BTreeMap;
 
-/// Random octets in the id of a new item.
-const ID_OCTETS: usize = 8;
+/// Number of random bytes in a new item's ID.
+const ID_BYTES: usize = 8;
 
-/// An id for a new item; the same one for the same `Idempotency-Key` of the same user.
+/// Returns a new item ID, which is stable across retries with the same `Idempotency-Key`.
 pub(super) fn new_id(api: &Api, caller: &Caller, label: &str) -> Result<String, ApiError> {
     let random = api.secret_for(caller, label)?;
-    Ok(hex::encode(&random[..ID_OCTETS]))
+    Ok(hex::encode(&random[..ID_BYTES]))
 }
 
-/// A map in the configuration.
+/// A map of items in the configuration, keyed by ID.
 pub(super) struct Items<T> {
-    /// Its place.
+    /// Path of the map in the configuration tree.
     pub(super) at: &'static [&'static str],
     pub(super) of: fn(&Configuration) -> &BTreeMap<String, T>,
 }
@@ -45,7 +45,7 @@ impl<T: Clone + Serialize + Send + Sync> Items<T> {
         item.ok_or_else(|| ApiError::not_found(self.name(id)))
     }
 
-    /// Adds one, and returns its id.
+    /// Adds an item; returns its ID.
     pub(super) async fn add(
         &self,
         api: &Api,
@@ -53,28 +53,29 @@ impl<T: Clone + Serialize + Send + Sync> Items<T> {
         caller: &Caller,
     ) -> Result<(String, Meta), ApiError> {
         let id = new_id(api, caller, self.at.last().unwrap_or(&""))?;
-        let meta = amend(api, &format!("{} made", self.name(&id)), caller, |_| self.put(&id, item))
-            .await?;
+        let meta =
+            amend(api, &format!("{} created", self.name(&id)), caller, &|_| self.put(&id, item))
+                .await?;
         Ok((id, meta))
     }
 
-    /// Changes one that is there.
+    /// Edits an existing item.
     pub(super) async fn edit(
         &self,
         api: &Api,
         id: &str,
         caller: &Caller,
-        edit: impl Fn(&mut T) -> Result<(), ApiError> + Send + Sync,
+        edit: &(dyn Fn(&mut T) -> Result<(), ApiError> + Sync),
     ) -> Result<Meta, ApiError> {
         let plan = |state: &State| {
             let mut item = self.one(state, id)?;
             edit(&mut item)?;
             self.put(id, &item)
         };
-        amend(api, &format!("{} changed", self.name(id)), caller, plan).await
+        amend(api, &format!("{} changed", self.name(id)), caller, &plan).await
     }
 
-    /// Puts another in its place.
+    /// Replaces an existing item.
     pub(super) async fn replace(
         &self,
         api: &Api,
@@ -86,7 +87,7 @@ impl<T: Clone + Serialize + Send + Sync> Items<T> {
             item.clone_from(new);
             Ok(())
         };
-        self.edit(api, id, caller, edit).await
+        self.edit(api, id, caller, &edit).await
     }
 
     pub(super) async fn remove(
@@ -98,6 +99,6 @@ impl<T: Clone + Serialize + Send + Sync> Items<T> {
         let plan = |state: &State| {
             self.one(state, id).map(|_| vec![Amendment::remove(&[self.at, &[id]].concat())])
         };
-        amend(api, &format!("{} removed", self.name(id)), caller, plan).await
+        amend(api, &format!("{} removed", self.name(id)), caller, &plan).await
     }
 }

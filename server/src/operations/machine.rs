@@ -1,9 +1,9 @@
-//! The machine below the node, and the words that the cluster shows.
+//! Host settings of this node, and the cluster's site information and login banner.
 //!
-//! What is the same everywhere stands in the section `system` of the configuration. What belongs to one machine is kept
-//! there: its own services write it, when the daemon asks them.
+//! Cluster-wide values are stored in the configuration's `system` section. Per-host values are stored on the host, by
+//! its own services at the daemon's request.
 
-use crate::http::extract::{Answer, Body, Enveloped, NoQuery, Read, Told};
+use crate::http::extract::{ApiResult, Body, Enveloped, NoQuery, Read, WithMessage};
 use crate::http::routes::{Routes, routes};
 use crate::operations::config::{configuration, show_config};
 use crate::operations::history::change;
@@ -15,7 +15,7 @@ use api::types::machine::{
 use api::types::{ActionAnswer, Configuration, Envelope, ErrorBody};
 use api::{ApiError, ReadLevel};
 use axum::extract::State;
-use management::audit::Act;
+use management::audit::AuditEvent;
 use management::caller::{Caller, IfMatch, Meta};
 use management::host;
 use management::machine;
@@ -24,7 +24,7 @@ use management::service::Api;
 use serde_json::{Value, json};
 use std::sync::Arc;
 
-/// The machine below a node.
+/// Returns information about this node's host.
 fn machine_of(node: &Process) -> MachineInfo {
     let host = host::info();
     let (disk_total, disk_free) = dataplane::host::disk(&node.config.data_dir).unwrap_or_default();
@@ -50,32 +50,32 @@ fn machine_of(node: &Process) -> MachineInfo {
     }
 }
 
-/// The machine of this node
+/// Show this node's host information
 #[utoipa::path(
     get, path = "/api/v1/system/info", tag = "system",
-    responses((status = 200, description = "The machine", body = Envelope<MachineInfo>)),
+    responses((status = 200, description = "Host information", body = Envelope<MachineInfo>)),
     security(("jwt" = ["settings:read"])),
 )]
 pub async fn machine_info(State(api): State<Arc<Api>>, _: Read<NoQuery>) -> Enveloped<MachineInfo> {
     Enveloped(machine_of(&api.process), Meta::default())
 }
 
-/// A word of the section `system` of the configuration.
-fn word(view: &ConfigView, key: &str) -> String {
+/// Returns a string from the configuration's `system` section.
+fn system_value(view: &ConfigView, key: &str) -> String {
     let value = view.config.get("system").and_then(|system| system.get(key));
     value.and_then(Value::as_str).unwrap_or_default().to_owned()
 }
 
-/// Names of the machine and of the site
+/// Show the host and site settings
 #[utoipa::path(
     get, path = "/api/v1/system/general", tag = "system",
-    responses((status = 200, description = "The names", body = Envelope<GeneralSettings>)),
+    responses((status = 200, description = "The settings", body = Envelope<GeneralSettings>)),
     security(("jwt" = ["settings:read"])),
 )]
 pub async fn show_general(
     State(api): State<Arc<Api>>,
     read: Read<NoQuery>,
-) -> Answer<GeneralSettings> {
+) -> ApiResult<GeneralSettings> {
     let Enveloped(view, meta) = show_config(State(api.clone()), read).await?;
     let hostname = host::hostname();
     let settings = GeneralSettings {
@@ -83,22 +83,21 @@ pub async fn show_general(
         domain: host::domain(&hostname),
         hostname: hostname.split('.').next().unwrap_or_default().to_owned(),
         timezone: host::timezone(),
-        name: word(&view, "name"),
-        location: word(&view, "location"),
-        contact: word(&view, "contact"),
+        name: system_value(&view, "name"),
+        location: system_value(&view, "location"),
+        contact: system_value(&view, "contact"),
     };
     Ok(Enveloped(settings, meta))
 }
 
-/// Refuses what the configuration would refuse for its version or without a quorum. The machine has neither, so it would be
-/// changed all the same.
+/// Checks quorum and `If-Match` in advance, so that the host is not changed when the configuration write would fail.
 async fn check_version(api: &Api, caller: &Caller) -> Result<(), ApiError> {
     let state = api.read(ReadLevel::Linearizable).await?;
     let (view, _) = configuration(api)?.view(&state)?;
     match caller.if_match {
         IfMatch::Revision(wanted) if wanted.0 != view.version => {
             let message = format!(
-                "the configuration is at revision {}, not at the one that If-Match names: read it again, then decide",
+                "the configuration is at revision {}, which does not match If-Match: read it again and retry",
                 view.version
             );
             Err(ApiError::PreconditionFailed { message })
@@ -107,7 +106,7 @@ async fn check_version(api: &Api, caller: &Caller) -> Result<(), ApiError> {
     }
 }
 
-/// Changes the machine: all of it, or nothing.
+/// Applies and audits a change of the host.
 async fn change_machine(
     api: &Api,
     change: &MachineChange,
@@ -115,34 +114,33 @@ async fn change_machine(
 ) -> Result<(), ApiError> {
     let node = &api.process.config.name;
     if !api.member()?.local.has_kernel() {
-        let why = format!("node {node} is simulated: the machine below it is not its own");
+        let why = format!("node {node} is simulated, so it cannot manage its host");
         return Err(ApiError::conflict(why));
     }
     let before = machine_of(&api.process);
     let MachineChange { hostname, timezone, motd } = change;
-    let act = Act::new("machine.change", format!("machine/{node}")).before(json!({
+    let audit = AuditEvent::new("machine.change", format!("machine/{node}")).before(json!({
         "hostname": before.hostname,
         "timezone": before.timezone,
         "motd": motd.as_ref().map(|_| machine::motd()),
     }));
     let after = json!({ "hostname": hostname, "timezone": timezone, "motd": motd });
-    api.noted(&caller.into(), act, after, machine::change(node, change)).await
+    api.audited(&caller.into(), audit, after, machine::change(node, change)).await
 }
 
-/// Changes the machine of this node first, then words of the section `system`: a machine that cannot be changed leaves
-/// everything as it is.
+/// Changes the host first and then the `system` section, so that a host error leaves everything unchanged.
 async fn change_both(
     api: &Api,
     machine: &MachineChange,
-    words: &[(&'static str, Option<String>)],
+    fields: &[(&'static str, Option<String>)],
     caller: &Caller,
-) -> Result<Told<SettingsChanged>, ApiError> {
+) -> Result<WithMessage<SettingsChanged>, ApiError> {
     let value =
-        |(path, word): &(&'static str, Option<String>)| Some((*path, json!(word.as_ref()?)));
-    let values: Vec<(&str, Value)> = words.iter().filter_map(value).collect();
+        |(path, text): &(&'static str, Option<String>)| Some((*path, json!(text.as_ref()?)));
+    let values: Vec<(&str, Value)> = fields.iter().filter_map(value).collect();
     let key = |path: &str| path.trim_start_matches("system.").to_owned();
     let section: serde_json::Map<_, _> =
-        values.iter().map(|(path, word)| (key(path), word.clone())).collect();
+        values.iter().map(|(path, text)| (key(path), text.clone())).collect();
     Configuration::check(&json!({ "system": section }))
         .map_err(|errors| ApiError::Invalid { errors })?;
     let is_changed = !machine.is_empty();
@@ -150,22 +148,23 @@ async fn change_both(
         check_version(api, caller).await?;
         change_machine(api, machine, caller).await?;
     }
-    let Told(text, changed, meta) = change(api, &values, caller).await?;
-    let text = if is_changed { format!("The machine is changed\n{text}") } else { text };
-    Ok(Told(text, changed, meta))
+    let WithMessage(text, changed, meta) = change(api, &values, caller).await?;
+    let text = if is_changed { format!("Host settings updated\n{text}") } else { text };
+    Ok(WithMessage(text, changed, meta))
 }
 
-/// Change names of the site and of the machine
+/// Update the host and site settings
 ///
-/// Name, location and contact take effect at once, on all nodes. Host name and time zone are those of the machine that answers, and need its
-/// systemd; where that is missing, the answer says so and nothing is changed. The domain may be sent back as it was read, and another one is refused.
+/// Name, location and contact take effect immediately on all nodes. Hostname and time zone apply to the responding
+/// node's host and require systemd; without it, the request fails and nothing changes. The domain is read-only but may
+/// be sent back unchanged.
 #[utoipa::path(
     put, path = "/api/v1/system/general", tag = "system", request_body = GeneralRequest,
     responses(
         (status = 200, description = "Done", body = ActionAnswer<SettingsChanged>),
-        (status = 409, description = "The machine cannot be changed from here", body = ErrorBody),
-        (status = 412, description = "The configuration is not at the version that `If-Match` names", body = ErrorBody),
-        (status = 422, description = "A value that cannot be set here, or is too long", body = ErrorBody),
+        (status = 409, description = "The node cannot change its host's settings", body = ErrorBody),
+        (status = 412, description = "The configuration's version does not match `If-Match`", body = ErrorBody),
+        (status = 422, description = "A value is read-only or too long", body = ErrorBody),
     ),
     security(("jwt" = ["settings:write"])),
 )]
@@ -173,11 +172,14 @@ pub async fn set_general(
     caller: Caller,
     State(api): State<Arc<Api>>,
     Body(request): Body<GeneralRequest>,
-) -> Result<Told<SettingsChanged>, ApiError> {
+) -> Result<WithMessage<SettingsChanged>, ApiError> {
     let machine = machine_of(&api.process);
-    let new = |asked: Option<String>, is: &str| asked.filter(|asked| asked != is);
+    let new = |requested: Option<String>, current: &str| {
+        requested.filter(|requested| requested != current)
+    };
     if new(request.domain, &machine.domain).is_some() {
-        let why = format!("belongs to the machine of node {}: use /etc/hosts there", machine.node);
+        let why =
+            format!("is a host setting of node {}: change it in /etc/hosts there", machine.node);
         return Err(ApiError::invalid("domain", why));
     }
     let change = MachineChange {
@@ -185,45 +187,45 @@ pub async fn set_general(
         timezone: new(request.timezone, &machine.timezone),
         motd: None,
     };
-    // Whoever read from one node may reach another one now.
+    // The client may have read these values from a different node.
     if let Some(node) = new(request.node, &machine.node).filter(|_| !change.is_empty()) {
         let why = format!(
-            "host name and time zone are those of {}, which answers: ask {node}",
+            "hostname and time zone apply to the responding node, {}: send the request to {node}",
             machine.node
         );
         return Err(ApiError::invalid("node", why));
     }
-    let words = [
+    let fields = [
         ("system.name", request.name),
         ("system.location", request.location),
         ("system.contact", request.contact),
     ];
-    change_both(&api, &change, &words, &caller).await
+    change_both(&api, &change, &fields, &caller).await
 }
 
-/// Words for those who log in
+/// Show the login banner and the message of the day
 #[utoipa::path(
     get, path = "/api/v1/system/banner", tag = "system",
-    responses((status = 200, description = "The words", body = Envelope<Banner>)),
+    responses((status = 200, description = "The banner and the message of the day", body = Envelope<Banner>)),
     security(("jwt" = ["settings:read"])),
 )]
-pub async fn show_banner(State(api): State<Arc<Api>>, read: Read<NoQuery>) -> Answer<Banner> {
+pub async fn show_banner(State(api): State<Arc<Api>>, read: Read<NoQuery>) -> ApiResult<Banner> {
     let Enveloped(view, meta) = show_config(State(api), read).await?;
-    let banner = Banner { login_banner: word(&view, "banner"), motd: machine::motd() };
+    let banner = Banner { login_banner: system_value(&view, "banner"), motd: machine::motd() };
     Ok(Enveloped(banner, meta))
 }
 
-/// Change the words for those who log in
+/// Update the login banner and the message of the day
 ///
-/// The banner takes effect at once, on all nodes: `GET /api/v1/health` has it, and `bngctl login` shows it. `motd` is shown by the machine that answers, below
-/// its `/etc/motd`.
+/// The banner takes effect immediately on all nodes; `GET /api/v1/health` returns it and `bngctl login` displays it.
+/// `motd` applies to the responding node's host, which shows it after `/etc/motd`.
 #[utoipa::path(
     put, path = "/api/v1/system/banner", tag = "system", request_body = BannerRequest,
     responses(
         (status = 200, description = "Done", body = ActionAnswer<SettingsChanged>),
-        (status = 409, description = "The machine cannot be changed from here", body = ErrorBody),
-        (status = 412, description = "The configuration is not at the version that `If-Match` names", body = ErrorBody),
-        (status = 422, description = "Too long", body = ErrorBody),
+        (status = 409, description = "The node cannot change its host's settings", body = ErrorBody),
+        (status = 412, description = "The configuration's version does not match `If-Match`", body = ErrorBody),
+        (status = 422, description = "A text is too long", body = ErrorBody),
     ),
     security(("jwt" = ["settings:write"])),
 )]
@@ -231,19 +233,19 @@ pub async fn set_banner(
     caller: Caller,
     State(api): State<Arc<Api>>,
     Body(request): Body<BannerRequest>,
-) -> Result<Told<SettingsChanged>, ApiError> {
+) -> Result<WithMessage<SettingsChanged>, ApiError> {
     let motd = request.motd.filter(|motd| *motd != machine::motd());
     let change = MachineChange { motd, ..MachineChange::default() };
     change_both(&api, &change, &[("system.banner", request.login_banner)], &caller).await
 }
 
-/// Time zones that this machine knows
+/// List the host's time zones
 #[utoipa::path(
     get, path = "/api/v1/system/timezones", tag = "system",
-    responses((status = 200, description = "Their names", body = Envelope<TimezoneList>)),
+    responses((status = 200, description = "The time zone names", body = Envelope<TimezoneList>)),
     security(("jwt" = ["settings:read"])),
 )]
-pub async fn list_timezones(_: Read<NoQuery>) -> Answer<TimezoneList> {
+pub async fn list_timezones(_: Read<NoQuery>) -> ApiResult<TimezoneList> {
     let timezones = host::timezones();
     Ok(Enveloped(TimezoneList { count: timezones.len(), timezones }, Meta::default()))
 }

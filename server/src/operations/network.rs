@@ -1,6 +1,6 @@
-//! What the node that answers is connected to: its interfaces, routes and NAT, and how its subscribers are told apart.
+//! Network status of this node: interfaces, VLAN demultiplexing, shaping, routes, BGP and CGNAT.
 
-use crate::http::extract::{Answer, Body, Enveloped, NoQuery, Read, check_limit};
+use crate::http::extract::{ApiResult, Body, Enveloped, NoQuery, Read, check_limit};
 use crate::http::routes::{Routes, routes};
 use crate::operations::pools::cgnat_pool;
 use crate::operations::system;
@@ -19,10 +19,10 @@ use futures::StreamExt as _;
 use gateway::clock;
 use gateway::config::AccessConfig;
 use gateway::settings::running;
-use management::audit::{Act, WriteError};
+use management::audit::{AuditEvent, WriteError};
 use management::caller::{Caller, Meta};
 use management::errors::internal;
-use management::interfaces::shown;
+use management::interfaces::to_info;
 use management::service::Api;
 use management::view::{group_name, interface};
 use model::{DownReason, GroupId, GroupService, Session, SessionId};
@@ -31,12 +31,12 @@ use serde_json::json;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// The longest name of an interface with tags, in octets.
-const INTERFACE_OCTETS_MAX: usize = 64;
-/// Disconnects that are under way at once.
+/// Maximum length of an interface name, including VLAN tags.
+const INTERFACE_BYTES_MAX: usize = 64;
+/// Maximum number of concurrent disconnects.
 const IN_FLIGHT_MAX: usize = 16;
 
-/// A page of the sessions that `pick` makes something of.
+/// Returns a page of the sessions for which `pick` returns a value, and the cursor of the next page.
 pub(crate) fn page<T>(
     state: &raft_store::State,
     query: &PageQuery,
@@ -61,37 +61,38 @@ fn route(r: HostRoute) -> RouteInfo {
     RouteInfo { destination, kind, gateway, interface, protocol, metric, table }
 }
 
-/// Whether `name` is `wanted` or lies below it.
+/// Returns whether `name` is `wanted` or one of its VLAN subinterfaces.
 fn within(name: &str, wanted: &str) -> bool {
     name.strip_prefix(wanted).is_some_and(|rest| rest.is_empty() || rest.starts_with('.'))
 }
 
-/// Why FRR did not answer, and what to do.
+/// Explains why FRR did not respond, with advice.
 fn no_frr(error: &DataplaneError) -> String {
     if matches!(error, DataplaneError::ToolMissing { .. }) {
         return "FRR is not installed on this node (Debian package frr)".to_owned();
     }
     format!(
-        "FRR does not answer on this node: {error}; does it run (systemctl status frr), and is the daemon's user in the group frrvty?"
+        "FRR does not respond on this node: {error}; check that it is running (systemctl status frr) and that the daemon's user is in the group frrvty"
     )
 }
 
 /// List interfaces
 #[utoipa::path(
     get, path = "/api/v1/interfaces", tag = "interfaces",
-    responses((status = 200, description = "Interfaces of the node that answers", body = Envelope<InterfaceList>)),
+    responses((status = 200, description = "Interfaces of the responding node", body = Envelope<InterfaceList>)),
     security(("jwt" = ["interfaces:read"])),
 )]
 pub async fn list_interfaces(
     State(api): State<Arc<Api>>,
     _: Read<NoQuery>,
-) -> Answer<InterfaceList> {
+) -> ApiResult<InterfaceList> {
     let links = host::links().await.map_err(internal)?;
     let own = &api.process.config;
     let state = api.process.member.get().map(|member| member.local.store.state());
-    let set = state.and_then(|state| running(&state).config.nodes.get(&own.name).cloned());
-    let set = set.unwrap_or_default();
-    let interfaces: Vec<_> = links.into_iter().map(|link| shown(link, own, &set)).collect();
+    let node_config = state.and_then(|state| running(&state).config.nodes.get(&own.name).cloned());
+    let node_config = node_config.unwrap_or_default();
+    let interfaces: Vec<_> =
+        links.into_iter().map(|link| to_info(link, own, &node_config)).collect();
     let node = own.name.clone();
     let list = InterfaceList { node, count: interfaces.len(), interfaces };
     Ok(Enveloped(list, Meta::default()))
@@ -106,7 +107,7 @@ pub async fn list_interfaces(
 pub async fn list_vlans(
     State(api): State<Arc<Api>>,
     Read { level, .. }: Read<NoQuery>,
-) -> Answer<VlanList> {
+) -> ApiResult<VlanList> {
     let state = api.read(level).await?;
     let plane = api.process.config.dataplane.as_ref();
     let trunk = |port: u16| {
@@ -131,13 +132,13 @@ pub async fn list_vlans(
     Ok(Enveloped(VlanList { count: vlans.len(), vlans }, Meta::at(state.applied())))
 }
 
-/// Show how subscribers are told apart
+/// Show the VLAN demultiplexing configuration
 #[utoipa::path(
     get, path = "/api/v1/demux/config", tag = "interfaces",
-    responses((status = 200, description = "Access ports of the node that answers", body = Envelope<DemuxConfig>)),
+    responses((status = 200, description = "Access ports of the responding node", body = Envelope<DemuxConfig>)),
     security(("jwt" = ["interfaces:read"])),
 )]
-pub async fn demux_config(State(api): State<Arc<Api>>, _: Read<NoQuery>) -> Answer<DemuxConfig> {
+pub async fn demux_config(State(api): State<Arc<Api>>, _: Read<NoQuery>) -> ApiResult<DemuxConfig> {
     let state = api.member()?.local.store.state();
     let services = |group: &str| {
         let group = state.groups().find(|g| g.name == group);
@@ -161,27 +162,27 @@ pub async fn demux_config(State(api): State<Arc<Api>>, _: Read<NoQuery>) -> Answ
     Ok(Enveloped(config, Meta::default()))
 }
 
-/// List VLAN tags in use, as AthenaBNG names them
+/// List VLAN tags in use, in AthenaBNG's format
 #[utoipa::path(
     get, path = "/api/v1/demux/state", tag = "interfaces",
     responses((status = 200, description = "VLAN tags in use", body = Envelope<DemuxState>)),
     security(("jwt" = ["interfaces:read"])),
 )]
-pub async fn demux_state(api: State<Arc<Api>>, read: Read<NoQuery>) -> Answer<DemuxState> {
+pub async fn demux_state(api: State<Arc<Api>>, read: Read<NoQuery>) -> ApiResult<DemuxState> {
     let Enveloped(VlanList { count, vlans }, meta) = list_vlans(api, read).await?;
     Ok(Enveloped(DemuxState { count, interfaces: vlans }, meta))
 }
 
-/// List sessions with a rate
+/// List rate-limited sessions
 #[utoipa::path(
     get, path = "/api/v1/qos", tag = "qos", params(PageQuery),
-    responses((status = 200, description = "A page of sessions with a rate", body = Envelope<ShapedList>)),
+    responses((status = 200, description = "A page of rate-limited sessions", body = Envelope<ShapedList>)),
     security(("jwt" = ["qos:read"])),
 )]
 pub async fn list_shaped(
     State(api): State<Arc<Api>>,
     Read { level, query }: Read<PageQuery>,
-) -> Answer<ShapedList> {
+) -> ApiResult<ShapedList> {
     check_limit(query.limit, PageQuery::LIMIT_MAX)?;
     let state = api.read(level).await?;
     let plane = api.member()?.local.dataplane.clone();
@@ -212,7 +213,7 @@ pub async fn list_shaped(
     responses((status = 200, description = "All profiles", body = Envelope<OverheadList>)),
     security(("jwt" = ["qos:read"])),
 )]
-pub async fn overhead_profiles(_: State<Arc<Api>>, _: Read<NoQuery>) -> Answer<OverheadList> {
+pub async fn overhead_profiles(_: State<Arc<Api>>, _: Read<NoQuery>) -> ApiResult<OverheadList> {
     let profile = |line: Overhead| OverheadProfile {
         name: line.name.to_owned(),
         overhead: line.octets.into(),
@@ -227,10 +228,10 @@ pub async fn overhead_profiles(_: State<Arc<Api>>, _: Read<NoQuery>) -> Answer<O
 /// Show BGP neighbours
 #[utoipa::path(
     get, path = "/api/v1/routing/bgp/summary", tag = "routing",
-    responses((status = 200, description = "Neighbours, or why there is no answer from FRR", body = Envelope<BgpStatus>)),
+    responses((status = 200, description = "The neighbours, or the reason why FRR did not respond", body = Envelope<BgpStatus>)),
     security(("jwt" = ["interfaces:read"])),
 )]
-pub async fn bgp_summary(State(api): State<Arc<Api>>, _: Read<NoQuery>) -> Answer<BgpStatus> {
+pub async fn bgp_summary(State(api): State<Arc<Api>>, _: Read<NoQuery>) -> ApiResult<BgpStatus> {
     let node = api.process.config.name.clone();
     let socket = gateway::services::frr_socket(&api.member()?.local);
     let summary = match host::bgp_summary(socket.as_deref()).await {
@@ -265,26 +266,26 @@ pub async fn bgp_summary(State(api): State<Arc<Api>>, _: Read<NoQuery>) -> Answe
 /// List kernel routes
 #[utoipa::path(
     get, path = "/api/v1/routing/routes", tag = "routing",
-    responses((status = 200, description = "Routes of the kernel of the node that answers", body = Envelope<RouteList>)),
+    responses((status = 200, description = "Kernel routes of the responding node", body = Envelope<RouteList>)),
     security(("jwt" = ["interfaces:read"])),
 )]
-pub async fn list_routes(State(api): State<Arc<Api>>, _: Read<NoQuery>) -> Answer<RouteList> {
+pub async fn list_routes(State(api): State<Arc<Api>>, _: Read<NoQuery>) -> ApiResult<RouteList> {
     let routes = host::routes().await.map_err(internal)?;
     let routes: Vec<_> = routes.into_iter().map(route).collect();
     let node = api.process.config.name.clone();
     Ok(Enveloped(RouteList { node, count: routes.len(), routes }, Meta::default()))
 }
 
-/// List sessions behind NAT
+/// List CGNAT sessions
 #[utoipa::path(
     get, path = "/api/v1/cgnat/sessions", tag = "cgnat", params(PageQuery),
-    responses((status = 200, description = "A page of sessions behind NAT", body = Envelope<CgnatList>)),
+    responses((status = 200, description = "A page of CGNAT sessions", body = Envelope<CgnatList>)),
     security(("jwt" = ["nat:read"])),
 )]
 pub async fn cgnat_sessions(
     State(api): State<Arc<Api>>,
     Read { level, query }: Read<PageQuery>,
-) -> Answer<CgnatList> {
+) -> ApiResult<CgnatList> {
     check_limit(query.limit, PageQuery::LIMIT_MAX)?;
     let state = api.read(level).await?;
     let (sessions, next) = page(&state, &query, |s| {
@@ -302,7 +303,7 @@ pub async fn cgnat_sessions(
     Ok(Enveloped(list, Meta::at(state.applied())))
 }
 
-/// Show how full NAT is
+/// Show CGNAT utilization
 #[utoipa::path(
     get, path = "/api/v1/cgnat/stats", tag = "cgnat",
     responses((status = 200, description = "Counts, and port blocks of each pool", body = Envelope<CgnatStats>)),
@@ -311,23 +312,26 @@ pub async fn cgnat_sessions(
 pub async fn cgnat_stats(
     State(api): State<Arc<Api>>,
     Read { level, .. }: Read<NoQuery>,
-) -> Answer<CgnatStats> {
+) -> ApiResult<CgnatStats> {
     let state = api.read(level).await?;
-    let behind = state.sessions().filter(|s| s.nat.is_some()).count();
-    let cgnat = u64::try_from(behind).unwrap_or(u64::MAX);
+    let translated = state.sessions().filter(|s| s.nat.is_some()).count();
+    let cgnat = u64::try_from(translated).unwrap_or(u64::MAX);
     let all = u64::try_from(state.sessions().len()).unwrap_or(u64::MAX);
     let pools: Vec<_> = state.pools().filter_map(|pool| cgnat_pool(&state, pool)).collect();
     let stats = CgnatStats { cgnat, public: all - cgnat, count: pools.len(), pools };
     Ok(Enveloped(stats, Meta::at(state.applied())))
 }
 
-/// Show how the node is
+/// Show this node's detailed health
 #[utoipa::path(
     get, path = "/api/v1/system/health", tag = "system",
-    responses((status = 200, description = "The node that answers", body = Envelope<SystemHealth>)),
+    responses((status = 200, description = "Health of the responding node", body = Envelope<SystemHealth>)),
     security(("jwt" = ["dashboard:view"])),
 )]
-pub async fn system_health(State(api): State<Arc<Api>>, _: Read<NoQuery>) -> Answer<SystemHealth> {
+pub async fn system_health(
+    State(api): State<Arc<Api>>,
+    _: Read<NoQuery>,
+) -> ApiResult<SystemHealth> {
     let member = api.member()?;
     let Enveloped(health, _) = system::health(State(api.clone())).await;
     let status = member.local.status();
@@ -352,13 +356,13 @@ pub async fn system_health(State(api): State<Arc<Api>>, _: Read<NoQuery>) -> Ans
 
 /// Disconnect all sessions of an interface
 ///
-/// Of a port, or of tags on it with all further tags below them.
+/// The interface is a port, or a VLAN on a port including its inner VLANs.
 #[utoipa::path(
     post, path = "/api/v1/subscribers/disconnect-by-interface", tag = "subscribers",
     request_body = DisconnectByInterface,
     responses(
-        (status = 200, description = "The sessions that were ended; none is no error", body = Envelope<DisconnectedMany>),
-        (status = 422, description = "Not the name of an interface", body = ErrorBody),
+        (status = 200, description = "The disconnected sessions; the list may be empty", body = Envelope<DisconnectedMany>),
+        (status = 422, description = "Invalid interface name", body = ErrorBody),
     ),
     security(("jwt" = ["subscribers:write"])),
 )]
@@ -366,25 +370,26 @@ pub async fn disconnect_by_interface(
     caller: Caller,
     State(api): State<Arc<Api>>,
     Body(request): Body<DisconnectByInterface>,
-) -> Answer<DisconnectedMany> {
-    if request.interface.is_empty() || request.interface.len() > INTERFACE_OCTETS_MAX {
-        let text = "names a port, or a port with tags, such as port1.200";
+) -> ApiResult<DisconnectedMany> {
+    if request.interface.is_empty() || request.interface.len() > INTERFACE_BYTES_MAX {
+        let text = "must be a port, optionally with VLAN tags, such as port1.200";
         return Err(ApiError::invalid("interface", text));
     }
     let state = api.read(ReadLevel::Linearizable).await?;
-    let there =
+    let matching =
         state.sessions().filter(|s| within(&interface(s.attachment.line()), &request.interface));
-    let wanted: Vec<SessionId> = there.map(|s| s.id).collect();
-    // One record for all of them: the list may be long.
+    let wanted: Vec<SessionId> = matching.map(|s| s.id).collect();
+    // Write one audit record for all sessions, since there may be many.
     let object = format!("interface/{}", request.interface);
-    let act = Act::new("session.disconnect", object).before(json!({ "sessions": wanted.len() }));
+    let audit =
+        AuditEvent::new("session.disconnect", object).before(json!({ "sessions": wanted.len() }));
     let journal = api.journal()?;
-    let note = journal.begin(&(&caller).into(), act).await;
+    let pending = journal.begin(&(&caller).into(), audit).await;
     let one = async |id: SessionId| {
         let command = Command::Disconnect { session: id, reason: DownReason::AdminReset };
         match api.propose(command, None).await {
             Ok(committed) => Ok(Some((id, committed.revision))),
-            // It ended by itself meanwhile.
+            // The session has ended in the meantime.
             Err(WriteError::Refused(Refusal::UnknownSession)) => Ok(None),
             Err(other) => Err(ApiError::from(other)),
         }
@@ -400,18 +405,18 @@ pub async fn disconnect_by_interface(
             Ok(None) => {}
             Err(error) => {
                 let after = json!({ "sessions": ids.len() });
-                journal.end(note, &format!("failed: {error}"), after).await;
+                journal.end(pending, &format!("failed: {error}"), after).await;
                 return Err(error);
             }
         }
     }
-    journal.end(note, "done", json!({ "sessions": ids.len() })).await;
+    journal.end(pending, "done", json!({ "sessions": ids.len() })).await;
     tracing::info!(
         event = "TANDEM-INTERFACE-RESET",
         interface = request.interface,
         sessions = ids.len(),
         by = caller.username,
-        "all sessions of an interface ended by an operator"
+        "operator disconnected all sessions of an interface"
     );
     let done = DisconnectedMany { interface: request.interface, count: ids.len(), ids };
     Ok(Enveloped(done, Meta::at(revision)))
@@ -439,7 +444,7 @@ mod tests {
     use super::within;
 
     #[test]
-    fn an_interface_holds_the_tags_below_it_and_no_other_port() {
+    fn an_interface_contains_its_vlans_and_no_other_port() {
         let rows = [
             ("port1", "port1", true),
             ("port1.200.20", "port1", true),

@@ -1,6 +1,6 @@
-//! What operators decide about IPoE subscribers, bans, and sources that wait to be let in.
+//! IPoE access policy: static subscribers, bindings, bans, and unknown hosts that await approval.
 
-use crate::http::extract::{Answer, Body, Enveloped, NoQuery, PathArg, Read};
+use crate::http::extract::{ApiResult, Body, Enveloped, NoQuery, PathArg, Read};
 use crate::http::routes::{Routes, routes};
 use crate::operations::subscribers::set_subscriber_rate;
 use api::types::policy::{
@@ -11,7 +11,7 @@ use api::types::{Envelope, ErrorBody, RateChanged, RateRequest};
 use api::{ApiError, ReadLevel};
 use axum::extract::State;
 use dataplane::Counters;
-use management::audit::{Act, Write};
+use management::audit::{AuditEvent, Write};
 use management::caller::{Caller, IfMatch, Meta};
 use management::errors::{internal, refused};
 use management::policy::{self, check_lease_binding};
@@ -24,31 +24,31 @@ use std::net::Ipv4Addr;
 use std::sync::Arc;
 use utoipa::IntoResponses;
 
-/// How a change of a subscriber may be refused.
+/// Error responses of a subscriber change.
 #[derive(IntoResponses)]
-#[expect(dead_code, reason = "only describes answers")]
-enum Refusals {
+#[expect(dead_code, reason = "only documents responses")]
+enum WriteErrors {
     /// No such subscriber
     #[response(status = 404)]
-    Unknown(ErrorBody),
-    /// The address belongs to somebody else, or to no IPoE network; or not all members know policy yet
+    NotFound(ErrorBody),
+    /// The address belongs to another subscriber or to no IPoE network, or some members do not support policy yet
     #[response(status = 409)]
     Conflict(ErrorBody),
-    /// Not at the revision that `If-Match` names
+    /// The revision does not match `If-Match`
     #[response(status = 412)]
     Changed(ErrorBody),
-    /// What is wrong with the request
+    /// Validation failed
     #[response(status = 422)]
     Invalid(ErrorBody),
 }
 
-/// IPoE subscribers in order of their addresses: static ones and those of whom operators have said something, and
-/// with `all` also the other DHCP clients.
+/// Returns IPoE subscribers sorted by address: static ones, those with an operator policy and, with `all`, the
+/// remaining DHCP clients.
 pub(crate) async fn ipoe_subscribers(
     api: &Api,
     all: bool,
     level: ReadLevel,
-) -> Answer<IpoeSubscriberList> {
+) -> ApiResult<IpoeSubscriberList> {
     let state = api.read(level).await?;
     let revision = state.applied();
     let traffic = api.member()?.traffic.clone();
@@ -73,7 +73,7 @@ fn subscriber_json(state: &raft_store::State, address: Ipv4Addr) -> Value {
     })
 }
 
-/// Carries out a change of one IPoE subscriber, or the removal of a static one, with its record.
+/// Commits and audits a change of an IPoE subscriber, or the removal of a static one.
 async fn write_subscriber(
     api: &Api,
     address: Ipv4Addr,
@@ -81,24 +81,24 @@ async fn write_subscriber(
     caller: &Caller,
 ) -> Result<Committed, ApiError> {
     let what = command.label();
-    let makes = matches!(command, Command::PutStatic(_));
+    let creates = matches!(command, Command::PutStatic(_));
     let (action, after) = if matches!(command, Command::RemoveStatic(_)) {
         ("policy.subscriber_remove", Value::Null)
     } else {
         ("policy.subscriber", json!({ "change": format!("{command:?}") }))
     };
-    // A node that lags behind would tell of another version.
+    // A lagging node would check `If-Match` against a stale version.
     let before = api.read(ReadLevel::Linearizable).await?;
     let subject = match before.session_by_address(address) {
         Some(session) => Subject::Session(session.id),
-        None if caller.if_match == IfMatch::Any || makes => Subject::New,
+        None if caller.if_match == IfMatch::Any || creates => Subject::New,
         None => return Err(refused(&Refusal::UnknownStatic)),
     };
-    let act = Act::new(action, format!("subscriber/{address}"))
+    let audit = AuditEvent::new(action, format!("subscriber/{address}"))
         .before(subscriber_json(&before, address))
         .after(after);
     let write = Write::from(command).about(subject);
-    let committed = api.commit(&caller.into(), write, act).await?;
+    let committed = api.commit(&caller.into(), write, audit).await?;
     tracing::info!(
         event = "TANDEM-POLICY-CHANGED", what, subscriber = %address,
         by = caller.username, request = caller.request_id, "policy changed by an operator"
@@ -106,41 +106,41 @@ async fn write_subscriber(
     Ok(committed)
 }
 
-/// Changes one IPoE subscriber, and shows it as it is then.
+/// Changes an IPoE subscriber; returns its new state.
 async fn change_subscriber(
     api: &Api,
     address: Ipv4Addr,
     command: Command,
     caller: &Caller,
-) -> Answer<IpoeSubscriber> {
+) -> ApiResult<IpoeSubscriber> {
     let is_lease = matches!(command, Command::EditLease { .. });
     let committed = write_subscriber(api, address, command, caller).await?;
     let member = api.member()?;
     let mut applied = member.local.store.applied();
-    // The leader has it; this node gets it with the next entries.
-    let there = applied.wait_for(|at| *at >= committed.revision).await.is_ok();
+    // The write is committed; wait until this node has applied it.
+    let is_applied = applied.wait_for(|at| *at >= committed.revision).await.is_ok();
     let state = member.local.store.state();
-    let view = match state.session_by_address(address).filter(|_| there) {
+    let view = match state.session_by_address(address).filter(|_| is_applied) {
         Some(session) => policy::view(&state, session, member.traffic.known(session.id)),
         None if is_lease => policy::view_absent(&state, address),
         None => None,
     };
-    let gone = || ApiError::conflict(format!("subscriber {address} was removed meanwhile"));
-    Ok(Enveloped(view.ok_or_else(gone)?, Meta::at(committed.revision)))
+    let removed = || ApiError::conflict(format!("subscriber {address} was removed meanwhile"));
+    Ok(Enveloped(view.ok_or_else(removed)?, Meta::at(committed.revision)))
 }
 
-/// Binds the address of a static subscriber, or lifts the binding. A leased address is bound by its lease, and stays so: `check`
-/// gets the MAC address and the line of the lease, and refuses all else.
+/// Sets or removes the binding of a static subscriber. A leased address is bound by its lease, which cannot be changed;
+/// `check` then validates the request against the lease's MAC address and line.
 async fn bind(
     api: &Api,
     address: Ipv4Addr,
     edit: StaticEdit,
-    check: impl FnOnce((Option<MacAddr>, Option<Line>)) -> Result<(), ApiError> + Send,
+    check: &(dyn Fn(Option<MacAddr>, Option<Line>) -> Result<(), ApiError> + Sync),
     caller: &Caller,
-) -> Answer<IpoeSubscriber> {
+) -> ApiResult<IpoeSubscriber> {
     let state = api.read(ReadLevel::Linearizable).await?;
-    if let Some(binding) = policy::lease_binding(&state, address) {
-        check(binding)?;
+    if let Some((mac, line)) = policy::lease_binding(&state, address) {
+        check(mac, line)?;
         let traffic = &api.member()?.traffic;
         let view = match state.session_by_address(address) {
             Some(session) => policy::view(&state, session, traffic.known(session.id)),
@@ -153,8 +153,8 @@ async fn bind(
     change_subscriber(api, address, Command::EditStatic { address, edit }, caller).await
 }
 
-/// Bans a network, or lifts the ban.
-async fn change_ban(api: &Api, wanted: BanChanged, caller: &Caller) -> Answer<BanChanged> {
+/// Adds or removes a ban.
+async fn change_ban(api: &Api, wanted: BanChanged, caller: &Caller) -> ApiResult<BanChanged> {
     let BanChanged { network, scope, banned } = wanted;
     let command = if banned {
         Command::PutBan { network, scope }
@@ -163,11 +163,12 @@ async fn change_ban(api: &Api, wanted: BanChanged, caller: &Caller) -> Answer<Ba
     };
     let what = command.label();
     let state = api.read(ReadLevel::Linearizable).await?;
-    let was = state.bans().any(|ban| (ban.network, ban.scope) == (network, scope));
+    let was_banned = state.bans().any(|ban| (ban.network, ban.scope) == (network, scope));
     let json = |banned: bool| json!({ "scope": scope, "banned": banned });
-    let act =
-        Act::new("policy.ban", format!("ban/{network}")).before(json(was)).after(json(banned));
-    let committed = api.commit(&caller.into(), command, act).await?;
+    let audit = AuditEvent::new("policy.ban", format!("ban/{network}"))
+        .before(json(was_banned))
+        .after(json(banned));
+    let committed = api.commit(&caller.into(), command, audit).await?;
     tracing::info!(
         event = "TANDEM-POLICY-CHANGED", what, %network, ?scope,
         by = caller.username, request = caller.request_id, "policy changed by an operator"
@@ -175,33 +176,33 @@ async fn change_ban(api: &Api, wanted: BanChanged, caller: &Caller) -> Answer<Ba
     Ok(Enveloped(wanted, Meta::at(committed.revision)))
 }
 
-/// List the subscribers that operators have decided about
+/// List subscribers with an operator policy
 ///
-/// Static ones, and DHCP clients that are not allowed or have a rate of their own, in order of their addresses. All DHCP clients
-/// are in the list of subscribers.
+/// Static subscribers, and DHCP clients that are disallowed or have their own rate limit, sorted by address. For all
+/// DHCP clients, use the subscriber list.
 #[utoipa::path(
     get, path = "/api/v1/policy/subscribers", tag = "policy",
-    responses((status = 200, description = "All of them", body = Envelope<IpoeSubscriberList>)),
+    responses((status = 200, description = "The complete list", body = Envelope<IpoeSubscriberList>)),
     security(("jwt" = ["policy:read"])),
 )]
 pub async fn list_ipoe_subscribers(
     State(api): State<Arc<Api>>,
     Read { level, .. }: Read<NoQuery>,
-) -> Answer<IpoeSubscriberList> {
+) -> ApiResult<IpoeSubscriberList> {
     ipoe_subscribers(&api, false, level).await
 }
 
 /// Allow or disallow an IPoE subscriber
 ///
-/// Static, or with a DHCP lease: what is disallowed stays so over any number of leases. Allowing an unknown address of an
-/// IPoE network makes it a static subscriber, at the place where it was heard waiting.
+/// Applies to static and DHCP subscribers; a disallowed client stays blocked across leases. Allowing an unknown address
+/// in an IPoE network creates a static subscriber on the access line where the host was seen.
 #[utoipa::path(
     put, path = "/api/v1/policy/subscribers/{address}/allowed", tag = "policy",
     params(("address" = String, Path, description = "IPv4 address")),
     request_body = AllowedRequest,
     responses(
-        (status = 200, description = "The subscriber as it is now", body = Envelope<IpoeSubscriber>),
-        Refusals,
+        (status = 200, description = "The updated subscriber", body = Envelope<IpoeSubscriber>),
+        WriteErrors,
     ),
     security(("jwt" = ["policy:write"])),
 )]
@@ -210,26 +211,27 @@ pub async fn allow_subscriber(
     State(api): State<Arc<Api>>,
     PathArg(address): PathArg<Ipv4Addr>,
     Body(AllowedRequest { allowed }): Body<AllowedRequest>,
-) -> Answer<IpoeSubscriber> {
+) -> ApiResult<IpoeSubscriber> {
     let member = api.member()?;
-    // This node may lag behind: what it does not know it must not put anew.
+    // Catch up first: a lagging node might recreate a subscriber that it does not know yet.
     let state = api.read(ReadLevel::Linearizable).await?;
-    let heard = if allowed { policy::heard(member, &state, address).await } else { None };
+    let pending = if allowed { policy::pending_host(member, &state, address).await } else { None };
     let command =
-        gateway::subscribers::pending_hosts::allow(&state, address, allowed, heard.as_ref())?;
+        gateway::subscribers::pending_hosts::allow(&state, address, allowed, pending.as_ref())?;
     change_subscriber(&api, address, command, &caller).await
 }
 
 /// Bind an address to a MAC address
 ///
-/// Packets from another MAC address are dropped. A DHCP lease binds its address by itself, so there it is only checked.
+/// Packets from other MAC addresses are dropped. A DHCP lease is already bound, so for a leased address the binding is
+/// only verified.
 #[utoipa::path(
     put, path = "/api/v1/policy/subscribers/{address}/mac", tag = "policy",
     params(("address" = String, Path, description = "IPv4 address")),
     request_body = BindRequest,
     responses(
-        (status = 200, description = "The subscriber as it is now", body = Envelope<IpoeSubscriber>),
-        Refusals,
+        (status = 200, description = "The updated subscriber", body = Envelope<IpoeSubscriber>),
+        WriteErrors,
     ),
     security(("jwt" = ["policy:write"])),
 )]
@@ -238,18 +240,18 @@ pub async fn bind_subscriber(
     State(api): State<Arc<Api>>,
     PathArg(address): PathArg<Ipv4Addr>,
     Body(BindRequest { mac: wanted }): Body<BindRequest>,
-) -> Answer<IpoeSubscriber> {
-    let check = |(mac, _)| check_lease_binding(address, mac, Some(wanted));
-    bind(&api, address, StaticEdit::Bind(wanted), check, &caller).await
+) -> ApiResult<IpoeSubscriber> {
+    let check = |mac, _| check_lease_binding(address, mac, Some(wanted));
+    bind(&api, address, StaticEdit::Bind(wanted), &check, &caller).await
 }
 
-/// Lift the binding of an address
+/// Remove the MAC binding of an address
 #[utoipa::path(
     delete, path = "/api/v1/policy/subscribers/{address}/mac", tag = "policy",
     params(("address" = String, Path, description = "IPv4 address")),
     responses(
-        (status = 200, description = "The subscriber as it is now", body = Envelope<IpoeSubscriber>),
-        Refusals,
+        (status = 200, description = "The updated subscriber", body = Envelope<IpoeSubscriber>),
+        WriteErrors,
     ),
     security(("jwt" = ["policy:write"])),
 )]
@@ -257,21 +259,21 @@ pub async fn unbind_subscriber(
     caller: Caller,
     State(api): State<Arc<Api>>,
     PathArg(address): PathArg<Ipv4Addr>,
-) -> Answer<IpoeSubscriber> {
-    let check = |(mac, _)| check_lease_binding(address, mac, None);
-    bind(&api, address, StaticEdit::Unbind, check, &caller).await
+) -> ApiResult<IpoeSubscriber> {
+    let check = |mac, _| check_lease_binding(address, mac, None);
+    bind(&api, address, StaticEdit::Unbind, &check, &caller).await
 }
 
-/// Bind an address to a port with VLANs
+/// Bind an address to a port and its VLAN tags
 ///
-/// Packets from elsewhere are dropped.
+/// Packets from other access lines are dropped.
 #[utoipa::path(
     put, path = "/api/v1/policy/subscribers/{address}/line", tag = "policy",
     params(("address" = String, Path, description = "IPv4 address")),
     request_body = BindLineRequest,
     responses(
-        (status = 200, description = "The subscriber as it is now", body = Envelope<IpoeSubscriber>),
-        Refusals,
+        (status = 200, description = "The updated subscriber", body = Envelope<IpoeSubscriber>),
+        WriteErrors,
     ),
     security(("jwt" = ["policy:write"])),
 )]
@@ -280,20 +282,20 @@ pub async fn bind_line(
     State(api): State<Arc<Api>>,
     PathArg(address): PathArg<Ipv4Addr>,
     Body(request): Body<BindLineRequest>,
-) -> Answer<IpoeSubscriber> {
+) -> ApiResult<IpoeSubscriber> {
     let wanted = request.interface.parse::<Line>();
     let wanted = wanted.map_err(|e| ApiError::invalid("interface", e.to_string()))?;
-    let check = |(_, line)| check_lease_binding(address, line, Some(wanted));
-    bind(&api, address, StaticEdit::Line(Some(wanted)), check, &caller).await
+    let check = |_, line| check_lease_binding(address, line, Some(wanted));
+    bind(&api, address, StaticEdit::Line(Some(wanted)), &check, &caller).await
 }
 
-/// Lift the binding of an address to a port
+/// Remove the port binding of an address
 #[utoipa::path(
     delete, path = "/api/v1/policy/subscribers/{address}/line", tag = "policy",
     params(("address" = String, Path, description = "IPv4 address")),
     responses(
-        (status = 200, description = "The subscriber as it is now", body = Envelope<IpoeSubscriber>),
-        Refusals,
+        (status = 200, description = "The updated subscriber", body = Envelope<IpoeSubscriber>),
+        WriteErrors,
     ),
     security(("jwt" = ["policy:write"])),
 )]
@@ -301,22 +303,22 @@ pub async fn unbind_line(
     caller: Caller,
     State(api): State<Arc<Api>>,
     PathArg(address): PathArg<Ipv4Addr>,
-) -> Answer<IpoeSubscriber> {
-    let check = |(_, line)| check_lease_binding(address, line, None);
-    bind(&api, address, StaticEdit::Line(None), check, &caller).await
+) -> ApiResult<IpoeSubscriber> {
+    let check = |_, line| check_lease_binding(address, line, None);
+    bind(&api, address, StaticEdit::Line(None), &check, &caller).await
 }
 
-/// Shape the session that has an address
+/// Set the rate limits of the session with an address
 ///
-/// Of whichever kind. The rates of a reserved DHCP address hold from lease to lease, those of another DHCP or PPPoE session
-/// end with it.
+/// Applies to any session type. The rates of a reserved DHCP address persist across leases; those of other DHCP and
+/// PPPoE sessions end with the session.
 #[utoipa::path(
     put, path = "/api/v1/policy/subscribers/{address}/rate", tag = "policy",
     params(("address" = String, Path, description = "IPv4 address")),
     request_body = RateRequest,
     responses(
-        (status = 200, description = "The rates now in force", body = Envelope<RateChanged>),
-        Refusals,
+        (status = 200, description = "The new rate limits", body = Envelope<RateChanged>),
+        WriteErrors,
     ),
     security(("jwt" = ["policy:write"])),
 )]
@@ -325,7 +327,7 @@ pub async fn shape_address(
     State(api): State<Arc<Api>>,
     PathArg(address): PathArg<Ipv4Addr>,
     Body(request): Body<RateRequest>,
-) -> Answer<RateChanged> {
+) -> ApiResult<RateChanged> {
     request.check()?;
     let rate = Rate { down_bps: request.rate_down, up_bps: request.rate_up };
     let state = api.read(ReadLevel::Linearizable).await?;
@@ -350,16 +352,16 @@ pub async fn shape_address(
     Ok(Enveloped(RateChanged { id, rate_down, rate_up }, meta))
 }
 
-/// Forget a static subscriber
+/// Delete a static subscriber
 ///
-/// A source that goes on sending waits again.
+/// A host that keeps sending awaits approval again.
 #[utoipa::path(
     delete, path = "/api/v1/policy/subscribers/{address}", tag = "policy",
     params(("address" = String, Path, description = "IPv4 address")),
     responses(
-        (status = 200, description = "It is no subscriber any more", body = Envelope<RemovedStatic>),
+        (status = 200, description = "Deleted", body = Envelope<RemovedStatic>),
         (status = 404, description = "No such static subscriber", body = ErrorBody),
-        (status = 412, description = "Not at the revision that `If-Match` names", body = ErrorBody),
+        (status = 412, description = "The revision does not match `If-Match`", body = ErrorBody),
     ),
     security(("jwt" = ["policy:write"])),
 )]
@@ -367,7 +369,7 @@ pub async fn remove_static_subscriber(
     caller: Caller,
     State(api): State<Arc<Api>>,
     PathArg(address): PathArg<Ipv4Addr>,
-) -> Answer<RemovedStatic> {
+) -> ApiResult<RemovedStatic> {
     let command = Command::RemoveStatic(address);
     let committed = write_subscriber(&api, address, command, &caller).await?;
     Ok(Enveloped(RemovedStatic { ip_address: address }, Meta::at(committed.revision)))
@@ -375,16 +377,16 @@ pub async fn remove_static_subscriber(
 
 /// List bans
 ///
-/// In order of their networks.
+/// Sorted by network.
 #[utoipa::path(
     get, path = "/api/v1/policy/bans", tag = "policy",
-    responses((status = 200, description = "All of them", body = Envelope<BanList>)),
+    responses((status = 200, description = "The complete list", body = Envelope<BanList>)),
     security(("jwt" = ["policy:read"])),
 )]
 pub async fn list_bans(
     State(api): State<Arc<Api>>,
     Read { level, .. }: Read<NoQuery>,
-) -> Answer<BanList> {
+) -> ApiResult<BanList> {
     let state = api.read(level).await?;
     let bans = state.bans().map(|ban| BanInfo {
         network: ban.network,
@@ -397,17 +399,17 @@ pub async fn list_bans(
 
 /// Ban a network
 ///
-/// Its packets are dropped as source and as destination, those of flows that live already too. Refused when it
-/// would cut off a member of the cluster.
+/// Packets from and to the network are dropped, including those of established flows. Fails if it would cut off a
+/// cluster member.
 #[utoipa::path(
     put, path = "/api/v1/policy/bans/{scope}/{network}", tag = "policy",
     params(
-        ("scope" = String, Path, description = "`all`, or `icmp` only"),
-        ("network" = String, Path, description = "IPv4 address or network; its `/` is written `%2F`"),
+        ("scope" = String, Path, description = "`all` traffic, or `icmp` only"),
+        ("network" = String, Path, description = "IPv4 address or network; encode the `/` as `%2F`"),
     ),
     responses(
-        (status = 200, description = "The ban is in force", body = Envelope<BanChanged>),
-        (status = 422, description = "It would cut off a member", body = ErrorBody),
+        (status = 200, description = "The ban is active", body = Envelope<BanChanged>),
+        (status = 422, description = "The ban would cut off a cluster member", body = ErrorBody),
     ),
     security(("jwt" = ["policy:write"])),
 )]
@@ -415,19 +417,19 @@ pub async fn put_ban(
     caller: Caller,
     State(api): State<Arc<Api>>,
     PathArg((scope, network)): PathArg<(BanScope, Ipv4Net)>,
-) -> Answer<BanChanged> {
+) -> ApiResult<BanChanged> {
     change_ban(&api, BanChanged { network, scope, banned: true }, &caller).await
 }
 
-/// Lift a ban
+/// Remove a ban
 #[utoipa::path(
     delete, path = "/api/v1/policy/bans/{scope}/{network}", tag = "policy",
     params(
-        ("scope" = String, Path, description = "`all`, or `icmp` only"),
-        ("network" = String, Path, description = "The network as it was banned; its `/` is written `%2F`"),
+        ("scope" = String, Path, description = "`all` traffic, or `icmp` only"),
+        ("network" = String, Path, description = "The network as it was banned; encode the `/` as `%2F`"),
     ),
     responses(
-        (status = 200, description = "The ban is lifted", body = Envelope<BanChanged>),
+        (status = 200, description = "The ban is removed", body = Envelope<BanChanged>),
         (status = 404, description = "No such ban", body = ErrorBody),
     ),
     security(("jwt" = ["policy:write"])),
@@ -436,19 +438,19 @@ pub async fn lift_ban(
     caller: Caller,
     State(api): State<Arc<Api>>,
     PathArg((scope, network)): PathArg<(BanScope, Ipv4Net)>,
-) -> Answer<BanChanged> {
+) -> ApiResult<BanChanged> {
     change_ban(&api, BanChanged { network, scope, banned: false }, &caller).await
 }
 
-/// List sources that wait
+/// List unknown hosts that await approval
 ///
-/// As the owners of the groups hear them now; the next owner goes on with the list.
+/// As currently seen by each group's active node. The list survives a failover.
 #[utoipa::path(
     get, path = "/api/v1/policy/waiting", tag = "policy",
-    responses((status = 200, description = "All of them", body = Envelope<WaitingList>)),
+    responses((status = 200, description = "The complete list", body = Envelope<WaitingList>)),
     security(("jwt" = ["policy:read"])),
 )]
-pub async fn list_waiting(State(api): State<Arc<Api>>, _: Read<NoQuery>) -> Answer<WaitingList> {
+pub async fn list_waiting(State(api): State<Arc<Api>>, _: Read<NoQuery>) -> ApiResult<WaitingList> {
     let member = api.member()?;
     let state = member.local.store.state();
     let sources = policy::waiting(member, &state).await?;

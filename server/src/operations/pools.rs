@@ -1,6 +1,6 @@
-//! Address pools, and what their addresses are used for.
+//! Address pools, DHCP leases and CGNAT address lookup.
 
-use crate::http::extract::{Answer, Enveloped, NoQuery, PathArg, Read, check_limit};
+use crate::http::extract::{ApiResult, Enveloped, NoQuery, PathArg, Read, check_limit};
 use crate::http::routes::{Routes, routes};
 use crate::operations::network::page;
 use api::ApiError;
@@ -10,7 +10,7 @@ use api::types::address::{
 use api::types::network::{CgnatPool, PageQuery};
 use api::types::{Envelope, ErrorBody};
 use axum::extract::State;
-use management::audit::Act;
+use management::audit::AuditEvent;
 use management::caller::{Caller, Meta};
 use management::service::Api;
 use management::view::{group_name, interface};
@@ -41,7 +41,7 @@ fn pool_info(state: &raft_store::State, pool: &Pool) -> PoolInfo {
     }
 }
 
-/// The port blocks of a pool; `None` without NAT.
+/// Returns a pool's CGNAT port block usage; `None` without NAT.
 pub(crate) fn cgnat_pool(state: &raft_store::State, pool: &Pool) -> Option<CgnatPool> {
     let (nat, usage) = (pool.nat.as_ref()?, state.nat_usage(&pool.name)?);
     Some(CgnatPool {
@@ -67,7 +67,7 @@ fn lease(state: &raft_store::State, session: &Session) -> Option<LeaseInfo> {
     })
 }
 
-fn present_holder(session: &Session) -> Option<NatHolder> {
+fn active_holder(session: &Session) -> Option<NatHolder> {
     let block = session.nat?;
     Some(NatHolder {
         id: session.id,
@@ -96,7 +96,7 @@ fn former_holder(record: &NatRecord) -> NatHolder {
 
 /// List address pools
 ///
-/// With how full they are.
+/// Includes their utilization.
 #[utoipa::path(
     get, path = "/api/v1/pools", tag = "subscribers",
     responses((status = 200, description = "All pools", body = Envelope<PoolList>)),
@@ -105,7 +105,7 @@ fn former_holder(record: &NatRecord) -> NatHolder {
 pub async fn list_pools(
     State(api): State<Arc<Api>>,
     Read { level, .. }: Read<NoQuery>,
-) -> Answer<PoolList> {
+) -> ApiResult<PoolList> {
     let state = api.read(level).await?;
     let pools: Vec<_> = state.pools().map(|pool| pool_info(&state, pool)).collect();
     Ok(Enveloped(PoolList { count: pools.len(), pools }, Meta::at(state.applied())))
@@ -114,7 +114,7 @@ pub async fn list_pools(
 /// Show an address pool
 #[utoipa::path(
     get, path = "/api/v1/pools/{pool}", tag = "subscribers",
-    params(("pool" = String, Path, description = "Its name")),
+    params(("pool" = String, Path, description = "Name of the pool")),
     responses(
         (status = 200, description = "The pool", body = Envelope<PoolInfo>),
         (status = 404, description = "No such pool", body = ErrorBody),
@@ -125,7 +125,7 @@ pub async fn show_pool(
     State(api): State<Arc<Api>>,
     PathArg(name): PathArg<String>,
     Read { level, .. }: Read<NoQuery>,
-) -> Answer<PoolInfo> {
+) -> ApiResult<PoolInfo> {
     let state = api.read(level).await?;
     let pool = state.pool(&name).ok_or_else(|| ApiError::not_found(format!("pool {name}")))?;
     Ok(Enveloped(pool_info(&state, pool), Meta::at(state.applied())))
@@ -134,13 +134,13 @@ pub async fn show_pool(
 /// List DHCP leases
 #[utoipa::path(
     get, path = "/api/v1/leases", tag = "subscribers", params(PageQuery),
-    responses((status = 200, description = "A page of them", body = Envelope<LeaseList>)),
+    responses((status = 200, description = "A page of leases", body = Envelope<LeaseList>)),
     security(("jwt" = ["dhcp:read"])),
 )]
 pub async fn list_leases(
     State(api): State<Arc<Api>>,
     Read { level, query }: Read<PageQuery>,
-) -> Answer<LeaseList> {
+) -> ApiResult<LeaseList> {
     check_limit(query.limit, PageQuery::LIMIT_MAX)?;
     let state = api.read(level).await?;
     let (leases, next) = page(&state, &query, |session| lease(&state, session));
@@ -148,13 +148,13 @@ pub async fn list_leases(
     Ok(Enveloped(list, Meta::at(state.applied())))
 }
 
-/// Find who was behind a public address
+/// Find the subscribers behind a public address
 ///
-/// Sessions that last, and the last 65,536 behind NAT that have ended. The audit trail keeps who has asked.
+/// Searches active sessions and the last 65,536 ended CGNAT sessions. Each lookup is recorded in the audit log.
 #[utoipa::path(
     get, path = "/api/v1/cgnat/holders/{address}", tag = "cgnat",
     params(("address" = String, Path, description = "Public IPv4 address"), NatQuery),
-    responses((status = 200, description = "The newest first", body = Envelope<NatHolders>)),
+    responses((status = 200, description = "Newest first", body = Envelope<NatHolders>)),
     security(("jwt" = ["nat:read"])),
 )]
 pub async fn find_nat_holder(
@@ -162,24 +162,24 @@ pub async fn find_nat_holder(
     State(api): State<Arc<Api>>,
     PathArg(address): PathArg<Ipv4Addr>,
     Read { level, query }: Read<NatQuery>,
-) -> Answer<NatHolders> {
+) -> ApiResult<NatHolders> {
     let state = api.read(level).await?;
     let at = query.at.map(|s| UnixMs(s.saturating_mul(1000)));
-    let there = |s: &&Arc<Session>| {
+    let matches = |s: &&Arc<Session>| {
         s.nat.is_some_and(|block| {
             block.public == address
                 && query.port.is_none_or(|p| (block.first_port..=block.last_port).contains(&p))
         }) && at.is_none_or(|at| s.started_at <= at)
     };
-    let present = state.sessions().filter(there).filter_map(|s| present_holder(s));
+    let active = state.sessions().filter(matches).filter_map(|s| active_holder(s));
     let former = state.former_nat(address, query.port, at).map(former_holder);
-    let holders: Vec<_> = present.chain(former).take(NatHolders::MAX).collect();
+    let holders: Vec<_> = active.chain(former).take(NatHolders::MAX).collect();
     let known_since = state.nat_known_since().map(UnixMs::as_secs);
     let found = NatHolders { count: holders.len(), holders, known_since };
-    let act = Act::new("address.ask", format!("address/{address}"))
+    let audit = AuditEvent::new("address.ask", format!("address/{address}"))
         .after(json!({ "port": query.port, "at": query.at, "found": found.count }));
-    if !api.journal()?.note(&(&caller).into(), act).await {
-        tracing::warn!(by = caller.username, %address, port = query.port, "a question for a public address is not in the audit trail");
+    if !api.journal()?.record_done(&(&caller).into(), audit).await {
+        tracing::warn!(by = caller.username, %address, port = query.port, "failed to audit a CGNAT address lookup");
     }
     Ok(Enveloped(found, Meta::at(state.applied())))
 }

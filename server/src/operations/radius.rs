@@ -1,6 +1,6 @@
-//! RADIUS servers of subscribers, and what other RADIUS servers share through the cluster.
+//! Status of the subscribers' RADIUS servers, and the data stored for external RADIUS servers.
 
-use crate::http::extract::{Answer, Body, Enveloped, NoQuery, PathArg, Read, check_limit};
+use crate::http::extract::{ApiResult, Body, Enveloped, NoQuery, PathArg, Read, check_limit};
 use crate::http::routes::{Routes, routes};
 use api::types::radius::{
     AccountingQuery, PostAuthList, PostAuthQuery, RadiusBatchList, RadiusNodeStatus, RadiusRemoved,
@@ -14,45 +14,46 @@ use futures::future::join_all;
 use gateway::peer;
 use gateway::settings::users::{UserDoc, find};
 use gateway::settings::{document, scan, settings};
-use management::audit::{Act, Write};
+use management::audit::{AuditEvent, Write};
 use management::caller::{Caller, Meta};
-use management::moves::STATUS_TIMEOUT;
-use management::radius::{self, Maker};
+use management::radius::{self, BatchWriter};
 use management::service::Api;
+use management::switchover::STATUS_TIMEOUT;
 use management::version::Subject;
 use model::{Collection, NodeRole, Revision};
 use raft_store::{DocumentOp, Expect};
 use serde_json::json;
 use std::sync::Arc;
 
-/// How often a change of a user is tried, when somebody else changes it, too.
+/// Maximum number of attempts when a user is changed concurrently.
 const ATTEMPTS_MAX: u64 = 5;
 
 fn no_user(username: &str) -> ApiError {
     ApiError::not_found(format!("RADIUS user {username}"))
 }
 
-/// Makes and removes batches.
-pub(crate) fn batch_maker(api: &Api) -> Result<Maker, ApiError> {
-    Ok(Maker { journal: api.journal()?, store: api.member()?.local.store.clone() })
+/// Returns the writer that creates and removes batches.
+pub(crate) fn batch_writer(api: &Api) -> Result<BatchWriter, ApiError> {
+    Ok(BatchWriter { journal: api.journal()?, store: api.member()?.local.store.clone() })
 }
 
-/// Writes a user anew, or removes it, as `change` says of the present one. Gives the state before that, and the revision after.
+/// Commits the operation that `change` derives from the current user. Returns the state before the write and the new
+/// revision.
 async fn change_user(
     api: &Api,
     username: &str,
     caller: &Caller,
-    act: Act,
-    change: impl Fn(UserDoc, Expect) -> DocumentOp + Send + Sync,
+    audit: AuditEvent,
+    change: &(dyn Fn(UserDoc, Expect) -> DocumentOp + Sync),
 ) -> Result<(Arc<raft_store::State>, Revision), ApiError> {
     for attempt in 0..ATTEMPTS_MAX {
         let state = api.read(ReadLevel::Linearizable).await?;
         let (user, revision) = find(&state, username).ok_or_else(|| no_user(username))?;
-        let act = act.clone().before(user.record());
+        let audit = audit.clone().before(user.record());
         let write = Write::from(vec![change(user, Expect::Revision(revision))])
             .attempt(attempt)
             .about(Subject::document(Collection::RadiusUser, username));
-        match api.commit(&caller.into(), write, act).await {
+        match api.commit(&caller.into(), write, audit).await {
             Ok(done) => return Ok((state, done.revision)),
             Err(error) if error.is_conflict() => {}
             Err(error) => return Err(error.into()),
@@ -61,9 +62,9 @@ async fn change_user(
     Err(ApiError::Overloaded { retry_after_s: 1 })
 }
 
-/// Show the RADIUS servers of subscribers
+/// Show the RADIUS server status
 ///
-/// Whether they answer each node, and how many accounting records wait for them.
+/// Reports whether each node can reach the servers, and how many accounting records are queued.
 #[utoipa::path(
     get, path = "/api/v1/radius/status", tag = "radius",
     responses((status = 200, description = "Servers and records", body = Envelope<RadiusStatus>)),
@@ -72,7 +73,7 @@ async fn change_user(
 pub async fn show_radius_status(
     State(api): State<Arc<Api>>,
     Read { level, .. }: Read<NoQuery>,
-) -> Answer<RadiusStatus> {
+) -> ApiResult<RadiusStatus> {
     let state = api.read(level).await?;
     let member = api.member()?;
     let local = &member.local;
@@ -97,7 +98,7 @@ pub async fn show_radius_status(
 
 /// List RADIUS users
 ///
-/// Those of batches; no answer has their passwords.
+/// These are the users created in batches. Passwords are never returned.
 #[utoipa::path(
     get, path = "/api/v1/radius/users", tag = "radius", params(RadiusUserQuery),
     responses((status = 200, description = "A page, by name", body = Envelope<RadiusUserList>)),
@@ -106,23 +107,23 @@ pub async fn show_radius_status(
 pub async fn list_radius_users(
     State(api): State<Arc<Api>>,
     Read { level, query }: Read<RadiusUserQuery>,
-) -> Answer<RadiusUserList> {
+) -> ApiResult<RadiusUserList> {
     check_limit(query.limit, RadiusUserQuery::LIMIT_MAX)?;
     let state = api.read(level).await?;
     Ok(Enveloped(radius::users(&state, &query), Meta::at(state.applied())))
 }
 
-/// Let a RADIUS user in again, or keep it out
+/// Enable or disable a RADIUS user
 ///
-/// A session that is up goes on.
+/// Active sessions are not affected.
 #[utoipa::path(
     put, path = "/api/v1/radius/users/{username}", tag = "radius",
     params(("username" = String, Path, description = "Name of the user")),
     request_body = RadiusUserUpdate,
     responses(
-        (status = 200, description = "The user as it is now", body = Envelope<RadiusUserInfo>),
+        (status = 200, description = "The updated user", body = Envelope<RadiusUserInfo>),
         (status = 404, description = "No such user", body = ErrorBody),
-        (status = 412, description = "Not at the revision that `If-Match` names", body = ErrorBody),
+        (status = 412, description = "The revision does not match `If-Match`", body = ErrorBody),
     ),
     security(("jwt" = ["radius:write"])),
 )]
@@ -131,27 +132,27 @@ pub async fn update_radius_user(
     State(api): State<Arc<Api>>,
     PathArg(username): PathArg<String>,
     Body(RadiusUserUpdate { is_active }): Body<RadiusUserUpdate>,
-) -> Answer<RadiusUserInfo> {
-    let act = Act::new("radius.user_update", format!("radius_user/{username}"))
+) -> ApiResult<RadiusUserInfo> {
+    let audit = AuditEvent::new("radius.user_update", format!("radius_user/{username}"))
         .after(json!({ "is_active": is_active }));
     let change = |mut user: UserDoc, expect| {
         user.is_active = is_active;
         document::put(Collection::RadiusUser, &username, &user, expect)
     };
-    let (state, revision) = change_user(&api, &username, &caller, act, change).await?;
+    let (state, revision) = change_user(&api, &username, &caller, audit, &change).await?;
     let (mut user, _) = find(&state, &username).ok_or_else(|| no_user(&username))?;
     user.is_active = is_active;
-    Ok(Enveloped(radius::info(&state, &username, (user, revision)), Meta::at(revision)))
+    Ok(Enveloped(radius::info(&state, &username, user, revision), Meta::at(revision)))
 }
 
-/// Remove a RADIUS user
+/// Delete a RADIUS user
 #[utoipa::path(
     delete, path = "/api/v1/radius/users/{username}", tag = "radius",
     params(("username" = String, Path, description = "Name of the user")),
     responses(
-        (status = 200, description = "It is gone", body = Envelope<RadiusRemoved>),
+        (status = 200, description = "Deleted", body = Envelope<RadiusRemoved>),
         (status = 404, description = "No such user", body = ErrorBody),
-        (status = 412, description = "Not at the revision that `If-Match` names", body = ErrorBody),
+        (status = 412, description = "The revision does not match `If-Match`", body = ErrorBody),
     ),
     security(("jwt" = ["radius:write"])),
 )]
@@ -159,37 +160,37 @@ pub async fn remove_radius_user(
     caller: Caller,
     State(api): State<Arc<Api>>,
     PathArg(username): PathArg<String>,
-) -> Answer<RadiusRemoved> {
-    let act = Act::new("radius.user_remove", format!("radius_user/{username}"));
+) -> ApiResult<RadiusRemoved> {
+    let audit = AuditEvent::new("radius.user_remove", format!("radius_user/{username}"));
     let change = |_, expect| document::delete(Collection::RadiusUser, &username, expect);
-    let (_, revision) = change_user(&api, &username, &caller, act, change).await?;
+    let (_, revision) = change_user(&api, &username, &caller, audit, &change).await?;
     Ok(Enveloped(RadiusRemoved { name: username }, Meta::at(revision)))
 }
 
 /// List batches of RADIUS users
 #[utoipa::path(
     get, path = "/api/v1/radius/batches", tag = "radius",
-    responses((status = 200, description = "All of them", body = Envelope<RadiusBatchList>)),
+    responses((status = 200, description = "The complete list", body = Envelope<RadiusBatchList>)),
     security(("jwt" = ["radius:read"])),
 )]
 pub async fn list_radius_batches(
     State(api): State<Arc<Api>>,
     Read { level, .. }: Read<NoQuery>,
-) -> Answer<RadiusBatchList> {
+) -> ApiResult<RadiusBatchList> {
     let state = api.read(level).await?;
     let batches = radius::batches(&state);
     let list = RadiusBatchList { count: batches.len(), batches };
     Ok(Enveloped(list, Meta::at(state.applied())))
 }
 
-/// Remove a batch with its users
+/// Delete a batch and its users
 #[utoipa::path(
     delete, path = "/api/v1/radius/batches/{name}", tag = "radius",
     params(("name" = String, Path, description = "Name of the batch")),
     responses(
-        (status = 200, description = "None of its users may come in any more", body = Envelope<RadiusRemoved>),
+        (status = 200, description = "Deleted; its users cannot log in", body = Envelope<RadiusRemoved>),
         (status = 404, description = "No such batch", body = ErrorBody),
-        (status = 412, description = "Not at the revision that `If-Match` names", body = ErrorBody),
+        (status = 412, description = "The revision does not match `If-Match`", body = ErrorBody),
     ),
     security(("jwt" = ["radius:write"])),
 )]
@@ -197,14 +198,14 @@ pub async fn remove_radius_batch(
     caller: Caller,
     State(api): State<Arc<Api>>,
     PathArg(name): PathArg<String>,
-) -> Answer<RadiusRemoved> {
-    let (removed, meta) = batch_maker(&api)?.remove(&name, &(&caller).into()).await?;
+) -> ApiResult<RadiusRemoved> {
+    let (removed, meta) = batch_writer(&api)?.remove(&name, &(&caller).into()).await?;
     Ok(Enveloped(removed, meta))
 }
 
-/// List sessions that RADIUS servers reported
+/// List sessions reported by RADIUS servers
 ///
-/// The 200,000 that were reported last are kept.
+/// The 200,000 most recently reported are kept.
 #[utoipa::path(
     get, path = "/api/v1/radius/accounting", tag = "radius", params(RadiusSessionQuery),
     responses((status = 200, description = "A page, newest first", body = Envelope<RadiusSessionList>)),
@@ -213,15 +214,15 @@ pub async fn remove_radius_batch(
 pub async fn list_radius_sessions(
     State(api): State<Arc<Api>>,
     Read { level, query }: Read<RadiusSessionQuery>,
-) -> Answer<RadiusSessionList> {
+) -> ApiResult<RadiusSessionList> {
     check_limit(query.limit, RadiusSessionQuery::LIMIT_MAX)?;
     let limit = query.limit.unwrap_or(RadiusSessionQuery::LIMIT_DEFAULT);
-    let wide = |n: u32| usize::try_from(n).unwrap_or(usize::MAX);
+    let to_usize = |n: u32| usize::try_from(n).unwrap_or(usize::MAX);
     let query = AccountingQuery {
         username: query.username,
         is_open: query.is_open,
-        page: wide(query.page.unwrap_or(1).max(1)),
-        page_size: wide(limit),
+        page: to_usize(query.page.unwrap_or(1).max(1)),
+        page_size: to_usize(limit),
         ..AccountingQuery::default()
     };
     let state = api.read(level).await?;
@@ -231,9 +232,9 @@ pub async fn list_radius_sessions(
     Ok(Enveloped(RadiusSessionList { sessions: found.records, count, total }, meta))
 }
 
-/// List outcomes of authentications
+/// List authentication outcomes
 ///
-/// The newest 10,000 that RADIUS servers told are kept.
+/// The newest 10,000 reported by RADIUS servers are kept.
 #[utoipa::path(
     get, path = "/api/v1/radius/post-auth", tag = "radius", params(PostAuthQuery),
     responses((status = 200, description = "A page, newest first", body = Envelope<PostAuthList>)),
@@ -242,7 +243,7 @@ pub async fn list_radius_sessions(
 pub async fn list_radius_post_auth(
     State(api): State<Arc<Api>>,
     Read { level, query }: Read<PostAuthQuery>,
-) -> Answer<PostAuthList> {
+) -> ApiResult<PostAuthList> {
     check_limit(query.limit, PostAuthQuery::LIMIT_MAX)?;
     let state = api.read(level).await?;
     Ok(Enveloped(radius::post_auths(&state, &query), Meta::at(state.applied())))

@@ -1,8 +1,10 @@
-//! Daemons of others that run beside ours on every data node, and what is the same for all of them.
+//! Managed services: the third-party daemons that run on every data node, and the operations common to them.
 
-use crate::http::extract::{Answer, Enveloped, NoQuery, PathArg, Read, Told, check_limit};
+use crate::http::extract::{
+    ApiResult, Enveloped, NoQuery, PathArg, Read, WithMessage, check_limit,
+};
 use crate::http::routes::{Routes, routes};
-use crate::operations::config::{Refusals, configuration};
+use crate::operations::config::{WriteErrors, configuration};
 use crate::operations::dhcp::caught_up;
 use api::ApiError;
 use api::types::config::SetRequest;
@@ -14,20 +16,20 @@ use axum::extract::State;
 use futures::future::join_all;
 use gateway::peer::Request;
 use gateway::services::{DAEMONS, Daemon, has_companions};
-use management::audit::Act;
+use management::audit::AuditEvent;
 use management::caller::{Caller, Meta};
-use management::moves::STATUS_TIMEOUT;
 use management::service::Api;
+use management::switchover::STATUS_TIMEOUT;
 use model::{Node, NodeRole};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::json;
 use std::sync::Arc;
 
-/// How long a node may take that has to ask other programs first.
+/// Timeout of requests for which a node must query other programs.
 const PROGRAMS_TIMEOUT: std::time::Duration = std::time::Duration::from_millis(2500);
 
-/// Asks every data node, this one included; what each answers, by name.
+/// Sends a request to every data node, including this one; returns each node's name and response.
 pub(super) async fn ask_all<T: DeserializeOwned>(
     api: &Api,
     request: &Request,
@@ -42,7 +44,7 @@ pub(super) async fn ask_all<T: DeserializeOwned>(
     Ok(join_all(data.map(ask)).await)
 }
 
-/// Changes settings of a daemon at once; also tells which nodes lack it.
+/// Changes a service's settings immediately; returns warnings about nodes that lack the daemon.
 pub(super) async fn change(
     api: &Api,
     values: &[SetRequest],
@@ -52,87 +54,91 @@ pub(super) async fn change(
     Ok((done.warnings.into_iter().map(|warning| warning.message).collect(), meta))
 }
 
-/// Changes those settings of a section that a request has; also tells what was done, and the state that has them.
+/// Sets the fields of `request` in `section`; returns a message for the operator and the updated state.
 pub(super) async fn change_settings<T: Serialize + Sync>(
     api: &Api,
     section: &str,
     request: &T,
     caller: &Caller,
 ) -> Result<(String, Arc<raft_store::State>, Meta), ApiError> {
-    let given = serde_json::to_value(request).map_err(|e| ApiError::internal(e.to_string()))?;
-    let given = given.as_object().cloned().unwrap_or_default();
+    let fields = serde_json::to_value(request).map_err(|e| ApiError::internal(e.to_string()))?;
+    let fields = fields.as_object().cloned().unwrap_or_default();
     let path = |key: &str| format!("{section}.{key}");
     let values: Vec<_> =
-        given.into_iter().map(|(key, value)| SetRequest { path: path(&key), value }).collect();
+        fields.into_iter().map(|(key, value)| SetRequest { path: path(&key), value }).collect();
     let (warnings, meta) = change(api, &values, caller).await?;
     let state = caught_up(api, meta).await?;
-    Ok((sentence("In force on every data node", &warnings), state, meta))
+    Ok((with_warnings("Applied on every data node", &warnings), state, meta))
 }
 
-/// What was done, and where it does not work yet.
-fn sentence(done: &str, warnings: &[String]) -> String {
+/// Joins a result message and its warnings.
+fn with_warnings(done: &str, warnings: &[String]) -> String {
     std::iter::once(done).chain(warnings.iter().map(String::as_str)).collect::<Vec<_>>().join("; ")
 }
 
-/// Switches a daemon on or off, on all data nodes and for good.
+/// Enables or disables a service persistently, on all data nodes.
 pub(super) async fn switch(
     api: &Api,
     daemon: &Daemon,
     enabled: bool,
     caller: &Caller,
-) -> Result<Told<ServiceSwitched>, ApiError> {
+) -> Result<WithMessage<ServiceSwitched>, ApiError> {
     let value = SetRequest { path: format!("{}.enabled", daemon.section), value: json!(enabled) };
     let (warnings, meta) = change(api, &[value], caller).await?;
-    let done = if enabled { "On for every data node" } else { "Off on every data node" };
-    let text = sentence(done, &warnings);
-    Ok(Told(text, ServiceSwitched { name: daemon.name.to_owned(), enabled, warnings }, meta))
+    let done = if enabled { "Enabled on every data node" } else { "Disabled on every data node" };
+    let text = with_warnings(done, &warnings);
+    Ok(WithMessage(text, ServiceSwitched { name: daemon.name.to_owned(), enabled, warnings }, meta))
 }
 
-/// Starts a daemon anew on all data nodes.
+/// Restarts a service on all data nodes.
 pub(super) async fn restart(
     api: &Api,
     daemon: &Daemon,
     enabled: bool,
     caller: &Caller,
-) -> Result<Told<ServiceSwitched>, ApiError> {
+) -> Result<WithMessage<ServiceSwitched>, ApiError> {
     let name = daemon.name.to_owned();
     if !enabled {
         let why = format!("{}.enabled is false: there is nothing to restart", daemon.section);
         return Err(ApiError::conflict(why));
     }
     let journal = api.journal()?;
-    let act = Act::new("service.restart", format!("service/{name}"));
-    let note = journal.begin(&caller.into(), act).await;
+    let audit = AuditEvent::new("service.restart", format!("service/{name}"));
+    let pending = journal.begin(&caller.into(), audit).await;
     let request = Request::RestartService { name: name.clone() };
     let answers = ask_all::<Option<bool>>(api, &request).await?;
-    let (mut warnings, mut lacking) = (Vec::new(), 0);
+    let (mut warnings, mut missing) = (Vec::new(), 0);
     for (node, answer) in &answers {
         match answer {
             Some(Some(false)) => {
-                lacking += 1;
+                missing += 1;
                 warnings.push(format!("{} is not installed on {node}", daemon.program()));
             }
-            None => warnings.push(format!("{node} does not answer")),
-            // It has one, or is simulated.
+            None => warnings.push(format!("{node} does not respond")),
+            // The daemon is installed, or the node is simulated.
             Some(Some(true) | None) => {}
         }
     }
-    journal.end(note, "done", json!({ "warnings": warnings })).await;
-    if lacking > 0 && lacking == answers.len() {
+    journal.end(pending, "done", json!({ "warnings": warnings })).await;
+    if missing > 0 && missing == answers.len() {
         return Err(daemon.not_installed());
     }
     let meta = Meta::at(api.member()?.local.store.state().applied());
-    let text = sentence("Restarted", &warnings);
-    Ok(Told(text, ServiceSwitched { name, enabled, warnings }, meta))
+    let text = with_warnings("Restarted", &warnings);
+    Ok(WithMessage(text, ServiceSwitched { name, enabled, warnings }, meta))
 }
 
-/// How a daemon is on this node; nothing is known of it where none runs.
-pub(super) async fn here(api: &Api, daemon: &Daemon) -> Result<ServiceInfo, ApiError> {
+/// Returns a service's status on this node; the default if the node runs no services.
+pub(super) async fn local_status(api: &Api, daemon: &Daemon) -> Result<ServiceInfo, ApiError> {
     Ok(api.member()?.companions.get(daemon.name).await.unwrap_or_default())
 }
 
-/// The log of a daemon on this node.
-pub(super) async fn log(api: &Api, daemon: &Daemon, query: ServiceLogQuery) -> Answer<ServiceLog> {
+/// Returns a service's log on this node.
+pub(super) async fn log(
+    api: &Api,
+    daemon: &Daemon,
+    query: ServiceLogQuery,
+) -> ApiResult<ServiceLog> {
     check_limit(query.lines, ServiceLogQuery::LINES_MAX)?;
     let member = api.member()?;
     if has_companions(&member.local) && !daemon.is_installed() {
@@ -147,15 +153,18 @@ pub(super) async fn log(api: &Api, daemon: &Daemon, query: ServiceLogQuery) -> A
     Ok(Enveloped(ServiceLog { node, count: lines.len(), lines }, Meta::default()))
 }
 
-/// List the daemons beside `bngd`
+/// List managed services
 ///
-/// On every data node: what the configuration wants, what runs, and what is missing.
+/// For every data node: which services are enabled, running or not installed.
 #[utoipa::path(
     get, path = "/api/v1/services", tag = "system",
-    responses((status = 200, description = "By node", body = Envelope<ServiceList>)),
+    responses((status = 200, description = "Status of each node", body = Envelope<ServiceList>)),
     security(("jwt" = ["settings:read"])),
 )]
-pub async fn list_services(State(api): State<Arc<Api>>, _: Read<NoQuery>) -> Answer<ServiceList> {
+pub async fn list_services(
+    State(api): State<Arc<Api>>,
+    _: Read<NoQuery>,
+) -> ApiResult<ServiceList> {
     let answers = ask_all::<Vec<ServiceInfo>>(&api, &Request::Services).await?;
     let nodes: Vec<_> =
         answers.into_iter().map(|(node, services)| NodeServices { node, services }).collect();
@@ -167,64 +176,64 @@ fn named(name: &str) -> Result<&'static Daemon, ApiError> {
     daemon.ok_or_else(|| ApiError::not_found(format!("service {name}")))
 }
 
-/// Run a daemon on every data node
+/// Start a service on every data node
 #[utoipa::path(
     post, path = "/api/v1/services/{name}/start", tag = "system",
-    params(("name" = String, Path, description = "As the list has it: `time`, `dns`, `bgp`, `zebra` or `ipsec`")),
-    responses((status = 200, description = "It is switched on", body = Envelope<ServiceSwitched>),
-        (status = 404, description = "No such service", body = ErrorBody), Refusals),
+    params(("name" = String, Path, description = "Service name: `time`, `dns`, `bgp`, `zebra` or `ipsec`")),
+    responses((status = 200, description = "The service is enabled", body = Envelope<ServiceSwitched>),
+        (status = 404, description = "No such service", body = ErrorBody), WriteErrors),
     security(("jwt" = ["settings:write"])),
 )]
 pub async fn start_service(
     caller: Caller,
     State(api): State<Arc<Api>>,
     PathArg(name): PathArg<String>,
-) -> Result<Told<ServiceSwitched>, ApiError> {
+) -> Result<WithMessage<ServiceSwitched>, ApiError> {
     switch(&api, named(&name)?, true, &caller).await
 }
 
-/// End a daemon on every data node
+/// Stop a service on every data node
 #[utoipa::path(
     post, path = "/api/v1/services/{name}/stop", tag = "system",
-    params(("name" = String, Path, description = "As the list has it: `time`, `dns`, `bgp`, `zebra` or `ipsec`")),
-    responses((status = 200, description = "It is switched off", body = Envelope<ServiceSwitched>),
-        (status = 404, description = "No such service", body = ErrorBody), Refusals),
+    params(("name" = String, Path, description = "Service name: `time`, `dns`, `bgp`, `zebra` or `ipsec`")),
+    responses((status = 200, description = "The service is disabled", body = Envelope<ServiceSwitched>),
+        (status = 404, description = "No such service", body = ErrorBody), WriteErrors),
     security(("jwt" = ["settings:write"])),
 )]
 pub async fn stop_service(
     caller: Caller,
     State(api): State<Arc<Api>>,
     PathArg(name): PathArg<String>,
-) -> Result<Told<ServiceSwitched>, ApiError> {
+) -> Result<WithMessage<ServiceSwitched>, ApiError> {
     switch(&api, named(&name)?, false, &caller).await
 }
 
-/// Start a daemon anew on every data node
+/// Restart a service on every data node
 ///
-/// All do so at once: with `bgp`, the core loses the routes to subscribers for some seconds.
+/// All nodes restart it at the same time. For `bgp`, the core loses its routes to subscribers for a few seconds.
 #[utoipa::path(
     post, path = "/api/v1/services/{name}/restart", tag = "system",
-    params(("name" = String, Path, description = "As the list has it: `time`, `dns`, `bgp`, `zebra` or `ipsec`")),
-    responses((status = 200, description = "They were told", body = Envelope<ServiceSwitched>),
+    params(("name" = String, Path, description = "Service name: `time`, `dns`, `bgp`, `zebra` or `ipsec`")),
+    responses((status = 200, description = "The restart was requested on every data node", body = Envelope<ServiceSwitched>),
         (status = 404, description = "No such service", body = ErrorBody),
-        (status = 409, description = "It is off", body = ErrorBody)),
+        (status = 409, description = "The service is disabled", body = ErrorBody)),
     security(("jwt" = ["settings:write"])),
 )]
 pub async fn restart_service(
     caller: Caller,
     State(api): State<Arc<Api>>,
     PathArg(name): PathArg<String>,
-) -> Result<Told<ServiceSwitched>, ApiError> {
+) -> Result<WithMessage<ServiceSwitched>, ApiError> {
     let (daemon, state) = (named(&name)?, api.read(api::ReadLevel::Linearizable).await?);
     restart(&api, daemon, daemon.is_enabled(&gateway::settings::running(&state).config), &caller)
         .await
 }
 
-/// Show what a daemon has said on the node that answers
+/// Show a service's log on the responding node
 #[utoipa::path(
     get, path = "/api/v1/services/{name}/logs", tag = "system",
-    params(("name" = String, Path, description = "As the list has it: `time`, `dns`, `bgp`, `zebra` or `ipsec`"), ServiceLogQuery),
-    responses((status = 200, description = "Its newest lines", body = Envelope<ServiceLog>),
+    params(("name" = String, Path, description = "Service name: `time`, `dns`, `bgp`, `zebra` or `ipsec`"), ServiceLogQuery),
+    responses((status = 200, description = "The latest log lines", body = Envelope<ServiceLog>),
         (status = 404, description = "No such service", body = ErrorBody)),
     security(("jwt" = ["settings:read"])),
 )]
@@ -232,7 +241,7 @@ pub async fn service_log(
     State(api): State<Arc<Api>>,
     PathArg(name): PathArg<String>,
     read: Read<ServiceLogQuery>,
-) -> Answer<ServiceLog> {
+) -> ApiResult<ServiceLog> {
     log(&api, named(&name)?, read.query).await
 }
 

@@ -1,6 +1,6 @@
 //! Static routes.
 
-use crate::http::extract::{Answer, Body, Enveloped, NoQuery, PathArg, Read};
+use crate::http::extract::{ApiResult, Body, Enveloped, NoQuery, PathArg, Read};
 use crate::http::routes::{Routes, routes};
 use crate::operations::config::amend;
 use crate::operations::network::list_routes;
@@ -23,7 +23,7 @@ use std::sync::Arc;
 const SECTION: &str = "routes";
 const DEFAULT: &str = "0.0.0.0/0";
 
-/// The key in the configuration for what stands in paths, where a slash has no place.
+/// Converts a route ID, which has `-` for `/` to fit in a URL path, to its configuration key.
 fn key_of(id: &str) -> String {
     match id.rsplit_once('-') {
         Some((address, prefix_len)) => format!("{address}/{prefix_len}"),
@@ -31,7 +31,7 @@ fn key_of(id: &str) -> String {
     }
 }
 
-/// The key of a destination in a routing table, of which 0 is `main`.
+/// Returns the configuration key for a destination in a routing table. FIB 0 is `main`.
 fn key_to(destination: &str, fib: u32) -> Result<String, ApiError> {
     let text = if destination == "default" { DEFAULT } else { destination };
     let network: Result<Ipv4Net, _> = text.parse();
@@ -39,7 +39,7 @@ fn key_to(destination: &str, fib: u32) -> Result<String, ApiError> {
     Ok(route_key(network, if fib == 0 { StaticRoute::MAIN } else { fib }))
 }
 
-fn shown(key: &str, route: &RouteConfig, there: Option<&BTreeSet<String>>) -> StaticRouteInfo {
+fn to_info(key: &str, route: &RouteConfig, existing: Option<&BTreeSet<String>>) -> StaticRouteInfo {
     let (destination, table) = key.split_once('@').unwrap_or((key, "0"));
     StaticRouteInfo {
         id: key.replace('/', "-"),
@@ -50,27 +50,27 @@ fn shown(key: &str, route: &RouteConfig, there: Option<&BTreeSet<String>>) -> St
         metric: route.metric,
         enabled: route.enabled,
         description: route.description.clone(),
-        installed: there.map(|there| there.contains(key)),
+        installed: existing.map(|existing| existing.contains(key)),
     }
 }
 
-/// Keys of the static routes in this node's kernel; `None` where none are put.
+/// Returns the keys of the static routes in this node's kernel; `None` if the node installs no routes.
 async fn installed(api: &Api) -> Option<BTreeSet<String>> {
     let plane = api.process.config.dataplane.as_ref()?;
     if plane.simulated {
         return None;
     }
-    let there = StaticRoutes::open().ok()?.there().await.ok()?;
-    Some(there.iter().map(|route| route_key(route.destination, route.table)).collect())
+    let existing = StaticRoutes::open().ok()?.there().await.ok()?;
+    Some(existing.iter().map(|route| route_key(route.destination, route.table)).collect())
 }
 
-/// Adds a route, or changes the one of that id.
+/// Creates a route, or updates the route `id`.
 async fn put(
     api: &Api,
     id: Option<String>,
     request: StaticRouteRequest,
     caller: &Caller,
-) -> Answer<StaticRouteInfo> {
+) -> ApiResult<StaticRouteInfo> {
     let key = key_to(&request.destination, request.fib)?;
     let route = RouteConfig {
         gateway: request.gateway.to_string(),
@@ -81,24 +81,24 @@ async fn put(
     };
     let old = id.as_deref().map(key_of);
     let plan = |state: &raft_store::State| {
-        let there = settings(state).routes;
+        let existing = settings(state).routes;
         let mut amendments = Vec::new();
         if let Some(old) = &old {
-            if !there.contains_key(old) {
+            if !existing.contains_key(old) {
                 return Err(ApiError::not_found(format!("route to {old}")));
             }
             if *old != key {
                 amendments.push(Amendment::remove(&[SECTION, old]));
             }
         }
-        if old.as_ref() != Some(&key) && there.contains_key(&key) {
-            return Err(ApiError::conflict(format!("there is a route to {key}")));
+        if old.as_ref() != Some(&key) && existing.contains_key(&key) {
+            return Err(ApiError::conflict(format!("a route to {key} already exists")));
         }
         amendments.push(Amendment::put(&[SECTION, &key], &route)?);
         Ok(amendments)
     };
-    let meta = amend(api, &format!("route to {key}"), caller, plan).await?;
-    Ok(Enveloped(shown(&key, &route, None), meta))
+    let meta = amend(api, &format!("route to {key}"), caller, &plan).await?;
+    Ok(Enveloped(to_info(&key, &route, None), meta))
 }
 
 /// List static routes
@@ -110,27 +110,27 @@ async fn put(
 pub async fn list_static_routes(
     State(api): State<Arc<Api>>,
     Read { level, .. }: Read<NoQuery>,
-) -> Answer<StaticRouteList> {
+) -> ApiResult<StaticRouteList> {
     let state = api.read(level).await?;
-    let there = installed(&api).await;
+    let existing = installed(&api).await;
     let routes = settings(&state).routes;
-    let routes: Vec<_> = routes.iter().map(|(k, r)| shown(k, r, there.as_ref())).collect();
+    let routes: Vec<_> = routes.iter().map(|(k, r)| to_info(k, r, existing.as_ref())).collect();
     let node = api.process.config.name.clone();
     let list = StaticRouteList { node, count: routes.len(), routes };
     Ok(Enveloped(list, meta_of_running(&state)))
 }
 
-/// Add a static route
+/// Create a static route
 ///
-/// Every data node puts it into its kernel, and again when it is lost there.
+/// Every data node installs it in its kernel, and restores it if it is deleted there.
 #[utoipa::path(
     post, path = "/api/v1/routes", tag = "routing",
     request_body = StaticRouteRequest,
     responses(
         (status = 201, description = "The new route", body = Envelope<StaticRouteInfo>),
-        (status = 409, description = "There is one to that destination in that table", body = ErrorBody),
-        (status = 412, description = "The configuration is not at the version that `If-Match` names", body = ErrorBody),
-        (status = 422, description = "Everything that is wrong", body = ErrorBody),
+        (status = 409, description = "The table already has a route to that destination", body = ErrorBody),
+        (status = 412, description = "The configuration's version does not match `If-Match`", body = ErrorBody),
+        (status = 422, description = "Validation failed; all errors are listed", body = ErrorBody),
     ),
     security(("jwt" = ["interfaces:write"])),
 )]
@@ -142,18 +142,18 @@ pub async fn create_static_route(
     Ok((StatusCode::CREATED, put(&api, None, request, &caller).await?))
 }
 
-/// Change a static route
+/// Update a static route
 ///
-/// Another destination moves it, and changes its id.
+/// A different destination moves the route and changes its ID.
 #[utoipa::path(
     put, path = "/api/v1/routes/{id}", tag = "routing",
-    params(("id" = String, Path, description = "Its destination, such as `192.0.2.0-24`")),
+    params(("id" = String, Path, description = "Destination, such as `192.0.2.0-24`")),
     request_body = StaticRouteRequest,
     responses(
-        (status = 200, description = "As it is now", body = Envelope<StaticRouteInfo>),
+        (status = 200, description = "The updated object", body = Envelope<StaticRouteInfo>),
         (status = 404, description = "No such route", body = ErrorBody),
-        (status = 412, description = "The configuration is not at the version that `If-Match` names", body = ErrorBody),
-        (status = 422, description = "Everything that is wrong", body = ErrorBody),
+        (status = 412, description = "The configuration's version does not match `If-Match`", body = ErrorBody),
+        (status = 422, description = "Validation failed; all errors are listed", body = ErrorBody),
     ),
     security(("jwt" = ["interfaces:write"])),
 )]
@@ -162,18 +162,18 @@ pub async fn update_static_route(
     State(api): State<Arc<Api>>,
     PathArg(id): PathArg<String>,
     Body(request): Body<StaticRouteRequest>,
-) -> Answer<StaticRouteInfo> {
+) -> ApiResult<StaticRouteInfo> {
     put(&api, Some(id), request, &caller).await
 }
 
-/// Remove a static route
+/// Delete a static route
 #[utoipa::path(
     delete, path = "/api/v1/routes/{id}", tag = "routing",
-    params(("id" = String, Path, description = "Its destination, such as `192.0.2.0-24`")),
+    params(("id" = String, Path, description = "Destination, such as `192.0.2.0-24`")),
     responses(
-        (status = 200, description = "It is gone", body = Envelope<Deleted>),
+        (status = 200, description = "Deleted", body = Envelope<Deleted>),
         (status = 404, description = "No such route", body = ErrorBody),
-        (status = 412, description = "The configuration is not at the version that `If-Match` names", body = ErrorBody),
+        (status = 412, description = "The configuration's version does not match `If-Match`", body = ErrorBody),
     ),
     security(("jwt" = ["interfaces:write"])),
 )]
@@ -181,7 +181,7 @@ pub async fn delete_static_route(
     caller: Caller,
     State(api): State<Arc<Api>>,
     PathArg(id): PathArg<String>,
-) -> Answer<Deleted> {
+) -> ApiResult<Deleted> {
     let key = key_of(&id);
     let plan = |state: &raft_store::State| {
         if !settings(state).routes.contains_key(&key) {
@@ -189,17 +189,17 @@ pub async fn delete_static_route(
         }
         Ok(vec![Amendment::remove(&[SECTION, &key])])
     };
-    let meta = amend(&api, &format!("no route to {key}"), &caller, plan).await?;
+    let meta = amend(&api, &format!("no route to {key}"), &caller, &plan).await?;
     Ok(Enveloped(Deleted { id }, meta))
 }
 
-/// List kernel routes, as AiFw names them
+/// List kernel routes, at AiFw's path
 #[utoipa::path(
     get, path = "/api/v1/routes/system", tag = "routing",
-    responses((status = 200, description = "Routes of the node that answers", body = Envelope<RouteList>)),
+    responses((status = 200, description = "Routes of the responding node", body = Envelope<RouteList>)),
     security(("jwt" = ["interfaces:read"])),
 )]
-pub async fn list_system_routes(api: State<Arc<Api>>, read: Read<NoQuery>) -> Answer<RouteList> {
+pub async fn list_system_routes(api: State<Arc<Api>>, read: Read<NoQuery>) -> ApiResult<RouteList> {
     list_routes(api, read).await
 }
 

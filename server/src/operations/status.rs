@@ -1,6 +1,6 @@
-//! What the node that answers does, now and over time.
+//! Status, metrics, connections and log of this node.
 
-use crate::http::extract::{Answer, Enveloped, NoQuery, Read, Told, check_limit};
+use crate::http::extract::{ApiResult, Enveloped, NoQuery, Read, WithMessage, check_limit};
 use crate::http::routes::{Routes, routes};
 use crate::operations::network::system_health;
 use crate::operations::system::version;
@@ -16,7 +16,7 @@ use futures::future::join_all;
 use gateway::peer::Request;
 use gateway::resync::RECHECK_TIMEOUT;
 use gateway::settings;
-use management::audit::Act;
+use management::audit::AuditEvent;
 use management::caller::{Caller, Meta};
 use management::errors::internal;
 use management::host;
@@ -29,12 +29,12 @@ use std::net::{IpAddr, Ipv4Addr};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// How much longer than the comparison its answer may take.
+/// Extra time for the response, beyond that for the resync itself.
 const ANSWER: Duration = Duration::from_secs(1);
 
 fn connection(flow: &Flow) -> Connection {
     let address = |address: Option<Ipv4Addr>| IpAddr::V4(address.unwrap_or(Ipv4Addr::UNSPECIFIED));
-    let seen = if flow.assured { "assured" } else { "new" };
+    let fallback_state = if flow.assured { "assured" } else { "new" };
     Connection {
         id: flow.id,
         protocol: api::types::status::protocol_name(flow.protocol),
@@ -44,23 +44,26 @@ fn connection(flow: &Flow) -> Connection {
         dst_port: flow.destination.1,
         reply_addr: address(flow.answers_to.0),
         reply_port: flow.answers_to.1,
-        state: flow.tcp.unwrap_or(seen).to_owned(),
+        state: flow.tcp.unwrap_or(fallback_state).to_owned(),
         packets_in: flow.sent.map(|(packets, _)| packets),
         packets_out: flow.received.map(|(packets, _)| packets),
-        bytes_in: flow.sent.map(|(_, octets)| octets),
-        bytes_out: flow.received.map(|(_, octets)| octets),
+        bytes_in: flow.sent.map(|(_, bytes)| bytes),
+        bytes_out: flow.received.map(|(_, bytes)| bytes),
         expires_secs: flow.expires_s,
     }
 }
 
-/// Status of this node
+/// Show this node's status
 #[utoipa::path(
     get, path = "/api/v1/status", tag = "system",
-    responses((status = 200, description = "How the node is and what it carries", body = Envelope<NodeOverview>)),
+    responses((status = 200, description = "Health and traffic counters", body = Envelope<NodeOverview>)),
     security(("jwt" = ["dashboard:view"])),
 )]
-pub async fn node_status(State(api): State<Arc<Api>>, read: Read<NoQuery>) -> Answer<NodeOverview> {
-    let carried = host::carried();
+pub async fn node_status(
+    State(api): State<Arc<Api>>,
+    read: Read<NoQuery>,
+) -> ApiResult<NodeOverview> {
+    let traffic = host::total_counters();
     let Enveloped(health, _) = system_health(State(api.clone()), read).await?;
     let running = settings::running(&api.member()?.local.store.state());
     let firewall = &running.config.firewall;
@@ -71,21 +74,21 @@ pub async fn node_status(State(api): State<Arc<Api>>, read: Read<NoQuery>) -> An
         aifw_rules: firewall.rules.len(),
         aifw_active_rules: firewall.rules.values().filter(|rule| rule.enabled).count(),
         nat_rules: firewall.nat.len(),
-        packets_in: carried.packets_in,
-        packets_out: carried.packets_out,
-        bytes_in: carried.bytes_in,
-        bytes_out: carried.bytes_out,
+        packets_in: traffic.packets_in,
+        packets_out: traffic.packets_out,
+        bytes_in: traffic.bytes_in,
+        bytes_out: traffic.bytes_out,
     };
     Ok(Enveloped(overview, Meta::default()))
 }
 
-/// What runs on this node, and what it takes
+/// Show this node's versions and memory usage
 #[utoipa::path(
     get, path = "/api/v1/about", tag = "system",
     responses((status = 200, description = "Versions and memory", body = Envelope<About>)),
     security(("jwt" = ["dashboard:view"])),
 )]
-pub async fn about(State(api): State<Arc<Api>>, read: Read<NoQuery>) -> Answer<About> {
+pub async fn about(State(api): State<Arc<Api>>, read: Read<NoQuery>) -> ApiResult<About> {
     let (resident_bytes, peak_bytes) = host::process_memory();
     let Enveloped(version, _) = version(State(api.clone()), read).await?;
     let about = About {
@@ -98,34 +101,38 @@ pub async fn about(State(api): State<Arc<Api>>, read: Read<NoQuery>) -> Answer<A
     Ok(Enveloped(about, Meta::default()))
 }
 
-/// The newest metrics of this node
+/// Show this node's latest metrics
 ///
-/// For Prometheus there is `/metrics`.
+/// For Prometheus, use `/metrics`.
 #[utoipa::path(
     get, path = "/api/v1/metrics", tag = "system",
     responses((status = 200, description = "The newest value of every series", body = Envelope<MetricsSnapshot>)),
     security(("jwt" = ["dashboard:view"])),
 )]
-pub async fn metrics_now(State(api): State<Arc<Api>>, _: Read<NoQuery>) -> Answer<MetricsSnapshot> {
+pub async fn metrics_now(
+    State(api): State<Arc<Api>>,
+    _: Read<NoQuery>,
+) -> ApiResult<MetricsSnapshot> {
     let newest = api.process.live.snapshot(api.process.config.name.clone());
     Ok(Enveloped(newest, Meta::default()))
 }
 
-/// Names of the recorded series
+/// List the recorded metric series
 #[utoipa::path(
     get, path = "/api/v1/metrics/list", tag = "system",
     responses((status = 200, description = "The names", body = Envelope<MetricNames>)),
     security(("jwt" = ["dashboard:view"])),
 )]
-pub async fn metric_names(_: Read<NoQuery>) -> Answer<MetricNames> {
+pub async fn metric_names(_: Read<NoQuery>) -> ApiResult<MetricNames> {
     let names: Vec<_> = live::NAMES.iter().map(|name| (*name).to_owned()).collect();
     Ok(Enveloped(MetricNames { count: names.len(), names }, Meta::default()))
 }
 
-/// One series of this node over time
+/// Show the history of a metric
 ///
-/// Each node records its own, in memory: 30 minutes by the second, 6 hours by 10 seconds, a week by the minute, 30 days by 5 minutes. The
-/// finest of these that reaches back `range_secs` answers. A restart of the daemon begins anew.
+/// Each node records its own series in memory: 30 minutes at 1-second resolution, 6 hours at 10 seconds, 7 days at 1
+/// minute, and 30 days at 5 minutes. The finest resolution that covers `range_secs` is returned. The history is lost
+/// when the daemon restarts.
 #[utoipa::path(
     get, path = "/api/v1/metrics/series", tag = "system", params(SeriesQuery),
     responses(
@@ -137,7 +144,7 @@ pub async fn metric_names(_: Read<NoQuery>) -> Answer<MetricNames> {
 pub async fn metric_series(
     State(api): State<Arc<Api>>,
     Read { query, .. }: Read<SeriesQuery>,
-) -> Answer<Series> {
+) -> ApiResult<Series> {
     check_limit(query.limit, SeriesQuery::LIMIT_MAX)?;
     if !(1..=SeriesQuery::RANGE_MAX).contains(&query.range_secs()) {
         let message = format!("range_secs must be 1 to {}", SeriesQuery::RANGE_MAX);
@@ -147,23 +154,23 @@ pub async fn metric_series(
     Ok(Enveloped(series, Meta::default()))
 }
 
-/// Connections that the kernel of this node tracks, in its order.
+/// Returns a page of this node's conntrack entries, in kernel order.
 pub(crate) async fn tracked(
     api: &Api,
     offset: usize,
     limit: usize,
 ) -> Result<Vec<Connection>, ApiError> {
-    let _one_of_few = api.process.live.flow_lists.acquire().await.map_err(internal)?;
+    let _permit = api.process.live.flow_lists.acquire().await.map_err(internal)?;
     // A witness forwards nothing.
     let Some(plane) = &api.member()?.local.dataplane else { return Ok(Vec::new()) };
     let flows = plane.flows(offset, limit).await.map_err(internal)?;
     Ok(flows.iter().map(connection).collect())
 }
 
-/// Connections through this node
+/// List this node's connections
 ///
-/// As its kernel tracks them, which are those behind translation and those of the node itself. Their order is the kernel's, so a page may
-/// repeat or miss what changed in between.
+/// Returns the kernel's conntrack entries: translated flows and the node's own connections. They are in kernel order,
+/// so pages may repeat or miss entries that change in between.
 #[utoipa::path(
     get, path = "/api/v1/connections", tag = "system", params(ConnectionQuery),
     responses((status = 200, description = "A page", body = Envelope<ConnectionList>)),
@@ -172,7 +179,7 @@ pub(crate) async fn tracked(
 pub async fn connections(
     State(api): State<Arc<Api>>,
     Read { query, .. }: Read<ConnectionQuery>,
-) -> Answer<ConnectionList> {
+) -> ApiResult<ConnectionList> {
     check_limit(query.limit, ConnectionQuery::LIMIT_MAX)?;
     if query.offset.is_some_and(|offset| offset > ConnectionQuery::OFFSET_MAX) {
         let message = format!("offset must be at most {}", ConnectionQuery::OFFSET_MAX);
@@ -190,43 +197,44 @@ pub async fn connections(
     Ok(Enveloped(list, Meta::default()))
 }
 
-/// What this node has logged
+/// Show this node's log
 ///
-/// Newest first, warnings and errors and what is worth an operator's look, since the daemon started: the last 1,000 lines. Who changed what is under
-/// `/api/v1/auth/audit`, for the whole cluster.
+/// The last 1,000 warnings, errors and operational events since the daemon started, newest first. For configuration
+/// changes in the whole cluster, see `/api/v1/auth/audit`.
 #[utoipa::path(
     get, path = "/api/v1/logs", tag = "system", params(LogQuery),
-    responses((status = 200, description = "The lines", body = Envelope<LogList>)),
+    responses((status = 200, description = "The lines of text", body = Envelope<LogList>)),
     security(("jwt" = ["logs:view"])),
 )]
 pub async fn logs(
     State(api): State<Arc<Api>>,
     Read { query, .. }: Read<LogQuery>,
-) -> Answer<LogList> {
+) -> ApiResult<LogList> {
     check_limit(query.limit, LogQuery::LIMIT_MAX)?;
     let logs = telemetry::recent(query.limit());
     let node = api.process.config.name.clone();
     Ok(Enveloped(LogList { node, count: logs.len(), logs }, Meta::default()))
 }
 
-/// Program all kernels anew
+/// Resynchronize the kernel on all data nodes
 ///
-/// Every data node compares its kernel with the replicated state and repairs what differs. Traffic goes on. They do so by themselves once a minute; 200
-/// also when some node did not answer, which the message tells.
+/// Every data node compares its kernel with the replicated state and repairs any drift, without interrupting traffic.
+/// Nodes also do this automatically once a minute. Returns 200 even if a node did not respond; the message reports
+/// that.
 #[utoipa::path(
     post, path = "/api/v1/reload", tag = "system",
-    responses((status = 200, description = "What became of each data node", body = ActionAnswer<ReloadResponse>)),
+    responses((status = 200, description = "Outcome for each data node", body = ActionAnswer<ReloadResponse>)),
     security(("jwt" = ["rules:write"])),
 )]
 pub async fn reload(
     caller: Caller,
     State(api): State<Arc<Api>>,
-) -> Result<Told<ReloadResponse>, ApiError> {
+) -> Result<WithMessage<ReloadResponse>, ApiError> {
     let member = api.member()?;
     let local = &member.local;
     let state = local.store.state();
     let journal = api.journal()?;
-    let note = journal.begin(&(&caller).into(), Act::new("kernel.reload", "nodes")).await;
+    let pending = journal.begin(&(&caller).into(), AuditEvent::new("kernel.reload", "nodes")).await;
     let one = async |node: &Node| {
         let done: Result<(), String> = if node.id == local.me {
             member.compare_kernel().await
@@ -239,14 +247,14 @@ pub async fn reload(
     let nodes = join_all(data.map(one)).await;
     let why = |node: &Reloaded| Some(format!("{}: {}", node.node, node.error.as_ref()?));
     let failed: Vec<_> = nodes.iter().filter_map(why).collect();
-    let (outcome, words) = if failed.is_empty() {
+    let (outcome, message) = if failed.is_empty() {
         ("done", format!("Reloaded on {} nodes", nodes.len()))
     } else {
         ("partly done", format!("Partial reload: {}", failed.join("; ")))
     };
-    journal.end(note, outcome, json!({ "nodes": nodes.len(), "failed": failed.len() })).await;
+    journal.end(pending, outcome, json!({ "nodes": nodes.len(), "failed": failed.len() })).await;
     let response = ReloadResponse { count: nodes.len(), nodes };
-    Ok(Told(words, response, Meta::at(local.store.state().applied())))
+    Ok(WithMessage(message, response, Meta::at(local.store.state().applied())))
 }
 
 pub(crate) fn routes() -> Routes {

@@ -1,10 +1,10 @@
-//! Sessions of subscribers.
+//! Subscriber sessions.
 
 mod past;
 
 pub use past::{disturbances, line_history, past_sessions};
 
-use crate::http::extract::{Answer, Body, Enveloped, NoQuery, PathArg, Read, check_limit};
+use crate::http::extract::{ApiResult, Body, Enveloped, NoQuery, PathArg, Read, check_limit};
 use crate::http::routes::{Routes, routes};
 use api::ApiError;
 use api::types::{
@@ -14,7 +14,7 @@ use api::types::{
 use axum::extract::State;
 use gateway::settings::scan;
 use gateway::subscribers::forwarding_status::Serving;
-use management::audit::{Act, Write, WriteError};
+use management::audit::{AuditEvent, Write, WriteError};
 use management::caller::{Caller, Meta};
 use management::service::Api;
 use management::version::Subject;
@@ -24,8 +24,8 @@ use raft_store::{Command, Refusal};
 use serde_json::{Value, json};
 use std::sync::Arc;
 
-/// Names the session that the log does not know.
-fn about_session(error: WriteError, id: SessionId) -> ApiError {
+/// Converts a write error, naming the session if it is unknown.
+fn session_error(error: WriteError, id: SessionId) -> ApiError {
     match error {
         WriteError::Refused(Refusal::UnknownSession) => {
             ApiError::not_found(format!("subscriber {id}"))
@@ -43,7 +43,7 @@ fn session_json(session: Option<&Arc<Session>>) -> Value {
     })
 }
 
-/// Ends a session on an operator's word.
+/// Disconnects a session at an operator's request.
 pub(super) async fn end_session(
     api: &Api,
     id: SessionId,
@@ -52,18 +52,18 @@ pub(super) async fn end_session(
 ) -> Result<Meta, ApiError> {
     let command = Command::Disconnect { session: id, reason };
     let state = api.member()?.local.store.state();
-    let act = Act::new("session.disconnect", format!("session/{id}"))
+    let audit = AuditEvent::new("session.disconnect", format!("session/{id}"))
         .before(session_json(state.session(id)));
     let write = Write::from(command).about(Subject::Session(id));
-    let committed = api.commit(&caller.into(), write, act).await;
-    let committed = committed.map_err(|e| about_session(e, id))?;
-    tracing::info!(event = "TANDEM-SESSION-RESET", session = %id, by = caller.username, "session ended by an operator");
+    let committed = api.commit(&caller.into(), write, audit).await;
+    let committed = committed.map_err(|e| session_error(e, id))?;
+    tracing::info!(event = "TANDEM-SESSION-RESET", session = %id, by = caller.username, "session disconnected by an operator");
     Ok(Meta::at(committed.revision))
 }
 
 /// List sessions
 ///
-/// In pages, in order of their ids: pass `next` as `after` to get the next page.
+/// Paginated and sorted by ID. Pass `next` as `after` to get the next page.
 #[utoipa::path(
     get, path = "/api/v1/subscribers", tag = "subscribers", params(SubscriberQuery),
     responses((status = 200, description = "A page of sessions", body = Envelope<SubscriberList>)),
@@ -72,17 +72,20 @@ pub(super) async fn end_session(
 pub async fn list_subscribers(
     State(api): State<Arc<Api>>,
     Read { level, query }: Read<SubscriberQuery>,
-) -> Answer<SubscriberList> {
+) -> ApiResult<SubscriberList> {
     check_limit(query.limit, SubscriberQuery::LIMIT_MAX)?;
     let limit = query.limit();
     let state = api.read(level).await?;
     let meta = Meta::at(state.applied());
     let (member, is_paged) = (api.member()?.clone(), query.order.is_none());
     if !is_paged && query.after.is_some() {
-        return Err(ApiError::invalid("after", "cannot go with order: that list has one page"));
+        return Err(ApiError::invalid(
+            "after",
+            "cannot be combined with order, which returns a single page",
+        ));
     }
-    let is_long = query.username.is_some() || query.mac.is_some() || query.search.is_some();
-    let sessions = if is_long || !is_paged {
+    let needs_scan = query.username.is_some() || query.mac.is_some() || query.search.is_some();
+    let sessions = if needs_scan || !is_paged {
         scan(move || view::subscribers(&state, &member, &query)).await?
     } else {
         view::subscribers(&state, &member, &query)
@@ -101,7 +104,7 @@ pub async fn list_subscribers(
 pub async fn subscriber_totals(
     State(api): State<Arc<Api>>,
     Read { level, .. }: Read<NoQuery>,
-) -> Answer<SubscriberTotals> {
+) -> ApiResult<SubscriberTotals> {
     let state = api.read(level).await?;
     let meta = Meta::at(state.applied());
     Ok(Enveloped(view::totals(&state), meta))
@@ -121,7 +124,7 @@ pub async fn show_subscriber(
     State(api): State<Arc<Api>>,
     PathArg(id): PathArg<SessionId>,
     Read { level, .. }: Read<NoQuery>,
-) -> Answer<SubscriberDetail> {
+) -> ApiResult<SubscriberDetail> {
     let state = api.read(level).await?;
     let session =
         state.session(id).ok_or_else(|| ApiError::not_found(format!("subscriber {id}")))?;
@@ -140,9 +143,9 @@ pub async fn show_subscriber(
     delete, path = "/api/v1/subscribers/{id}", tag = "subscribers",
     params(("id" = u64, Path, description = "Session id")),
     responses(
-        (status = 200, description = "The session is ended", body = Envelope<Disconnected>),
+        (status = 200, description = "The session is disconnected", body = Envelope<Disconnected>),
         (status = 404, description = "No such session", body = ErrorBody),
-        (status = 412, description = "Not at the revision that `If-Match` names", body = ErrorBody),
+        (status = 412, description = "The revision does not match `If-Match`", body = ErrorBody),
     ),
     security(("jwt" = ["subscribers:write"])),
 )]
@@ -150,21 +153,21 @@ pub async fn disconnect_subscriber(
     caller: Caller,
     State(api): State<Arc<Api>>,
     PathArg(id): PathArg<SessionId>,
-) -> Answer<Disconnected> {
+) -> ApiResult<Disconnected> {
     let reason = DownReason::AdminReset;
     let meta = end_session(&api, id, reason, &caller).await?;
     Ok(Enveloped(Disconnected { id, reason: reason.label().to_owned() }, meta))
 }
 
-/// Change the rates of a session
+/// Set the rate limits of a session
 #[utoipa::path(
     put, path = "/api/v1/subscribers/{id}/rate", tag = "subscribers",
     params(("id" = u64, Path, description = "Session id")),
     request_body = RateRequest,
     responses(
-        (status = 200, description = "The rates now in force", body = Envelope<RateChanged>),
+        (status = 200, description = "The new rate limits", body = Envelope<RateChanged>),
         (status = 404, description = "No such session", body = ErrorBody),
-        (status = 412, description = "Not at the revision that `If-Match` names", body = ErrorBody),
+        (status = 412, description = "The revision does not match `If-Match`", body = ErrorBody),
         (status = 422, description = "A rate is out of range", body = ErrorBody),
     ),
     security(("jwt" = ["subscribers:write"])),
@@ -174,16 +177,16 @@ pub async fn set_subscriber_rate(
     State(api): State<Arc<Api>>,
     PathArg(id): PathArg<SessionId>,
     Body(request): Body<RateRequest>,
-) -> Answer<RateChanged> {
+) -> ApiResult<RateChanged> {
     request.check()?;
     let rate = Rate { down_bps: request.rate_down, up_bps: request.rate_up };
     let state = api.member()?.local.store.state();
-    let act = Act::new("session.rate", format!("session/{id}"))
+    let audit = AuditEvent::new("session.rate", format!("session/{id}"))
         .before(session_json(state.session(id)))
         .after(json!({ "rate_down": rate.down_bps, "rate_up": rate.up_bps }));
     let write = Write::from(Command::SetRate { session: id, rate });
-    let committed = api.commit(&(&caller).into(), write.about(Subject::Session(id)), act).await;
-    let committed = committed.map_err(|e| about_session(e, id))?;
+    let committed = api.commit(&(&caller).into(), write.about(Subject::Session(id)), audit).await;
+    let committed = committed.map_err(|e| session_error(e, id))?;
     let changed = RateChanged { id: Some(id), rate_down: rate.down_bps, rate_up: rate.up_bps };
     Ok(Enveloped(changed, Meta::at(committed.revision)))
 }

@@ -1,6 +1,6 @@
-//! Health, metrics and version of the node that answers.
+//! Health, Prometheus metrics and version of this node.
 
-use crate::http::extract::{Answer, Enveloped, NoQuery, Read};
+use crate::http::extract::{ApiResult, Enveloped, NoQuery, Read};
 use crate::http::router::App;
 use crate::http::routes::{Routes, routes};
 use api::types::{Envelope, Health, HealthStatus, Version};
@@ -14,17 +14,17 @@ use management::metrics;
 use management::service::Api;
 use std::sync::Arc;
 
-/// What `prometheus-client` writes; its text ends with `# EOF`.
+/// Content type of OpenMetrics text, which ends with `# EOF`.
 const OPEN_METRICS: &str = "application/openmetrics-text; version=1.0.0; charset=utf-8";
 /// The older Prometheus text format.
 const PROMETHEUS: &str = "text/plain; version=0.0.4; charset=utf-8";
 
-/// Health of this node
+/// Show this node's health
 ///
-/// Open to everybody. The status code is 200 as long as the daemon answers.
+/// Needs no credential. The status code is 200 whenever the daemon responds.
 #[utoipa::path(
     get, path = "/api/v1/health", tag = "system",
-    responses((status = 200, description = "How the node feels", body = Envelope<Health>)),
+    responses((status = 200, description = "The node's health", body = Envelope<Health>)),
 )]
 pub async fn health(State(api): State<Arc<Api>>) -> Enveloped<Health> {
     let process = &api.process;
@@ -48,8 +48,8 @@ pub async fn health(State(api): State<Arc<Api>>) -> Enveloped<Health> {
     };
     let state = member.local.store.state();
     let has_leader = member.local.store.has_leader();
-    let is_fit = member.local.fitness.refusal().is_none();
-    let healthy = has_leader && is_fit && !process.phase.is_stopping();
+    let is_eligible = member.local.fitness.refusal().is_none();
+    let healthy = has_leader && is_eligible && !process.phase.is_stopping();
     let health = Health {
         status: if healthy { HealthStatus::Ok } else { HealthStatus::Degraded },
         node,
@@ -64,9 +64,9 @@ pub async fn health(State(api): State<Arc<Api>>) -> Enveloped<Health> {
     Enveloped(health, Meta::default())
 }
 
-/// Prometheus metrics of this node
+/// Get this node's Prometheus metrics
 ///
-/// Open to everybody.
+/// Needs no credential.
 #[utoipa::path(
     get, path = "/metrics", tag = "system",
     responses((
@@ -80,13 +80,13 @@ pub(crate) async fn metrics(State(app): State<App>) -> Response {
     ([(header::CONTENT_TYPE, kind)], text).into_response()
 }
 
-/// What runs on this node
+/// Show this node's software versions
 #[utoipa::path(
     get, path = "/api/v1/system/version", tag = "system",
     responses((status = 200, description = "Versions", body = Envelope<Version>)),
     security(("jwt" = ["dashboard:view"])),
 )]
-pub async fn version(State(api): State<Arc<Api>>, _: Read<NoQuery>) -> Answer<Version> {
+pub async fn version(State(api): State<Arc<Api>>, _: Read<NoQuery>) -> ApiResult<Version> {
     let kernel = std::fs::read_to_string("/proc/sys/kernel/osrelease").unwrap_or_default();
     let version = Version {
         product: "Tandem".into(),
@@ -102,7 +102,7 @@ pub(crate) fn routes() -> Routes {
     routes![version]
 }
 
-/// The only paths that answer without a credential.
+/// Returns the health and metrics routes, which need no credential.
 pub(crate) fn open_routes() -> Routes {
     routes![health, metrics]
 }

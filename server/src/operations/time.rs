@@ -1,10 +1,12 @@
-//! The time service: chrony on every data node.
+//! NTP service: chrony on every data node.
 
-use crate::http::extract::{Answer, Body, Enveloped, Message, NoQuery, PathArg, Read, Told};
+use crate::http::extract::{
+    ApiResult, Body, Enveloped, Message, NoQuery, PathArg, Read, WithMessage,
+};
 use crate::http::routes::{Routes, routes};
-use crate::operations::config::Refusals;
+use crate::operations::config::WriteErrors;
 use crate::operations::items::Items;
-use crate::operations::services::{change_settings, here, log, restart, switch};
+use crate::operations::services::{change_settings, local_status, log, restart, switch};
 use api::types::config::{TimeConfig, TimeSourceConfig};
 use api::types::ntp::{TimeSettings, TimeSource, TimeSourceList, TimeStatus};
 use api::types::service::{ServiceLog, ServiceLogQuery, ServiceSwitched};
@@ -30,58 +32,58 @@ fn milliseconds(seconds: f64) -> f64 {
     seconds * 1000.0
 }
 
-/// Show how the time service is
+/// Show the NTP status
 ///
-/// Of the node that answers; `/api/v1/services` tells of all of them.
+/// For the responding node; `/api/v1/services` covers all nodes.
 #[utoipa::path(
     get, path = "/api/v1/time/status", tag = "time",
-    responses((status = 200, description = "Whether it runs, and what it knows", body = Envelope<TimeStatus>)),
+    responses((status = 200, description = "Service state and synchronization status", body = Envelope<TimeStatus>)),
     security(("jwt" = ["settings:read"])),
 )]
 pub async fn time_status(
     State(api): State<Arc<Api>>,
     Read { level, .. }: Read<NoQuery>,
-) -> Answer<TimeStatus> {
+) -> ApiResult<TimeStatus> {
     let state = api.read(level).await?;
-    let service = here(&api, &TIME).await?;
-    let known = if service.running { tracking().await } else { None }.unwrap_or_default();
+    let service = local_status(&api, &TIME).await?;
+    let clock = if service.running { tracking().await } else { None }.unwrap_or_default();
     let status = TimeStatus {
         node: api.process.config.name.clone(),
         running: service.running,
         version: service.version,
         sources_count: config(&state).asked().count(),
-        synchronised: known.reference.is_some(),
-        stratum: known.stratum,
-        offset_ms: known.reference.as_ref().map(|_| milliseconds(known.ahead_s)),
-        reference: known.reference,
+        synchronised: clock.reference.is_some(),
+        stratum: clock.stratum,
+        offset_ms: clock.reference.as_ref().map(|_| milliseconds(clock.ahead_s)),
+        reference: clock.reference,
         problem: service.problem,
     };
     Ok(Enveloped(status, meta_of_running(&state)))
 }
 
-/// Show the settings of the time service
+/// Show the NTP settings
 #[utoipa::path(
     get, path = "/api/v1/time/config", tag = "time",
-    responses((status = 200, description = "All but its sources", body = Envelope<TimeSettings>)),
+    responses((status = 200, description = "The settings, without the sources", body = Envelope<TimeSettings>)),
     security(("jwt" = ["settings:read"])),
 )]
 pub async fn time_config(
     State(api): State<Arc<Api>>,
     Read { level, .. }: Read<NoQuery>,
-) -> Answer<TimeSettings> {
+) -> ApiResult<TimeSettings> {
     let state = api.read(level).await?;
     Ok(Enveloped(TimeSettings::from(&config(&state)), meta_of_running(&state)))
 }
 
-/// Change the settings of the time service
+/// Update the NTP settings
 ///
-/// On all data nodes, at once; what is left out stays.
+/// Takes effect immediately on all data nodes. Omitted fields keep their values.
 #[utoipa::path(
     put, path = "/api/v1/time/config", tag = "time", request_body = TimeSettings,
     responses(
-        (status = 200, description = "As they are now", body = ActionAnswer<TimeSettings>),
-        (status = 503, description = "The Debian package chrony is on no data node", body = ErrorBody),
-        Refusals,
+        (status = 200, description = "The updated settings", body = ActionAnswer<TimeSettings>),
+        (status = 503, description = "No data node has the Debian package chrony", body = ErrorBody),
+        WriteErrors,
     ),
     security(("jwt" = ["settings:write"])),
 )]
@@ -89,133 +91,133 @@ pub async fn set_time_config(
     caller: Caller,
     State(api): State<Arc<Api>>,
     Body(request): Body<TimeSettings>,
-) -> Result<Told<TimeSettings>, ApiError> {
+) -> Result<WithMessage<TimeSettings>, ApiError> {
     let (text, state, meta) = change_settings(&api, TIME.name, &request, &caller).await?;
-    Ok(Told(text, TimeSettings::from(&config(&state)), meta))
+    Ok(WithMessage(text, TimeSettings::from(&config(&state)), meta))
 }
 
-/// Apply the settings of the time service
+/// Apply the NTP settings
 ///
-/// Every change is in force when it is answered, so there is nothing left to do.
+/// Does nothing: every change takes effect before its response is sent.
 #[utoipa::path(
     post, path = "/api/v1/time/apply", tag = "time",
-    responses((status = 200, description = "Says so", body = MessageAnswer)),
+    responses((status = 200, description = "Nothing to apply", body = MessageAnswer)),
     security(("jwt" = ["settings:write"])),
 )]
 pub async fn apply_time(State(api): State<Arc<Api>>) -> Result<Message, ApiError> {
     let state = api.read(ReadLevel::Linearizable).await?;
-    let text = "Nothing to apply: changes are in force when they are answered";
+    let text = "Nothing to apply: changes take effect immediately";
     Ok(Message(text, meta_of_running(&state)))
 }
 
-/// Start the time service
+/// Start the NTP service
 ///
-/// On all data nodes, for good: `time.enabled` of the configuration.
+/// Sets `time.enabled`, which is persistent and affects all data nodes.
 #[utoipa::path(
     post, path = "/api/v1/time/start", tag = "time",
     responses(
-        (status = 200, description = "It runs, or is about to", body = ActionAnswer<ServiceSwitched>),
-        (status = 503, description = "The Debian package chrony is on no data node", body = ErrorBody),
-        Refusals,
+        (status = 200, description = "The service is running or starting", body = ActionAnswer<ServiceSwitched>),
+        (status = 503, description = "No data node has the Debian package chrony", body = ErrorBody),
+        WriteErrors,
     ),
     security(("jwt" = ["settings:write"])),
 )]
 pub async fn start_time(
     caller: Caller,
     State(api): State<Arc<Api>>,
-) -> Result<Told<ServiceSwitched>, ApiError> {
+) -> Result<WithMessage<ServiceSwitched>, ApiError> {
     switch(&api, &TIME, true, &caller).await
 }
 
-/// Restart the time service
+/// Restart the NTP service
 ///
-/// On all data nodes.
+/// Affects all data nodes.
 #[utoipa::path(
     post, path = "/api/v1/time/restart", tag = "time",
     responses(
-        (status = 200, description = "It starts anew", body = ActionAnswer<ServiceSwitched>),
-        (status = 409, description = "It is off", body = ErrorBody),
-        (status = 503, description = "The Debian package chrony is on no data node", body = ErrorBody),
+        (status = 200, description = "The service is restarting", body = ActionAnswer<ServiceSwitched>),
+        (status = 409, description = "The service is disabled", body = ErrorBody),
+        (status = 503, description = "No data node has the Debian package chrony", body = ErrorBody),
     ),
     security(("jwt" = ["settings:write"])),
 )]
 pub async fn restart_time(
     caller: Caller,
     State(api): State<Arc<Api>>,
-) -> Result<Told<ServiceSwitched>, ApiError> {
+) -> Result<WithMessage<ServiceSwitched>, ApiError> {
     let state = api.read(ReadLevel::Linearizable).await?;
     restart(&api, &TIME, config(&state).enabled, &caller).await
 }
 
-/// Stop the time service
+/// Stop the NTP service
 ///
-/// On all data nodes, for good. A machine whose own chrony is enabled goes on with that.
+/// Persistent, and affects all data nodes. A host whose own chrony service is enabled keeps running that one.
 #[utoipa::path(
     post, path = "/api/v1/time/stop", tag = "time",
     responses(
-        (status = 200, description = "It is off", body = ActionAnswer<ServiceSwitched>),
-        Refusals,
+        (status = 200, description = "The service is disabled", body = ActionAnswer<ServiceSwitched>),
+        WriteErrors,
     ),
     security(("jwt" = ["settings:write"])),
 )]
 pub async fn stop_time(
     caller: Caller,
     State(api): State<Arc<Api>>,
-) -> Result<Told<ServiceSwitched>, ApiError> {
+) -> Result<WithMessage<ServiceSwitched>, ApiError> {
     switch(&api, &TIME, false, &caller).await
 }
 
-/// Show the log of the time service
+/// Show the NTP service log
 #[utoipa::path(
     get, path = "/api/v1/time/logs", tag = "time", params(ServiceLogQuery),
     responses(
-        (status = 200, description = "The newest lines of the node that answers", body = Envelope<ServiceLog>),
-        (status = 503, description = "It lacks the Debian package chrony", body = ErrorBody),
+        (status = 200, description = "The latest lines on the responding node", body = Envelope<ServiceLog>),
+        (status = 503, description = "This node lacks the Debian package chrony", body = ErrorBody),
     ),
     security(("jwt" = ["settings:read"])),
 )]
 pub async fn time_log(
     State(api): State<Arc<Api>>,
     Read { query, .. }: Read<ServiceLogQuery>,
-) -> Answer<ServiceLog> {
+) -> ApiResult<ServiceLog> {
     log(&api, &TIME, query).await
 }
 
-/// A source with what this node makes of it.
-fn shown(id: &str, config: &TimeSourceConfig, heard: &[Heard]) -> TimeSource {
+/// Converts a source to API form, with its status on this node.
+fn to_info(id: &str, config: &TimeSourceConfig, statuses: &[Heard]) -> TimeSource {
     let mut source = TimeSource::new(id, config);
-    if let Some(heard) = heard.iter().find(|heard| heard.address == config.address) {
-        source.state = Some(heard.state.to_owned());
-        source.stratum = Some(heard.stratum).filter(|stratum| *stratum > 0);
-        source.offset_ms = source.stratum.map(|_| milliseconds(heard.ahead_s));
+    if let Some(status) = statuses.iter().find(|status| status.address == config.address) {
+        source.state = Some(status.state.to_owned());
+        source.stratum = Some(status.stratum).filter(|stratum| *stratum > 0);
+        source.offset_ms = source.stratum.map(|_| milliseconds(status.ahead_s));
     }
     source
 }
 
-/// List the servers that the nodes ask for the time
+/// List NTP servers
 ///
-/// With what the node that answers makes of each.
+/// Includes each server's status on the responding node.
 #[utoipa::path(
     get, path = "/api/v1/time/sources", tag = "time",
-    responses((status = 200, description = "All of them", body = Envelope<TimeSourceList>)),
+    responses((status = 200, description = "The complete list", body = Envelope<TimeSourceList>)),
     security(("jwt" = ["settings:read"])),
 )]
 pub async fn list_time_sources(
     State(api): State<Arc<Api>>,
     Read { level, .. }: Read<NoQuery>,
-) -> Answer<TimeSourceList> {
+) -> ApiResult<TimeSourceList> {
     let state = api.read(level).await?;
     let is_running = api.member()?.companions.is_running(TIME.name);
-    let heard = if is_running { sources().await } else { Vec::new() };
+    let statuses = if is_running { sources().await } else { Vec::new() };
     let all = config(&state).sources;
-    let sources: Vec<_> = all.iter().map(|(id, config)| shown(id, config, &heard)).collect();
+    let sources: Vec<_> = all.iter().map(|(id, config)| to_info(id, config, &statuses)).collect();
     Ok(Enveloped(TimeSourceList { count: sources.len(), sources }, meta_of_running(&state)))
 }
 
-/// Add a server to ask for the time
+/// Add an NTP server
 #[utoipa::path(
     post, path = "/api/v1/time/sources", tag = "time", request_body = TimeSourceConfig,
-    responses((status = 201, description = "The new source", body = Envelope<TimeSource>), Refusals),
+    responses((status = 201, description = "The new source", body = Envelope<TimeSource>), WriteErrors),
     security(("jwt" = ["settings:write"])),
 )]
 pub async fn create_time_source(
@@ -227,17 +229,15 @@ pub async fn create_time_source(
     Ok((StatusCode::CREATED, Enveloped(TimeSource::new(&id, &request), meta)))
 }
 
-/// Change a server that the nodes ask for the time
-///
-/// The body takes the place of what is there.
+/// Replace an NTP server
 #[utoipa::path(
     put, path = "/api/v1/time/sources/{id}", tag = "time",
-    params(("id" = String, Path, description = "Its id")),
+    params(("id" = String, Path, description = "Object ID")),
     request_body = TimeSourceConfig,
     responses(
-        (status = 200, description = "As it is now", body = Envelope<TimeSource>),
+        (status = 200, description = "The updated object", body = Envelope<TimeSource>),
         (status = 404, description = "No such source", body = ErrorBody),
-        Refusals,
+        WriteErrors,
     ),
     security(("jwt" = ["settings:write"])),
 )]
@@ -246,19 +246,19 @@ pub async fn update_time_source(
     State(api): State<Arc<Api>>,
     PathArg(id): PathArg<String>,
     Body(request): Body<TimeSourceConfig>,
-) -> Answer<TimeSource> {
+) -> ApiResult<TimeSource> {
     let meta = SOURCES.replace(&api, &id, &request, &caller).await?;
     Ok(Enveloped(TimeSource::new(&id, &request), meta))
 }
 
-/// Remove a server that the nodes ask for the time
+/// Delete an NTP server
 #[utoipa::path(
     delete, path = "/api/v1/time/sources/{id}", tag = "time",
-    params(("id" = String, Path, description = "Its id")),
+    params(("id" = String, Path, description = "Object ID")),
     responses(
-        (status = 200, description = "It is gone", body = Envelope<Deleted>),
+        (status = 200, description = "Deleted", body = Envelope<Deleted>),
         (status = 404, description = "No such source", body = ErrorBody),
-        Refusals,
+        WriteErrors,
     ),
     security(("jwt" = ["settings:write"])),
 )]
@@ -266,7 +266,7 @@ pub async fn delete_time_source(
     caller: Caller,
     State(api): State<Arc<Api>>,
     PathArg(id): PathArg<String>,
-) -> Answer<Deleted> {
+) -> ApiResult<Deleted> {
     let meta = SOURCES.remove(&api, &id, &caller).await?;
     Ok(Enveloped(Deleted { id }, meta))
 }

@@ -1,8 +1,8 @@
-//! What the machine below the node does as root: packages, power, its SSH server, its console, its name servers.
+//! Privileged host operations: package updates, reboot and shutdown, SSH, console and DNS servers.
 
-use crate::http::extract::{Answer, Body, Enveloped, NoQuery, OptionalBody, Read, Told};
+use crate::http::extract::{ApiResult, Body, Enveloped, NoQuery, OptionalBody, Read, WithMessage};
 use crate::http::routes::{Routes, routes};
-use crate::operations::config::{Refusals, amend};
+use crate::operations::config::{WriteErrors, amend};
 use api::types::config::UpdatesConfig;
 use api::types::updates::{
     ConsoleKind, ConsoleSettings, MachineJobList, MachineOrder, NameServersRequest, PowerRequest,
@@ -12,7 +12,7 @@ use api::types::{Envelope, ErrorBody};
 use api::{ApiError, ReadLevel};
 use axum::extract::State;
 use gateway::settings::running;
-use management::audit::Act;
+use management::audit::AuditEvent;
 use management::caller::{Caller, Meta};
 use management::config::{Amendment, meta_of_running};
 use management::errors::internal;
@@ -23,27 +23,27 @@ use serde_json::json;
 use std::sync::Arc;
 use utoipa::IntoResponses;
 
-type Done = Result<Told<MachineOrder>, ApiError>;
+type JobResult = Result<WithMessage<MachineOrder>, ApiError>;
 
-/// Why the machine stays as it is
+/// The host refused or cannot run the job
 #[derive(IntoResponses)]
 #[response(status = 409)]
-#[expect(dead_code, reason = "only describes answers")]
+#[expect(dead_code, reason = "only documents responses")]
 struct Refused(ErrorBody);
 
-/// Gives the machine an order, with a record in the audit trail.
-async fn order(api: &Api, caller: &Caller, action: &str, words: &[String]) -> Done {
+/// Runs a host job and records it in the audit log.
+async fn run_job(api: &Api, caller: &Caller, action: &str, args: &[String]) -> JobResult {
     let (local, node) = (&api.member()?.local, api.process.config.name.clone());
-    jobs::possible(local)?;
-    let (act, after) = (
-        Act::new("machine.job", format!("machine/{node}")),
-        json!({ "action": action, "with": words }),
+    jobs::check_available(local)?;
+    let (audit, after) = (
+        AuditEvent::new("machine.job", format!("machine/{node}")),
+        json!({ "action": action, "with": args }),
     );
-    let said = api.noted(&caller.into(), act, after, jobs::run(local, action, words)).await?;
-    let order = MachineOrder { node, is_over: said.is_some() };
-    Ok(Told(
-        said.unwrap_or_else(|| "It goes on; the history will tell of its end".to_owned()),
-        order,
+    let output = api.audited(&caller.into(), audit, after, jobs::run(local, action, args)).await?;
+    let job = MachineOrder { node, is_over: output.is_some() };
+    Ok(WithMessage(
+        output.unwrap_or_else(|| "Still running; the result will appear in the history".to_owned()),
+        job,
         Meta::default(),
     ))
 }
@@ -53,22 +53,25 @@ async fn take_down(
     caller: &Caller,
     action: &'static str,
     request: PowerRequest,
-) -> Done {
-    // It goes on when the caller hangs up.
+) -> JobResult {
+    // Spawn it, so that it continues if the client disconnects.
     let work = power::take_down(api.member()?.local.clone(), caller.into(), action, request.force);
     tokio::spawn(work).await.map_err(internal)??;
     let node = api.process.config.name.clone();
-    let text = format!("Node {node} is drained, and its {action} begins in a moment");
-    Ok(Told(text, MachineOrder { node, is_over: false }, Meta::default()))
+    let text = format!("Node {node} is drained, and its {action} will start shortly");
+    Ok(WithMessage(text, MachineOrder { node, is_over: false }, Meta::default()))
 }
 
-/// Show which packages of the machine have newer versions
+/// List available package updates
 #[utoipa::path(
     get, path = "/api/v1/updates/status", tag = "updates",
-    responses((status = 200, description = "Of the node that answers", body = Envelope<UpdateStatus>)),
+    responses((status = 200, description = "For the responding node", body = Envelope<UpdateStatus>)),
     security(("jwt" = ["updates:read"])),
 )]
-pub async fn update_status(State(api): State<Arc<Api>>, _: Read<NoQuery>) -> Answer<UpdateStatus> {
+pub async fn update_status(
+    State(api): State<Arc<Api>>,
+    _: Read<NoQuery>,
+) -> ApiResult<UpdateStatus> {
     let pending = packages::pending().await?.into_iter().filter(|[name, ..]| name != PRODUCT);
     let checked = jobs::history().into_iter().find(|job| job.action == "check" && job.is_done);
     let status = UpdateStatus {
@@ -85,118 +88,118 @@ pub async fn update_status(State(api): State<Arc<Api>>, _: Read<NoQuery>) -> Ans
     Ok(Enveloped(status, Meta::default()))
 }
 
-/// Fetch the lists of packages
+/// Refresh the package lists
 #[utoipa::path(
     post, path = "/api/v1/updates/check", tag = "updates",
-    responses((status = 200, description = "What came of it", body = Envelope<MachineOrder>), Refused),
+    responses((status = 200, description = "Result of the job", body = Envelope<MachineOrder>), Refused),
     security(("jwt" = ["updates:install"])),
 )]
-pub async fn check_updates(caller: Caller, State(api): State<Arc<Api>>) -> Done {
-    order(&api, &caller, "check", &[]).await
+pub async fn check_updates(caller: Caller, State(api): State<Arc<Api>>) -> JobResult {
+    run_job(&api, &caller, "check", &[]).await
 }
 
-/// Install the newer packages
+/// Install package updates
 ///
-/// All but Tandem. Nothing is removed, and files of settings that were changed stay.
+/// Upgrades all packages except Tandem. No package is removed, and modified configuration files are kept.
 #[utoipa::path(
     post, path = "/api/v1/updates/install", tag = "updates",
-    responses((status = 200, description = "What came of it", body = Envelope<MachineOrder>), Refused),
+    responses((status = 200, description = "Result of the job", body = Envelope<MachineOrder>), Refused),
     security(("jwt" = ["updates:install"])),
 )]
-pub async fn install_updates(caller: Caller, State(api): State<Arc<Api>>) -> Done {
-    order(&api, &caller, "install", &[]).await
+pub async fn install_updates(caller: Caller, State(api): State<Arc<Api>>) -> JobResult {
+    run_job(&api, &caller, "install", &[]).await
 }
 
-/// List what the machine has done for the API
+/// List recent host jobs
 #[utoipa::path(
     get, path = "/api/v1/updates/history", tag = "updates",
-    responses((status = 200, description = "Of the node that answers", body = Envelope<MachineJobList>)),
+    responses((status = 200, description = "For the responding node", body = Envelope<MachineJobList>)),
     security(("jwt" = ["updates:read"])),
 )]
 pub async fn update_history(
     State(api): State<Arc<Api>>,
     _: Read<NoQuery>,
-) -> Answer<MachineJobList> {
+) -> ApiResult<MachineJobList> {
     let (node, jobs) = (api.process.config.name.clone(), jobs::history());
     Ok(Enveloped(MachineJobList { node, count: jobs.len(), jobs }, Meta::default()))
 }
 
-/// Show the weekly window for updates
+/// Show the weekly update window
 #[utoipa::path(
     get, path = "/api/v1/updates/schedule", tag = "updates",
-    responses((status = 200, description = "The same for all nodes", body = Envelope<UpdatesConfig>)),
+    responses((status = 200, description = "The window, which applies to all nodes", body = Envelope<UpdatesConfig>)),
     security(("jwt" = ["updates:read"])),
 )]
 pub async fn update_schedule(
     State(api): State<Arc<Api>>,
     read: Read<NoQuery>,
-) -> Answer<UpdatesConfig> {
+) -> ApiResult<UpdatesConfig> {
     let state = api.read(read.level).await?;
     Ok(Enveloped(running(&state).config.updates.clone(), meta_of_running(&state)))
 }
 
-/// Set the weekly window for updates
+/// Set the weekly update window
 #[utoipa::path(
     put, path = "/api/v1/updates/schedule", tag = "updates",
     request_body = UpdatesConfig,
-    responses((status = 200, description = "As it is now", body = Envelope<UpdatesConfig>), Refusals),
+    responses((status = 200, description = "The updated object", body = Envelope<UpdatesConfig>), WriteErrors),
     security(("jwt" = ["updates:install"])),
 )]
 pub async fn set_update_schedule(
     caller: Caller,
     State(api): State<Arc<Api>>,
     Body(new): Body<UpdatesConfig>,
-) -> Answer<UpdatesConfig> {
+) -> ApiResult<UpdatesConfig> {
     let plan = |_: &raft_store::State| Ok(vec![Amendment::put(&["updates"], &new)?]);
-    let meta = amend(&api, "updates changed", &caller, plan).await?;
+    let meta = amend(&api, "updates changed", &caller, &plan).await?;
     Ok(Enveloped(new, meta))
 }
 
-/// Reboot the machine
+/// Reboot the host
 ///
-/// Its node is drained first, and that ends when it is back. It is refused while another node has its turn or is silent, or when nobody could take
-/// a group over.
+/// The node is drained first, and undrained when it is back. Fails while another node is restarting or unreachable, or
+/// if no other node could take over one of its groups.
 #[utoipa::path(
     post, path = "/api/v1/updates/reboot", tag = "updates",
-    request_body(content = Option<PowerRequest>, description = "May be left off"),
-    responses((status = 200, description = "What came of it", body = Envelope<MachineOrder>), Refused),
+    request_body(content = Option<PowerRequest>, description = "Optional"),
+    responses((status = 200, description = "Result of the job", body = Envelope<MachineOrder>), Refused),
     security(("jwt" = ["system:reboot"])),
 )]
 pub async fn reboot(
     caller: Caller,
     State(api): State<Arc<Api>>,
     OptionalBody(request): OptionalBody<PowerRequest>,
-) -> Done {
+) -> JobResult {
     take_down(&api, &caller, "reboot", request).await
 }
 
-/// Switch the machine off
+/// Shut down the host
 ///
-/// As for a reboot.
+/// The same checks apply as for a reboot.
 #[utoipa::path(
     post, path = "/api/v1/updates/shutdown", tag = "updates",
-    request_body(content = Option<PowerRequest>, description = "May be left off"),
-    responses((status = 200, description = "What came of it", body = Envelope<MachineOrder>), Refused),
+    request_body(content = Option<PowerRequest>, description = "Optional"),
+    responses((status = 200, description = "Result of the job", body = Envelope<MachineOrder>), Refused),
     security(("jwt" = ["system:reboot"])),
 )]
 pub async fn shut_down(
     caller: Caller,
     State(api): State<Arc<Api>>,
     OptionalBody(request): OptionalBody<PowerRequest>,
-) -> Done {
+) -> JobResult {
     take_down(&api, &caller, "shutdown", request).await
 }
 
-/// Show the versions of Tandem on the machine
+/// Show the running, installed and available Tandem versions
 #[utoipa::path(
     get, path = "/api/v1/updates/aifw/status", tag = "updates",
-    responses((status = 200, description = "Of the node that answers", body = Envelope<ProductStatus>)),
+    responses((status = 200, description = "For the responding node", body = Envelope<ProductStatus>)),
     security(("jwt" = ["updates:read"])),
 )]
 pub async fn product_status(
     State(api): State<Arc<Api>>,
     _: Read<NoQuery>,
-) -> Answer<ProductStatus> {
+) -> ApiResult<ProductStatus> {
     let current_version = packages::installed().await;
     let pending = if current_version.is_some() { packages::pending().await? } else { Vec::new() };
     let newer = pending.into_iter().find_map(|[name, _, new]| (name == PRODUCT).then_some(new));
@@ -211,144 +214,146 @@ pub async fn product_status(
     Ok(Enveloped(status, Meta::default()))
 }
 
-/// Look for a newer Tandem
+/// Check for a Tandem update
 ///
-/// The same as fetching the lists of packages.
+/// The same as refreshing the package lists.
 #[utoipa::path(
     post, path = "/api/v1/updates/aifw/check", tag = "updates",
-    responses((status = 200, description = "What came of it", body = Envelope<MachineOrder>), Refused),
+    responses((status = 200, description = "Result of the job", body = Envelope<MachineOrder>), Refused),
     security(("jwt" = ["updates:install"])),
 )]
-pub async fn check_product(caller: Caller, State(api): State<Arc<Api>>) -> Done {
-    order(&api, &caller, "check", &[]).await
+pub async fn check_product(caller: Caller, State(api): State<Arc<Api>>) -> JobResult {
+    run_job(&api, &caller, "check", &[]).await
 }
 
-/// Install the newest Tandem that the machine's sources have
+/// Install the newest Tandem from the host's repositories
 ///
-/// The daemon goes on as the old version until it is restarted.
+/// The daemon keeps running the old version until it is restarted.
 #[utoipa::path(
     post, path = "/api/v1/updates/aifw/install", tag = "updates",
-    responses((status = 200, description = "What came of it", body = Envelope<MachineOrder>), Refused),
+    responses((status = 200, description = "Result of the job", body = Envelope<MachineOrder>), Refused),
     security(("jwt" = ["updates:install"])),
 )]
-pub async fn install_product(caller: Caller, State(api): State<Arc<Api>>) -> Done {
+pub async fn install_product(caller: Caller, State(api): State<Arc<Api>>) -> JobResult {
     let level = api.read(ReadLevel::Linearizable).await?.level();
-    order(&api, &caller, "install-tandem", &[level.to_string()]).await
+    run_job(&api, &caller, "install-tandem", &[level.to_string()]).await
 }
 
-/// Install the former Tandem again
+/// Roll back to the previous Tandem version
 ///
-/// Refused once the log has a level that it cannot read.
+/// Fails once the cluster's feature level is higher than that version supports.
 #[utoipa::path(
     post, path = "/api/v1/updates/aifw/rollback", tag = "updates",
-    responses((status = 200, description = "What came of it", body = Envelope<MachineOrder>), Refused),
+    responses((status = 200, description = "Result of the job", body = Envelope<MachineOrder>), Refused),
     security(("jwt" = ["updates:install"])),
 )]
-pub async fn roll_product_back(caller: Caller, State(api): State<Arc<Api>>) -> Done {
+pub async fn roll_product_back(caller: Caller, State(api): State<Arc<Api>>) -> JobResult {
     let level = api.read(ReadLevel::Linearizable).await?.level();
-    if let Some((version, then)) = packages::former().filter(|(_, then)| level > *then) {
+    if let Some((version, old_level)) =
+        packages::former().filter(|(_, old_level)| level > *old_level)
+    {
         return Err(ApiError::conflict(format!(
-            "the log has level {level} now, and version {version} may know only {then}"
+            "the cluster is at feature level {level}, but version {version} may support only level {old_level}"
         )));
     }
-    order(&api, &caller, "install-former", &[]).await
+    run_job(&api, &caller, "install-former", &[]).await
 }
 
-/// Start the daemon anew
+/// Restart the daemon
 ///
-/// As for a reboot.
+/// The same checks apply as for a reboot.
 #[utoipa::path(
     post, path = "/api/v1/updates/aifw/restart", tag = "updates",
-    request_body(content = Option<PowerRequest>, description = "May be left off"),
-    responses((status = 200, description = "What came of it", body = Envelope<MachineOrder>), Refused),
+    request_body(content = Option<PowerRequest>, description = "Optional"),
+    responses((status = 200, description = "Result of the job", body = Envelope<MachineOrder>), Refused),
     security(("jwt" = ["updates:install"])),
 )]
 pub async fn restart_product(
     caller: Caller,
     State(api): State<Arc<Api>>,
     OptionalBody(request): OptionalBody<PowerRequest>,
-) -> Done {
+) -> JobResult {
     take_down(&api, &caller, "restart", request).await
 }
 
-/// Reboot the machine after an update
+/// Reboot the host after an update
 ///
 /// The same as `updates/reboot`.
 #[utoipa::path(
     post, path = "/api/v1/updates/aifw/reboot", tag = "updates",
-    request_body(content = Option<PowerRequest>, description = "May be left off"),
-    responses((status = 200, description = "What came of it", body = Envelope<MachineOrder>), Refused),
+    request_body(content = Option<PowerRequest>, description = "Optional"),
+    responses((status = 200, description = "Result of the job", body = Envelope<MachineOrder>), Refused),
     security(("jwt" = ["updates:install"])),
 )]
 pub async fn reboot_after_update(
     caller: Caller,
     State(api): State<Arc<Api>>,
     OptionalBody(request): OptionalBody<PowerRequest>,
-) -> Done {
+) -> JobResult {
     take_down(&api, &caller, "reboot", request).await
 }
 
-/// Show the machine's SSH server
+/// Show the host's SSH settings
 #[utoipa::path(
     get, path = "/api/v1/system/ssh", tag = "system",
-    responses((status = 200, description = "As sshd understands its files", body = Envelope<SshSettings>), Refused),
+    responses((status = 200, description = "sshd's effective settings", body = Envelope<SshSettings>), Refused),
     security(("jwt" = ["settings:read"])),
 )]
-pub async fn show_ssh(State(api): State<Arc<Api>>, _: Read<NoQuery>) -> Answer<SshSettings> {
+pub async fn show_ssh(State(api): State<Arc<Api>>, _: Read<NoQuery>) -> ApiResult<SshSettings> {
     Ok(Enveloped(access::ssh(&api.member()?.local).await?, Meta::default()))
 }
 
-/// Change the machine's SSH server
+/// Update the host's SSH settings
 ///
-/// Who is logged in stays so.
+/// Open SSH sessions are not affected.
 #[utoipa::path(
     put, path = "/api/v1/system/ssh", tag = "system",
     request_body = SshSettings,
-    responses((status = 200, description = "What came of it", body = Envelope<MachineOrder>), Refused),
+    responses((status = 200, description = "Result of the job", body = Envelope<MachineOrder>), Refused),
     security(("jwt" = ["settings:write"])),
 )]
 pub async fn set_ssh(
     caller: Caller,
     State(api): State<Arc<Api>>,
     Body(new): Body<SshSettings>,
-) -> Done {
+) -> JobResult {
     if new.port == 0 {
         return Err(ApiError::invalid("port", "must be 1 to 65535"));
     }
-    let word = |is_so: bool| if is_so { "yes" } else { "no" }.to_owned();
-    let words = [
-        word(new.enabled),
+    let yes_no = |flag: bool| if flag { "yes" } else { "no" }.to_owned();
+    let args = [
+        yes_no(new.enabled),
         new.port.to_string(),
-        word(new.password_auth),
-        word(new.permit_root_login),
+        yes_no(new.password_auth),
+        yes_no(new.permit_root_login),
     ];
-    order(&api, &caller, "ssh", &words).await
+    run_job(&api, &caller, "ssh", &args).await
 }
 
-/// Show the machine's console
+/// Show the host's console settings
 #[utoipa::path(
     get, path = "/api/v1/system/console", tag = "system",
-    responses((status = 200, description = "From its next start on", body = Envelope<ConsoleSettings>)),
+    responses((status = 200, description = "The settings for the next boot", body = Envelope<ConsoleSettings>)),
     security(("jwt" = ["settings:read"])),
 )]
-pub async fn show_console(_: Read<NoQuery>) -> Answer<ConsoleSettings> {
+pub async fn show_console(_: Read<NoQuery>) -> ApiResult<ConsoleSettings> {
     Ok(Enveloped(access::console(), Meta::default()))
 }
 
-/// Change the machine's console
+/// Update the host's console settings
 ///
-/// For GRUB and the kernel, from the next start on.
+/// Applies to GRUB and the kernel from the next boot.
 #[utoipa::path(
     put, path = "/api/v1/system/console", tag = "system",
     request_body = ConsoleSettings,
-    responses((status = 200, description = "What came of it", body = Envelope<MachineOrder>), Refused),
+    responses((status = 200, description = "Result of the job", body = Envelope<MachineOrder>), Refused),
     security(("jwt" = ["settings:write"])),
 )]
 pub async fn set_console(
     caller: Caller,
     State(api): State<Arc<Api>>,
     Body(new): Body<ConsoleSettings>,
-) -> Done {
+) -> JobResult {
     if ![9600, 19_200, 38_400, 57_600, 115_200].contains(&new.baud) {
         return Err(ApiError::invalid("baud", "must be 9600, 19200, 38400, 57600 or 115200"));
     }
@@ -357,27 +362,27 @@ pub async fn set_console(
         ConsoleKind::Serial => "serial",
         ConsoleKind::Dual => "dual",
     };
-    order(&api, &caller, "console", &[kind.to_owned(), new.baud.to_string()]).await
+    run_job(&api, &caller, "console", &[kind.to_owned(), new.baud.to_string()]).await
 }
 
-/// Change the name servers that the machine asks
+/// Set the host's DNS servers
 ///
-/// Refused where another program writes `/etc/resolv.conf`.
+/// Fails if another program manages `/etc/resolv.conf`.
 #[utoipa::path(
     put, path = "/api/v1/dns", tag = "dns",
     request_body = NameServersRequest,
-    responses((status = 200, description = "What came of it", body = Envelope<MachineOrder>), Refused),
+    responses((status = 200, description = "Result of the job", body = Envelope<MachineOrder>), Refused),
     security(("jwt" = ["dns:write"])),
 )]
 pub async fn set_name_servers(
     caller: Caller,
     State(api): State<Arc<Api>>,
     Body(new): Body<NameServersRequest>,
-) -> Done {
+) -> JobResult {
     if !(1..=3).contains(&new.servers.len()) {
         return Err(ApiError::invalid("servers", "must be one to three addresses"));
     }
-    order(&api, &caller, "names", &Vec::from_iter(new.servers.iter().map(ToString::to_string)))
+    run_job(&api, &caller, "names", &Vec::from_iter(new.servers.iter().map(ToString::to_string)))
         .await
 }
 

@@ -1,9 +1,9 @@
-//! Several ways out: how the gateways are, and which way flows take.
+//! Multi-WAN: gateway health and the uplinks that flows use.
 
 pub mod kinds;
 pub mod parts;
 
-use crate::http::extract::{Answer, Body, Enveloped, NoQuery, PathArg, Read};
+use crate::http::extract::{ApiResult, Body, Enveloped, NoQuery, PathArg, Read};
 use crate::http::routes::{Routes, routes};
 use crate::operations::services::ask_all;
 use api::types::config::UplinksConfig;
@@ -27,16 +27,16 @@ use std::sync::Arc;
 use std::time::Duration;
 use utoipa::IntoResponses;
 
-/// How long a node may take to probe, or to go through its flows.
+/// Timeout for a node to run a probe or to list its flows.
 const SLOW: Duration = Duration::from_secs(12);
 
 /// No such item
 #[derive(IntoResponses)]
 #[response(status = 404)]
-#[expect(dead_code, reason = "only describes answers")]
-struct Unknown(ErrorBody);
+#[expect(dead_code, reason = "only documents responses")]
+struct NotFound(ErrorBody);
 
-/// Asks the node whose word counts: the owner of the first redundancy group.
+/// Queries the authoritative node: the active node of the first redundancy group.
 async fn seen<T: DeserializeOwned>(api: &Api, about: AboutUplinks) -> Result<T, ApiError> {
     let local = &api.member()?.local;
     let owner = local.store.state().groups().find_map(|group| group.owner).unwrap_or(local.me);
@@ -45,13 +45,13 @@ async fn seen<T: DeserializeOwned>(api: &Api, about: AboutUplinks) -> Result<T, 
     local.ask(owner, &Request::Uplinks { about }, within).await.map_err(ApiError::conflict)
 }
 
-async fn history(api: &Api, id: String, read: Read<SlaQuery>) -> Answer<GatewayHistory> {
+async fn history(api: &Api, id: String, read: Read<SlaQuery>) -> ApiResult<GatewayHistory> {
     GATEWAYS.items.one(&*api.read(read.level).await?, &id)?;
     Ok(Enveloped(seen(api, AboutUplinks::History(id, read.query.window)).await?, Meta::default()))
 }
 
-/// The flows of all owners.
-async fn flows(api: &Api, preview: Option<PreviewRequest>) -> Answer<UplinkFlowList> {
+/// Collects the flows of all active nodes.
+async fn flows(api: &Api, preview: Option<PreviewRequest>) -> ApiResult<UplinkFlowList> {
     let local = &api.member()?.local;
     let owners: BTreeSet<_> =
         local.store.state().groups().filter_map(|group| group.owner).collect();
@@ -66,53 +66,56 @@ async fn flows(api: &Api, preview: Option<PreviewRequest>) -> Answer<UplinkFlowL
     Ok(Enveloped(all, Meta::default()))
 }
 
-/// Show the uplinks of every data node
+/// Show the multi-WAN status of every data node
 ///
-/// Each probes and chooses for itself.
+/// Each node probes and selects gateways independently.
 #[utoipa::path(
     get, path = "/api/v1/multiwan/status", tag = "uplinks",
-    responses((status = 200, description = "By node", body = Envelope<UplinkStatus>)),
+    responses((status = 200, description = "Status of each node", body = Envelope<UplinkStatus>)),
     security(("jwt" = ["multiwan:read"])),
 )]
-pub async fn uplink_status(State(api): State<Arc<Api>>, _: Read<NoQuery>) -> Answer<UplinkStatus> {
+pub async fn uplink_status(
+    State(api): State<Arc<Api>>,
+    _: Read<NoQuery>,
+) -> ApiResult<UplinkStatus> {
     let told = ask_all(&api, &Request::Uplinks { about: AboutUplinks::Status }).await?;
-    let silent = |node| NodeUplinks {
+    let unreachable = |node| NodeUplinks {
         node,
-        problem: Some("it does not answer".into()),
+        problem: Some("it does not respond".into()),
         ..NodeUplinks::default()
     };
     let nodes: Vec<_> =
-        told.into_iter().map(|(node, told)| told.unwrap_or_else(|| silent(node))).collect();
+        told.into_iter().map(|(node, told)| told.unwrap_or_else(|| unreachable(node))).collect();
     Ok(Enveloped(UplinkStatus { count: nodes.len(), nodes }, Meta::default()))
 }
 
-/// Show the probes of a gateway over time
+/// Show a gateway's probe history
 #[utoipa::path(
     get, path = "/api/v1/multiwan/gateways/{id}/sla", tag = "uplinks",
-    params(("id" = String, Path, description = "Its id"), SlaQuery),
-    responses((status = 200, description = "From the memory of one node", body = Envelope<GatewayHistory>), Unknown),
+    params(("id" = String, Path, description = "Object ID"), SlaQuery),
+    responses((status = 200, description = "The history, from one node's memory", body = Envelope<GatewayHistory>), NotFound),
     security(("jwt" = ["multiwan:read"])),
 )]
 pub async fn gateway_sla(
     State(api): State<Arc<Api>>,
     PathArg(id): PathArg<String>,
     read: Read<SlaQuery>,
-) -> Answer<GatewayHistory> {
+) -> ApiResult<GatewayHistory> {
     history(&api, id, read).await
 }
 
-/// Show when a gateway went down and came back
+/// Show a gateway's state changes
 #[utoipa::path(
     get, path = "/api/v1/multiwan/gateways/{id}/events", tag = "uplinks",
-    params(("id" = String, Path, description = "Its id")),
-    responses((status = 200, description = "Without samples", body = Envelope<GatewayHistory>), Unknown),
+    params(("id" = String, Path, description = "Object ID")),
+    responses((status = 200, description = "The state changes, without probe samples", body = Envelope<GatewayHistory>), NotFound),
     security(("jwt" = ["multiwan:read"])),
 )]
 pub async fn gateway_events(
     State(api): State<Arc<Api>>,
     PathArg(id): PathArg<String>,
     read: Read<NoQuery>,
-) -> Answer<GatewayHistory> {
+) -> ApiResult<GatewayHistory> {
     let Enveloped(all, meta) =
         history(&api, id, Read { level: read.level, query: SlaQuery::default() }).await?;
     Ok(Enveloped(GatewayHistory { samples: Vec::new(), ..all }, meta))
@@ -121,32 +124,32 @@ pub async fn gateway_events(
 /// Probe a gateway now
 #[utoipa::path(
     post, path = "/api/v1/multiwan/gateways/{id}/probe-now", tag = "uplinks",
-    params(("id" = String, Path, description = "Its id")),
-    responses((status = 200, description = "With that probe", body = Envelope<UplinkGateway>), Unknown),
+    params(("id" = String, Path, description = "Object ID")),
+    responses((status = 200, description = "The gateway, including the probe's result", body = Envelope<UplinkGateway>), NotFound),
     security(("jwt" = ["multiwan:write"])),
 )]
 pub async fn probe_gateway(
     State(api): State<Arc<Api>>,
     PathArg(id): PathArg<String>,
-) -> Answer<UplinkGateway> {
+) -> ApiResult<UplinkGateway> {
     let state = api.read(ReadLevel::Linearizable).await?;
     let config = GATEWAYS.items.one(&state, &id)?;
     let health = seen(&api, AboutUplinks::Probe(id.clone())).await?;
     Ok(Enveloped(UplinkGateway { id, config, health }, meta_of_running(&state)))
 }
 
-/// Show which gateways carry the packets of a group
+/// Show the active gateways of a group
 #[utoipa::path(
     get, path = "/api/v1/multiwan/groups/{id}/active", tag = "uplinks",
-    params(("id" = String, Path, description = "Its id")),
-    responses((status = 200, description = "Their ids", body = Envelope<ActiveGateways>), Unknown),
+    params(("id" = String, Path, description = "Object ID")),
+    responses((status = 200, description = "The gateway IDs", body = Envelope<ActiveGateways>), NotFound),
     security(("jwt" = ["multiwan:read"])),
 )]
 pub async fn active_gateways(
     State(api): State<Arc<Api>>,
     PathArg(id): PathArg<String>,
     read: Read<NoQuery>,
-) -> Answer<ActiveGateways> {
+) -> ApiResult<ActiveGateways> {
     GROUPS.items.one(&*api.read(read.level).await?, &id)?;
     let NodeUplinks { node, mut groups, .. } = seen(&api, AboutUplinks::Status).await?;
     Ok(Enveloped(
@@ -155,30 +158,33 @@ pub async fn active_gateways(
     ))
 }
 
-/// List flows with the uplinks that they take
+/// List flows with their uplinks
 #[utoipa::path(
     get, path = "/api/v1/multiwan/flows", tag = "uplinks",
-    responses((status = 200, description = "Of all owners", body = Envelope<UplinkFlowList>)),
+    responses((status = 200, description = "Flows of all active nodes", body = Envelope<UplinkFlowList>)),
     security(("jwt" = ["multiwan:read"])),
 )]
-pub async fn uplink_flows(State(api): State<Arc<Api>>, _: Read<NoQuery>) -> Answer<UplinkFlowList> {
+pub async fn uplink_flows(
+    State(api): State<Arc<Api>>,
+    _: Read<NoQuery>,
+) -> ApiResult<UplinkFlowList> {
     flows(&api, None).await
 }
 
-/// List the flows that other policies would move
+/// Preview which flows new policies would move
 ///
 /// Nothing is changed.
 #[utoipa::path(
     post, path = "/api/v1/multiwan/preview", tag = "uplinks",
     request_body = PreviewRequest,
-    responses((status = 200, description = "Each with its way now and then", body = Envelope<UplinkFlowList>),
-        (status = 422, description = "What is wrong with the policies", body = ErrorBody)),
+    responses((status = 200, description = "The affected flows, with their current and future uplinks", body = Envelope<UplinkFlowList>),
+        (status = 422, description = "The policies are invalid", body = ErrorBody)),
     security(("jwt" = ["multiwan:write"])),
 )]
 pub async fn preview_uplinks(
     State(api): State<Arc<Api>>,
     Body(request): Body<PreviewRequest>,
-) -> Answer<UplinkFlowList> {
+) -> ApiResult<UplinkFlowList> {
     let now = running(&*api.read(ReadLevel::Linearizable).await?).config.uplinks.clone();
     let uplinks = UplinksConfig { policies: request.policies.clone(), ..now };
     api::types::Configuration::check(&serde_json::json!({ "uplinks": uplinks }))

@@ -1,4 +1,4 @@
-//! Customers one by one: what each gets, and whether it may come in.
+//! Customer records: service parameters and suspension.
 
 mod import;
 mod usage;
@@ -6,7 +6,7 @@ mod usage;
 pub use import::import_users;
 pub use usage::{refused_logins, subscriber_usage};
 
-use crate::http::extract::{Answer, Body, Enveloped, NoQuery, PathArg, Read, check_limit};
+use crate::http::extract::{ApiResult, Body, Enveloped, NoQuery, PathArg, Read, check_limit};
 use crate::http::routes::{Routes, routes};
 use api::types::local_user::{
     LocalUser, LocalUserList, LocalUserQuery, LocalUserRequest, StateChanged, StateRequest,
@@ -16,7 +16,7 @@ use api::types::{Deleted, Envelope, ErrorBody};
 use api::{ApiError, ReadLevel};
 use axum::extract::State;
 use gateway::settings::{document, scan, users};
-use management::audit::{Act, Who, Write, WriteError};
+use management::audit::{Actor, AuditEvent, Write, WriteError};
 use management::caller::{Caller, Meta};
 use management::customers;
 use management::service::Api;
@@ -25,25 +25,25 @@ use raft_store::{Command, DocumentBatch, Expect, LEVEL_CUSTOMERS, LEVEL_KEPT_PAS
 use serde_json::{Value, json};
 use std::sync::Arc;
 
-/// How often a change is tried again whose sessions have ended by themselves meanwhile.
-const TRIES: u64 = 5;
+/// Maximum number of attempts when sessions end concurrently with a change.
+const ATTEMPTS_MAX: u64 = 5;
 
 fn unknown(username: &str) -> ApiError {
     ApiError::not_found(format!("user {username}"))
 }
 
-/// What the audit trail keeps of a user.
+/// Returns a customer's snapshot for the audit log.
 fn record(state: &raft_store::State, username: &str) -> Value {
     json!(customers::find(state, username))
 }
 
-/// How many a page has.
+/// Returns the page size for `limit`.
 fn page_size(limit: Option<u32>) -> usize {
     usize::try_from(limit.unwrap_or(LocalUserQuery::LIMIT_DEFAULT)).unwrap_or(usize::MAX)
 }
 
-/// Ends sessions that an operator keeps out; those that are over already are no fault.
-async fn end_all(api: &Api, sessions: Vec<SessionId>) -> Result<(), ApiError> {
+/// Disconnects sessions, ignoring those that have already ended.
+async fn disconnect_all(api: &Api, sessions: Vec<SessionId>) -> Result<(), ApiError> {
     for session in sessions {
         let command = Command::Disconnect { session, reason: DownReason::AdminReset };
         match api.propose(command, None).await {
@@ -54,21 +54,22 @@ async fn end_all(api: &Api, sessions: Vec<SessionId>) -> Result<(), ApiError> {
     Ok(())
 }
 
-/// One try to set the state of a customer; `None` when a session ended meanwhile.
-async fn try_state(
+/// Makes one attempt to set a customer's state. Returns the number of ended sessions and the revision, or `None` after
+/// a conflict.
+async fn try_set_state(
     api: &Api,
     username: &str,
     wanted: UserState,
-    who: &Who,
+    actor: &Actor,
     attempt: u64,
 ) -> Result<Option<(usize, Revision)>, ApiError> {
     let state = api.read(ReadLevel::Linearizable).await?;
     let bare = Subscriber { username: username.to_owned(), ..Subscriber::default() };
-    let known = customers::record(&state, username);
+    let existing = customers::record(&state, username);
     let is_suspended = wanted == UserState::Suspended;
-    let new = Subscriber { is_suspended, ..known.unwrap_or_else(|| bare.clone()) };
+    let new = Subscriber { is_suspended, ..existing.unwrap_or_else(|| bare.clone()) };
     let mut also = Vec::new();
-    // A record that says nothing any more was there to keep out somebody whom others let in.
+    // An otherwise empty record existed only to suspend an externally authenticated customer.
     if new == bare && state.subscriber(username).is_some() {
         also.push(Command::RemoveSubscriber(username.to_owned()));
     } else if state.subscriber(username) != Some(&new) && new != bare {
@@ -79,15 +80,15 @@ async fn try_state(
     if is_suspended {
         sessions = customers::session_ids(&state, [username.to_owned()].into()).await?;
     }
-    // The rest of very many ends by itself: nobody lets it in again.
+    // Sessions beyond the entry's limit end on their own, since they cannot authenticate again.
     sessions.truncate(DocumentBatch::ALSO_MAX - also.len());
     let reason = DownReason::AdminReset;
     also.extend(sessions.iter().map(|session| Command::Disconnect { session: *session, reason }));
-    let act = Act::new("local_user.state", format!("local_user/{username}"))
+    let audit = AuditEvent::new("local_user.state", format!("local_user/{username}"))
         .before(record(&state, username))
         .after(json!({ "state": wanted, "sessions": sessions.len() }));
     let write = Write { ops: ops.into_iter().collect(), also, ..Write::default() };
-    match api.commit(who, write.attempt(attempt), act).await {
+    match api.commit(actor, write.attempt(attempt), audit).await {
         Ok(committed) => Ok(Some((sessions.len(), committed.revision))),
         Err(WriteError::Refused(Refusal::UnknownSession)) => Ok(None),
         Err(error) if error.is_conflict() => Ok(None),
@@ -95,9 +96,9 @@ async fn try_state(
     }
 }
 
-/// List the customers of the cluster
+/// List customers
 ///
-/// In pages, by name, whichever door they came through. No answer has their passwords.
+/// Paginated and sorted by name, from all sources. Passwords are never returned.
 #[utoipa::path(
     get, path = "/api/v1/subscribers/users", tag = "subscribers", params(LocalUserQuery),
     responses((status = 200, description = "A page, by name", body = Envelope<LocalUserList>)),
@@ -106,7 +107,7 @@ async fn try_state(
 pub async fn list_local_users(
     State(api): State<Arc<Api>>,
     Read { level, query }: Read<LocalUserQuery>,
-) -> Answer<LocalUserList> {
+) -> ApiResult<LocalUserList> {
     check_limit(query.limit, LocalUserQuery::LIMIT_MAX)?;
     let state = api.read(level).await?;
     let limit = page_size(query.limit);
@@ -120,7 +121,7 @@ pub async fn list_local_users(
     Ok(Enveloped(LocalUserList { count: users.len(), users, next }, meta))
 }
 
-/// Show a user that the cluster itself lets in
+/// Show a local user
 #[utoipa::path(
     get, path = "/api/v1/subscribers/users/{username}", tag = "subscribers",
     params(("username" = String, Path, description = "Name of the user")),
@@ -134,25 +135,25 @@ pub async fn show_local_user(
     State(api): State<Arc<Api>>,
     PathArg(username): PathArg<String>,
     Read { level, .. }: Read<NoQuery>,
-) -> Answer<LocalUser> {
+) -> ApiResult<LocalUser> {
     let username = customer_name(&username);
     let state = api.read(level).await?;
     let user = customers::find(&state, &username).ok_or_else(|| unknown(&username))?;
     Ok(Enveloped(user, Meta::at(state.applied())))
 }
 
-/// Add a user, or change one
+/// Create or replace a local user
 ///
-/// The user is then as the request says: of what is absent only password, state, plan and note stay. It holds from the next login on; for
-/// a session that is up there is `PUT /api/v1/subscribers/{id}/rate`.
+/// Omitted fields are cleared, except password, state, plan and note. The change applies from the next login; for an
+/// active session, use `PUT /api/v1/subscribers/{id}/rate`.
 #[utoipa::path(
     put, path = "/api/v1/subscribers/users/{username}", tag = "subscribers",
     params(("username" = String, Path, description = "Name of the user")),
     request_body = LocalUserRequest,
     responses(
-        (status = 200, description = "The user as it is now", body = Envelope<LocalUser>),
-        (status = 409, description = "The address is another one's", body = ErrorBody),
-        (status = 422, description = "Everything that is wrong with the request", body = ErrorBody),
+        (status = 200, description = "The updated user", body = Envelope<LocalUser>),
+        (status = 409, description = "The address belongs to another user", body = ErrorBody),
+        (status = 422, description = "Validation failed; all errors are listed", body = ErrorBody),
     ),
     security(("jwt" = ["subscribers:write"])),
 )]
@@ -161,22 +162,23 @@ pub async fn put_local_user(
     State(api): State<Arc<Api>>,
     PathArg(username): PathArg<String>,
     Body(request): Body<LocalUserRequest>,
-) -> Answer<LocalUser> {
+) -> ApiResult<LocalUser> {
     let username = customer_name(&username);
-    // A node that lags behind would bring an old password back.
+    // A lagging node would restore an old password.
     let state = api.read(ReadLevel::Linearizable).await?;
-    let came_in_batch = users::find(&state, &username).is_some();
-    if came_in_batch && state.level() < LEVEL_CUSTOMERS {
-        let message = format!("{username} is a RADIUS user, whose password would count");
+    let is_batch_user = users::find(&state, &username).is_some();
+    if is_batch_user && state.level() < LEVEL_CUSTOMERS {
+        let message =
+            format!("{username} is a RADIUS batch user, whose password would take precedence");
         return Err(ApiError::conflict(message));
     }
-    let known = customers::record(&state, &username);
-    let planned = request.plan(&username, known.as_ref(), state.pools());
+    let existing = customers::record(&state, &username);
+    let planned = request.plan(&username, existing.as_ref(), state.pools());
     let mut user = planned.map_err(|errors| ApiError::Invalid { errors })?;
     let has_password = request.password.is_some();
     let mut ops = Vec::new();
-    if came_in_batch {
-        // Its login has both.
+    if is_batch_user {
+        // A batch user's password and state are stored in its login document.
         let (password, state_now) = (request.password.clone(), request.state);
         ops.extend(customers::changed_login(&state, &username, |login| {
             login.password = password.unwrap_or_else(|| login.password.clone());
@@ -184,36 +186,37 @@ pub async fn put_local_user(
         }));
         user.password = Default::default();
     } else if !has_password && state.level() >= LEVEL_KEPT_PASSWORDS {
-        // Whatever it is by then: another caller may be changing it.
+        // An empty password keeps the stored one, which another caller may be changing.
         user.password = Default::default();
     }
-    let mut shown = LocalUser::from(&user);
-    if let Some(was) = customers::find(&state, &username) {
-        (shown.batch, shown.last_day) = (was.batch, was.last_day);
+    let mut info = LocalUser::from(&user);
+    if let Some(previous) = customers::find(&state, &username) {
+        (info.batch, info.last_day) = (previous.batch, previous.last_day);
     }
-    let is_kept_out = user.is_suspended && !known.is_some_and(|known| known.is_suspended);
-    let mut after = json!(shown);
+    let is_newly_suspended =
+        user.is_suspended && !existing.is_some_and(|existing| existing.is_suspended);
+    let mut after = json!(info);
     after["new_password"] = json!(has_password);
-    let act = Act::new("local_user.put", format!("local_user/{username}"))
+    let audit = AuditEvent::new("local_user.put", format!("local_user/{username}"))
         .before(record(&state, &username))
         .after(after);
     let write = Write { ops, also: vec![Command::PutSubscriber(user)], ..Write::default() };
-    let committed = api.commit(&(&caller).into(), write, act).await?;
-    if is_kept_out {
+    let committed = api.commit(&(&caller).into(), write, audit).await?;
+    if is_newly_suspended {
         let sessions = customers::session_ids(&state, [username].into()).await?;
-        end_all(&api, sessions).await?;
+        disconnect_all(&api, sessions).await?;
     }
-    Ok(Enveloped(shown, Meta::at(committed.revision)))
+    Ok(Enveloped(info, Meta::at(committed.revision)))
 }
 
-/// Remove a user
+/// Delete a local user
 ///
-/// It cannot log in any more. A session that is up goes on until `DELETE /api/v1/subscribers/{id}`.
+/// The user can no longer log in. An active session continues until `DELETE /api/v1/subscribers/{id}`.
 #[utoipa::path(
     delete, path = "/api/v1/subscribers/users/{username}", tag = "subscribers",
     params(("username" = String, Path, description = "Name of the user")),
     responses(
-        (status = 200, description = "It is gone", body = Envelope<Deleted>),
+        (status = 200, description = "Deleted", body = Envelope<Deleted>),
         (status = 404, description = "No such user", body = ErrorBody),
     ),
     security(("jwt" = ["subscribers:write"])),
@@ -222,16 +225,16 @@ pub async fn remove_local_user(
     caller: Caller,
     State(api): State<Arc<Api>>,
     PathArg(username): PathArg<String>,
-) -> Answer<Deleted> {
+) -> ApiResult<Deleted> {
     let username = customer_name(&username);
     let state = api.read(ReadLevel::Linearizable).await?;
     let has_record = state.subscriber(&username).is_some();
     let login = users::find(&state, &username);
-    // A repetition finds nobody, and the log remembers what it was told.
+    // A retry finds no user, but the state machine has the original result.
     if !has_record && login.is_none() && caller.idempotency_key.is_none() {
         return Err(unknown(&username));
     }
-    let act = Act::new("local_user.remove", format!("local_user/{username}"))
+    let audit = AuditEvent::new("local_user.remove", format!("local_user/{username}"))
         .before(record(&state, &username));
     let delete = |(_, revision)| {
         document::delete(Collection::RadiusUser, &username, Expect::Revision(revision))
@@ -241,19 +244,20 @@ pub async fn remove_local_user(
     let also =
         if is_only_login { vec![] } else { vec![Command::RemoveSubscriber(username.clone())] };
     let write = Write { ops, also, ..Write::default() };
-    let committed = api.commit(&(&caller).into(), write, act).await?;
+    let committed = api.commit(&(&caller).into(), write, audit).await?;
     Ok(Enveloped(Deleted { id: username }, Meta::at(committed.revision)))
 }
 
-/// Suspend a customer, or let it in again
+/// Suspend or resume a customer
 ///
-/// A suspended one has no sessions from then on, whoever lets it in: its sessions end with the same entry of the log. The name may be a PPP user, a
-/// hardware address, or the name under which RADIUS servers know an IPoE host; the customer need not be known here.
+/// Suspension ends the customer's sessions in the same Raft log entry and blocks new ones, regardless of how the
+/// customer authenticates. The name may be a PPP username, a MAC address, or the RADIUS username of an IPoE host. The
+/// customer does not need a local record.
 #[utoipa::path(
     put, path = "/api/v1/subscribers/users/{username}/state", tag = "subscribers",
     params(("username" = String, Path, description = "Name of the user")),
     request_body = StateRequest,
-    responses((status = 200, description = "Its state now", body = Envelope<StateChanged>)),
+    responses((status = 200, description = "The new state", body = Envelope<StateChanged>)),
     security(("jwt" = ["subscribers:write"])),
 )]
 pub async fn set_user_state(
@@ -261,15 +265,15 @@ pub async fn set_user_state(
     State(api): State<Arc<Api>>,
     PathArg(username): PathArg<String>,
     Body(StateRequest { state }): Body<StateRequest>,
-) -> Answer<StateChanged> {
+) -> ApiResult<StateChanged> {
     let username = customer_name(&username);
-    let who = Who::from(&caller);
-    for attempt in 0..TRIES {
-        if let Some((ended, at)) = try_state(&api, &username, state, &who, attempt).await? {
+    let actor = Actor::from(&caller);
+    for attempt in 0..ATTEMPTS_MAX {
+        if let Some((ended, at)) = try_set_state(&api, &username, state, &actor, attempt).await? {
             return Ok(Enveloped(StateChanged { username, state, ended }, Meta::at(at)));
         }
     }
-    Err(ApiError::conflict("its sessions keep changing; try again"))
+    Err(ApiError::conflict("the customer's sessions keep changing; try again"))
 }
 
 pub(crate) fn routes() -> Routes {

@@ -1,6 +1,6 @@
-//! VLAN devices of the nodes, beside the tags that subscribers use.
+//! VLAN interfaces of the nodes, and the VLAN tags that subscribers use.
 
-use crate::http::extract::{Answer, Body, Enveloped, NoQuery, PathArg, Read};
+use crate::http::extract::{ApiResult, Body, Enveloped, NoQuery, PathArg, Read};
 use crate::http::routes::{Routes, routes};
 use crate::operations::config::amend;
 use crate::operations::dhcp::caught_up;
@@ -23,13 +23,13 @@ use management::config::{Amendment, meta_of_running};
 use management::service::Api;
 use std::sync::Arc;
 
-/// Longest name that the kernel gives an interface, in octets.
-const NAME_OCTETS_MAX: usize = 15;
+/// The kernel's maximum length of an interface name.
+const NAME_BYTES_MAX: usize = 15;
 
-/// The name of a VLAN device: that of the interface below with the tag, where the kernel has room for it.
+/// Returns the name of a VLAN interface: `parent.id`, or `vlan<id>` if that is too long.
 fn device_name(parent: &str, id: u16) -> String {
     let name = format!("{parent}.{id}");
-    if name.len() <= NAME_OCTETS_MAX { name } else { format!("vlan{id}") }
+    if name.len() <= NAME_BYTES_MAX { name } else { format!("vlan{id}") }
 }
 
 fn device(node: &str, name: &str, config: &InterfaceConfig) -> Option<VlanDevice> {
@@ -54,8 +54,8 @@ fn no_device(node: &str, id: &str) -> ApiError {
     ApiError::not_found(format!("VLAN device {id} of node {node} in the configuration"))
 }
 
-/// Names of the VLAN devices that this node's kernel has by the configuration; `None` where none are made.
-async fn devices_here(api: &Api) -> Option<Vec<String>> {
+/// Returns the names of the configured VLAN interfaces in this node's kernel; `None` if the node creates none.
+async fn kernel_devices(api: &Api) -> Option<Vec<String>> {
     if !api.member().ok()?.local.has_kernel() {
         return None;
     }
@@ -63,22 +63,22 @@ async fn devices_here(api: &Api) -> Option<Vec<String>> {
     Some(links.into_iter().filter(|link| link.ours).map(|link| link.name).collect())
 }
 
-/// Adds a device, or changes the one of that id.
+/// Creates a VLAN interface, or updates the interface `id`.
 async fn put(
     api: &Api,
     node: Option<String>,
     id: Option<String>,
     request: VlanRequest,
     caller: &Caller,
-) -> Answer<VlanDevice> {
+) -> ApiResult<VlanDevice> {
     let node = node_named(api, node)?.name;
     let vlan = VlanConfig { parent: request.parent.clone(), id: request.vlan_id };
-    let wish = request.settings();
+    let requested = request.settings();
     let plan = |state: &raft_store::State| {
         let config = settings(state);
-        let there = config.nodes.get(&node).map(|node| &node.interfaces);
+        let existing = config.nodes.get(&node).map(|node| &node.interfaces);
         let old = id.as_ref().map(|id| {
-            let old = there.and_then(|all| all.get(id)).filter(|old| old.vlan.is_some());
+            let old = existing.and_then(|all| all.get(id)).filter(|old| old.vlan.is_some());
             old.map(|old| (id, old.clone())).ok_or_else(|| no_device(&node, id))
         });
         let old = old.transpose()?;
@@ -87,70 +87,72 @@ async fn put(
             Some(_) | None => device_name(&vlan.parent, vlan.id),
         };
         let is_moved = old.as_ref().is_none_or(|(id, _)| **id != name);
-        if is_moved && there.is_some_and(|all| all.contains_key(&name)) {
-            return Err(ApiError::conflict(format!("node {node} has an interface {name}")));
+        if is_moved && existing.is_some_and(|all| all.contains_key(&name)) {
+            return Err(ApiError::conflict(format!("node {node} already has an interface {name}")));
         }
-        let gone = old.as_ref().filter(|_| is_moved).map(|(id, _)| (*id).clone());
+        let removal = old.as_ref().filter(|_| is_moved).map(|(id, _)| (*id).clone());
         let old = old.map(|(_, old)| old).unwrap_or_default();
         let mut now = InterfaceSettings { name: name.clone(), ..InterfaceSettings::default() };
         "none".clone_into(&mut now.ipv4_mode);
         now.enabled = true;
         overlay(&mut now, &old);
-        let new = edited(InterfaceConfig { vlan: Some(vlan.clone()), ..old }, &wish, &now)?;
-        let gone = gone.map(|id| Amendment::remove(&["nodes", &node, "interfaces", &id]));
+        let new = edited(InterfaceConfig { vlan: Some(vlan.clone()), ..old }, &requested, &now)?;
+        let removal = removal.map(|id| Amendment::remove(&["nodes", &node, "interfaces", &id]));
         let put = Amendment::put(&["nodes", &node, "interfaces", &name], &new)?;
-        Ok(gone.into_iter().chain([put]).collect())
+        Ok(removal.into_iter().chain([put]).collect())
     };
     let comment = format!("VLAN {} on {} of {node}", vlan.id, vlan.parent);
-    let meta = amend(api, &comment, caller, plan).await?;
+    let meta = amend(api, &comment, caller, &plan).await?;
     let config = settings(&*caught_up(api, meta).await?);
     let kept = id.filter(|id| config_of(&config, &node, id).vlan.as_ref() == Some(&vlan));
     let name = kept.unwrap_or_else(|| device_name(&vlan.parent, vlan.id));
-    let made = device(&node, &name, &config_of(&config, &node, &name));
-    Ok(Enveloped(made.ok_or_else(|| no_device(&node, &name))?, meta))
+    let created = device(&node, &name, &config_of(&config, &node, &name));
+    Ok(Enveloped(created.ok_or_else(|| no_device(&node, &name))?, meta))
 }
 
-/// List VLAN devices, and VLAN tags in use
+/// List VLAN interfaces and VLAN tags in use
 ///
-/// `kind` tells them apart. Every tag of an access port is served without a device for it, so that subscribers need none; a device gives the node
-/// itself a place in a VLAN.
+/// `kind` distinguishes them. Subscribers need no VLAN interface, because access ports serve every tag. A VLAN
+/// interface connects the node itself to a VLAN.
 #[utoipa::path(
     get, path = "/api/v1/vlans", tag = "interfaces", params(NodeQuery),
-    responses((status = 200, description = "Devices of the node, and tags", body = Envelope<VlanTable>)),
+    responses((status = 200, description = "The node's VLAN interfaces, and the tags in use", body = Envelope<VlanTable>)),
     security(("jwt" = ["interfaces:read"])),
 )]
 pub async fn list_vlan_table(
     State(api): State<Arc<Api>>,
     Read { level, query }: Read<NodeQuery>,
-) -> Answer<VlanTable> {
+) -> ApiResult<VlanTable> {
     let state = api.read(level).await?;
     let node = node_named(&api, query.node)?;
-    let here = if node.id == api.member()?.local.me { devices_here(&api).await } else { None };
-    // The first read has waited, if it had to.
+    let in_kernel =
+        if node.id == api.member()?.local.me { kernel_devices(&api).await } else { None };
+    // The first read has already enforced the consistency level.
     let read = Read { level: ReadLevel::Local, query: NoQuery {} };
     let Enveloped(in_use, _) = list_vlans(State(api.clone()), read).await?;
-    let set = settings(&state).nodes.remove(&node.name).unwrap_or_default();
+    let node_config = settings(&state).nodes.remove(&node.name).unwrap_or_default();
     let device = |(name, config): (&String, &InterfaceConfig)| {
-        let installed = here.as_ref().map(|here| here.contains(name));
+        let installed = in_kernel.as_ref().map(|in_kernel| in_kernel.contains(name));
         Some(Vlan::Device(VlanDevice { installed, ..device(&node.name, name, config)? }))
     };
     let tags = |line: VlanInterface| Vlan::Tags(VlanTags { id: line.name.clone(), line });
-    let devices = set.interfaces.iter().filter_map(device);
+    let devices = node_config.interfaces.iter().filter_map(device);
     let vlans: Vec<_> = devices.chain(in_use.vlans.into_iter().map(tags)).collect();
     Ok(Enveloped(VlanTable { count: vlans.len(), vlans }, meta_of_running(&state)))
 }
 
-/// Add a VLAN device
+/// Create a VLAN interface
 ///
-/// The node makes it at once, and again when it is lost. Its name is that of the interface below with the tag, such as `eth2.100`.
+/// The node creates it immediately, and restores it if it is deleted. Its name is the parent's name plus the tag, such
+/// as `eth2.100`.
 #[utoipa::path(
     post, path = "/api/v1/vlans", tag = "interfaces", params(NodeQuery),
     request_body = VlanRequest,
     responses(
-        (status = 201, description = "The new device", body = Envelope<VlanDevice>),
-        (status = 409, description = "There is one with that tag", body = ErrorBody),
-        (status = 412, description = "The configuration is not at the version that `If-Match` names", body = ErrorBody),
-        (status = 422, description = "Everything that is wrong", body = ErrorBody),
+        (status = 201, description = "The new interface", body = Envelope<VlanDevice>),
+        (status = 409, description = "An interface with that tag already exists", body = ErrorBody),
+        (status = 412, description = "The configuration's version does not match `If-Match`", body = ErrorBody),
+        (status = 422, description = "Validation failed; all errors are listed", body = ErrorBody),
     ),
     security(("jwt" = ["interfaces:write"])),
 )]
@@ -163,18 +165,18 @@ pub async fn create_vlan(
     Ok((StatusCode::CREATED, put(&api, query.node, None, request, &caller).await?))
 }
 
-/// Change a VLAN device
+/// Update a VLAN interface
 ///
-/// Another tag or interface below makes it another device, with another id.
+/// A different tag or parent replaces the interface and changes its ID.
 #[utoipa::path(
     put, path = "/api/v1/vlans/{id}", tag = "interfaces",
-    params(("id" = String, Path, description = "Its Linux name, such as `eth2.100`"), NodeQuery),
+    params(("id" = String, Path, description = "Linux interface name, such as `eth2.100`"), NodeQuery),
     request_body = VlanRequest,
     responses(
-        (status = 200, description = "As it is to be", body = Envelope<VlanDevice>),
-        (status = 404, description = "The node has no such device by the configuration", body = ErrorBody),
-        (status = 412, description = "The configuration is not at the version that `If-Match` names", body = ErrorBody),
-        (status = 422, description = "Everything that is wrong", body = ErrorBody),
+        (status = 200, description = "The new settings", body = Envelope<VlanDevice>),
+        (status = 404, description = "No such VLAN interface is configured for the node", body = ErrorBody),
+        (status = 412, description = "The configuration's version does not match `If-Match`", body = ErrorBody),
+        (status = 422, description = "Validation failed; all errors are listed", body = ErrorBody),
     ),
     security(("jwt" = ["interfaces:write"])),
 )]
@@ -184,18 +186,18 @@ pub async fn update_vlan(
     PathArg(id): PathArg<String>,
     Read { query, .. }: Read<NodeQuery>,
     Body(request): Body<VlanRequest>,
-) -> Answer<VlanDevice> {
+) -> ApiResult<VlanDevice> {
     put(&api, query.node, Some(id), request, &caller).await
 }
 
-/// Remove a VLAN device
+/// Delete a VLAN interface
 #[utoipa::path(
     delete, path = "/api/v1/vlans/{id}", tag = "interfaces",
-    params(("id" = String, Path, description = "Its Linux name, such as `eth2.100`"), NodeQuery),
+    params(("id" = String, Path, description = "Linux interface name, such as `eth2.100`"), NodeQuery),
     responses(
-        (status = 200, description = "It is gone", body = Envelope<Deleted>),
-        (status = 404, description = "The node has no such device by the configuration", body = ErrorBody),
-        (status = 412, description = "The configuration is not at the version that `If-Match` names", body = ErrorBody),
+        (status = 200, description = "Deleted", body = Envelope<Deleted>),
+        (status = 404, description = "No such VLAN interface is configured for the node", body = ErrorBody),
+        (status = 412, description = "The configuration's version does not match `If-Match`", body = ErrorBody),
     ),
     security(("jwt" = ["interfaces:write"])),
 )]
@@ -204,7 +206,7 @@ pub async fn delete_vlan(
     State(api): State<Arc<Api>>,
     PathArg(id): PathArg<String>,
     Read { query, .. }: Read<NodeQuery>,
-) -> Answer<Deleted> {
+) -> ApiResult<Deleted> {
     let node = node_named(&api, query.node)?.name;
     let plan = |state: &raft_store::State| {
         if config_of(&settings(state), &node, &id).vlan.is_none() {
@@ -212,7 +214,7 @@ pub async fn delete_vlan(
         }
         Ok(vec![Amendment::remove(&["nodes", &node, "interfaces", &id])])
     };
-    let meta = amend(&api, &format!("no VLAN device {id} of {node}"), &caller, plan).await?;
+    let meta = amend(&api, &format!("no VLAN device {id} of {node}"), &caller, &plan).await?;
     Ok(Enveloped(Deleted { id }, meta))
 }
 

@@ -1,11 +1,11 @@
-//! Tunnels of WireGuard.
+//! WireGuard tunnels.
 
 pub mod ipsec;
 pub mod peers;
 
-use crate::http::extract::{Answer, Body, Enveloped, NoQuery, PathArg, Read};
+use crate::http::extract::{ApiResult, Body, Enveloped, NoQuery, PathArg, Read};
 use crate::http::routes::{Routes, routes};
-use crate::operations::config::{Refusals, amend};
+use crate::operations::config::{WriteErrors, amend};
 use crate::operations::dhcp::caught_up;
 use crate::operations::items::Items;
 use crate::operations::services::ask_all;
@@ -34,63 +34,63 @@ const TUNNELS: Items<TunnelConfig> =
 /// No such tunnel or peer
 #[derive(IntoResponses)]
 #[response(status = 404)]
-#[expect(dead_code, reason = "only describes answers")]
-struct Unknown(ErrorBody);
+#[expect(dead_code, reason = "only documents responses")]
+struct NotFound(ErrorBody);
 
-/// A private key; the same one for the same `Idempotency-Key` of the same user.
+/// Generates a private key, which is stable across retries with the same `Idempotency-Key`.
 fn new_key(api: &Api, caller: &Caller, label: &str) -> Result<Secret, ApiError> {
     Ok(Secret::new(STANDARD.encode(clamp_integer(api.secret_for(caller, label)?))))
 }
 
-/// The other half of a private key. RFC 7748 §6.1.
+/// Derives the public key from a private key. RFC 7748 §6.1.
 fn public_key(private: Option<&Secret>) -> String {
     let private = private.and_then(|key| wireguard_key(key.expose()));
     private.map(|key| STANDARD.encode(MontgomeryPoint::mul_base_clamped(key).0)).unwrap_or_default()
 }
 
-fn shown((id, tunnel): (String, TunnelConfig)) -> Tunnel {
+fn to_info((id, tunnel): (String, TunnelConfig)) -> Tunnel {
     let (public_key, peer_count) = (public_key(tunnel.private_key.as_ref()), tunnel.peers.len());
     let tunnel = TunnelConfig { private_key: None, peers: BTreeMap::new(), ..tunnel };
     Tunnel { id, public_key, tunnel, peer_count }
 }
 
-/// A tunnel as a change has left it.
-async fn changed(api: &Api, id: String, meta: Meta) -> Answer<Tunnel> {
+/// Returns a tunnel once the change in `meta` is applied locally.
+async fn changed(api: &Api, id: String, meta: Meta) -> ApiResult<Tunnel> {
     let tunnel = TUNNELS.one(&*caught_up(api, meta).await?, &id)?;
-    Ok(Enveloped(shown((id, tunnel)), meta))
+    Ok(Enveloped(to_info((id, tunnel)), meta))
 }
 
-async fn switch(api: &Api, id: String, enabled: bool, caller: &Caller) -> Answer<Tunnel> {
+async fn switch(api: &Api, id: String, enabled: bool, caller: &Caller) -> ApiResult<Tunnel> {
     let edit = |tunnel: &mut TunnelConfig| {
         tunnel.enabled = enabled;
         Ok(())
     };
-    let meta = TUNNELS.edit(api, &id, caller, edit).await?;
+    let meta = TUNNELS.edit(api, &id, caller, &edit).await?;
     changed(api, id, meta).await
 }
 
-/// List the tunnels
+/// List WireGuard tunnels
 #[utoipa::path(
     get, path = "/api/v1/vpn/wg", tag = "vpn",
-    responses((status = 200, description = "All of them", body = Envelope<TunnelList>)),
+    responses((status = 200, description = "The complete list", body = Envelope<TunnelList>)),
     security(("jwt" = ["vpn:read"])),
 )]
 pub async fn list_tunnels(
     State(api): State<Arc<Api>>,
     Read { level, .. }: Read<NoQuery>,
-) -> Answer<TunnelList> {
+) -> ApiResult<TunnelList> {
     let state = api.read(level).await?;
-    let tunnels: Vec<_> = TUNNELS.all(&state).into_iter().map(shown).collect();
+    let tunnels: Vec<_> = TUNNELS.all(&state).into_iter().map(to_info).collect();
     Ok(Enveloped(TunnelList { count: tunnels.len(), tunnels }, meta_of_running(&state)))
 }
 
-/// Make a tunnel
+/// Create a WireGuard tunnel
 ///
-/// It gets the first free device, and a key unless it brings one. Peers dial `vpn.address` of the configuration.
+/// It gets the first free interface name, and a generated key unless the body has one. Peers connect to `vpn.address`.
 #[utoipa::path(
     post, path = "/api/v1/vpn/wg", tag = "vpn",
     request_body = TunnelConfig,
-    responses((status = 201, description = "The tunnel", body = Envelope<Tunnel>), Refusals),
+    responses((status = 201, description = "The tunnel", body = Envelope<Tunnel>), WriteErrors),
     security(("jwt" = ["vpn:write"])),
 )]
 pub async fn create_tunnel(
@@ -107,39 +107,40 @@ pub async fn create_tunnel(
             (0..=all.len()).map(|n| format!("wg{n}")).find(|device| !all.contains_key(device));
         TUNNELS.put(&free.unwrap_or_default(), &tunnel)
     };
-    let meta = amend(&api, "tunnel made", &caller, plan).await?;
-    // No two have one port.
+    let meta = amend(&api, "tunnel created", &caller, &plan).await?;
+    // Listen ports are unique.
     let mut all = TUNNELS.all(&*caught_up(&api, meta).await?).into_iter();
-    let made = all.find(|(_, made)| made.listen_port == tunnel.listen_port);
-    let made = made.ok_or_else(|| ApiError::conflict("the tunnel was made, and is gone again"))?;
-    Ok((StatusCode::CREATED, Enveloped(shown(made), meta)))
+    let created = all.find(|(_, created)| created.listen_port == tunnel.listen_port);
+    let created = created
+        .ok_or_else(|| ApiError::conflict("the tunnel was created, but deleted concurrently"))?;
+    Ok((StatusCode::CREATED, Enveloped(to_info(created), meta)))
 }
 
-/// Show a tunnel
+/// Show a WireGuard tunnel
 #[utoipa::path(
     get, path = "/api/v1/vpn/wg/{id}", tag = "vpn",
-    params(("id" = String, Path, description = "Device of the tunnel")),
-    responses((status = 200, description = "The tunnel", body = Envelope<Tunnel>), Unknown),
+    params(("id" = String, Path, description = "Interface name of the tunnel")),
+    responses((status = 200, description = "The tunnel", body = Envelope<Tunnel>), NotFound),
     security(("jwt" = ["vpn:read"])),
 )]
 pub async fn show_tunnel(
     State(api): State<Arc<Api>>,
     PathArg(id): PathArg<String>,
     Read { level, .. }: Read<NoQuery>,
-) -> Answer<Tunnel> {
+) -> ApiResult<Tunnel> {
     let state = api.read(level).await?;
     let tunnel = TUNNELS.one(&state, &id)?;
-    Ok(Enveloped(shown((id, tunnel)), meta_of_running(&state)))
+    Ok(Enveloped(to_info((id, tunnel)), meta_of_running(&state)))
 }
 
-/// Change a tunnel
+/// Replace a WireGuard tunnel
 ///
-/// The body takes the place of what is there. The peers stay, and so does the key unless the body has one.
+/// The peers are kept, and so is the key unless the body has one.
 #[utoipa::path(
     put, path = "/api/v1/vpn/wg/{id}", tag = "vpn",
-    params(("id" = String, Path, description = "Device of the tunnel")),
+    params(("id" = String, Path, description = "Interface name of the tunnel")),
     request_body = TunnelConfig,
-    responses((status = 200, description = "As it is now", body = Envelope<Tunnel>), Unknown, Refusals),
+    responses((status = 200, description = "The updated object", body = Envelope<Tunnel>), NotFound, WriteErrors),
     security(("jwt" = ["vpn:write"])),
 )]
 pub async fn update_tunnel(
@@ -147,9 +148,12 @@ pub async fn update_tunnel(
     State(api): State<Arc<Api>>,
     PathArg(id): PathArg<String>,
     Body(new): Body<TunnelConfig>,
-) -> Answer<Tunnel> {
+) -> ApiResult<Tunnel> {
     if !new.peers.is_empty() {
-        return Err(ApiError::invalid("peers", "are changed one by one, below the tunnel"));
+        return Err(ApiError::invalid(
+            "peers",
+            "must be changed individually, under the tunnel's peers path",
+        ));
     }
     let edit = |tunnel: &mut TunnelConfig| {
         let private_key = new.private_key.clone().or(tunnel.private_key.take());
@@ -157,68 +161,68 @@ pub async fn update_tunnel(
             TunnelConfig { private_key, peers: std::mem::take(&mut tunnel.peers), ..new.clone() };
         Ok(())
     };
-    let meta = TUNNELS.edit(&api, &id, &caller, edit).await?;
+    let meta = TUNNELS.edit(&api, &id, &caller, &edit).await?;
     changed(&api, id, meta).await
 }
 
-/// Remove a tunnel with its peers
+/// Delete a WireGuard tunnel and its peers
 #[utoipa::path(
     delete, path = "/api/v1/vpn/wg/{id}", tag = "vpn",
-    params(("id" = String, Path, description = "Device of the tunnel")),
-    responses((status = 200, description = "It is gone", body = Envelope<Deleted>), Unknown, Refusals),
+    params(("id" = String, Path, description = "Interface name of the tunnel")),
+    responses((status = 200, description = "Deleted", body = Envelope<Deleted>), NotFound, WriteErrors),
     security(("jwt" = ["vpn:write"])),
 )]
 pub async fn delete_tunnel(
     caller: Caller,
     State(api): State<Arc<Api>>,
     PathArg(id): PathArg<String>,
-) -> Answer<Deleted> {
+) -> ApiResult<Deleted> {
     let meta = TUNNELS.remove(&api, &id, &caller).await?;
     Ok(Enveloped(Deleted { id }, meta))
 }
 
-/// Switch a tunnel on
+/// Enable a WireGuard tunnel
 #[utoipa::path(
     post, path = "/api/v1/vpn/wg/{id}/start", tag = "vpn",
-    params(("id" = String, Path, description = "Device of the tunnel")),
-    responses((status = 200, description = "As it is now", body = Envelope<Tunnel>), Unknown, Refusals),
+    params(("id" = String, Path, description = "Interface name of the tunnel")),
+    responses((status = 200, description = "The updated object", body = Envelope<Tunnel>), NotFound, WriteErrors),
     security(("jwt" = ["vpn:write"])),
 )]
 pub async fn start_tunnel(
     caller: Caller,
     State(api): State<Arc<Api>>,
     PathArg(id): PathArg<String>,
-) -> Answer<Tunnel> {
+) -> ApiResult<Tunnel> {
     switch(&api, id, true, &caller).await
 }
 
-/// Switch a tunnel off
+/// Disable a WireGuard tunnel
 #[utoipa::path(
     post, path = "/api/v1/vpn/wg/{id}/stop", tag = "vpn",
-    params(("id" = String, Path, description = "Device of the tunnel")),
-    responses((status = 200, description = "As it is now", body = Envelope<Tunnel>), Unknown, Refusals),
+    params(("id" = String, Path, description = "Interface name of the tunnel")),
+    responses((status = 200, description = "The updated object", body = Envelope<Tunnel>), NotFound, WriteErrors),
     security(("jwt" = ["vpn:write"])),
 )]
 pub async fn stop_tunnel(
     caller: Caller,
     State(api): State<Arc<Api>>,
     PathArg(id): PathArg<String>,
-) -> Answer<Tunnel> {
+) -> ApiResult<Tunnel> {
     switch(&api, id, false, &caller).await
 }
 
-/// Show which node has a tunnel, and who is connected
+/// Show a WireGuard tunnel's active node and connected peers
 #[utoipa::path(
     get, path = "/api/v1/vpn/wg/{id}/status", tag = "vpn",
-    params(("id" = String, Path, description = "Device of the tunnel")),
-    responses((status = 200, description = "As that node sees it", body = Envelope<TunnelStatus>), Unknown),
+    params(("id" = String, Path, description = "Interface name of the tunnel")),
+    responses((status = 200, description = "Status from the active node", body = Envelope<TunnelStatus>), NotFound),
     security(("jwt" = ["vpn:read"])),
 )]
 pub async fn tunnel_status(
     State(api): State<Arc<Api>>,
     PathArg(id): PathArg<String>,
     Read { level, .. }: Read<NoQuery>,
-) -> Answer<TunnelStatus> {
+) -> ApiResult<TunnelStatus> {
     let state = api.read(level).await?;
     TUNNELS.one(&state, &id)?;
     let told = ask_all::<Option<TunnelStatus>>(&api, &Request::Tunnel { name: id }).await?;
@@ -245,7 +249,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_public_key_is_that_of_the_standards_example() {
+    fn the_public_key_matches_the_rfc_7748_example() {
         // RFC 7748 §6.1.
         let key = |digits| STANDARD.encode(hex::decode(digits).unwrap());
         let private = key("77076d0a7318a57d3c16c17251b26645df4c2f87ebc0992ab177fba51db92c2a");

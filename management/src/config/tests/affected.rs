@@ -1,12 +1,12 @@
-//! Whom a commit reaches late is said before it.
+//! Tests of the commit warnings about established sessions.
 
-use super::super::affected::judged;
+use super::super::affected::validate;
 use super::{cluster, commit, run, tree};
 use model::{Attachment, Epoch, MacAddr, NodeId, PortId, Vlans};
 use raft_store::{Command, LeaseGrant, OpReply, Reply, SessionBatch, SessionOp, State};
 use serde_json::{Value, json};
 
-/// A DHCP client on the highest address of the pool.
+/// Adds a DHCP lease on the pool's highest address.
 fn lease(state: &mut State) {
     let group = state.group_by_name("south").unwrap().id;
     let (node, epoch) = (NodeId(1), Epoch(1));
@@ -23,41 +23,45 @@ fn lease(state: &mut State) {
 }
 
 #[test]
-fn sessions_that_a_changed_pool_reaches_late_are_counted() {
+fn warnings_count_the_sessions_that_keep_old_pool_settings() {
     let mut state = cluster();
     let mut tree = tree();
     tree["pools"]["home"]["service"] = json!("dhcp");
     commit(&mut state, &tree);
-    let told = |state: &State, change: &[(&str, Value)]| -> Vec<(String, String)> {
+    let warnings_for = |state: &State, change: &[(&str, Value)]| -> Vec<(String, String)> {
         let mut tree = tree.clone();
         for (key, value) in change {
             tree["pools"]["home"][*key] = value.clone();
         }
-        let (warnings, errors) = judged(&tree.into(), state);
+        let (warnings, errors) = validate(&tree.into(), state);
         assert_eq!(errors, []);
         warnings.into_iter().map(|warning| (warning.path, warning.message)).collect()
     };
     let range = ("range", json!("100.64.0.2-100.64.0.99"));
-    assert_eq!(told(&state, std::slice::from_ref(&range)), [], "nobody is there");
+    assert_eq!(warnings_for(&state, std::slice::from_ref(&range)), [], "no sessions yet");
     lease(&mut state);
     let rows = [
-        (range, "range", "1 session will keep an address outside of the new range"),
+        (range, "range", "1 session will keep an address outside the new range"),
         (
             ("rate_down", json!("1G")),
             "rate_down",
-            "1 session will keep the former rate until the next login",
+            "1 session will keep the old rate until the next login",
         ),
         (
             ("gateway", json!("100.64.0.254")),
             "gateway",
             "until the next renewal, in 1800 s at the latest",
         ),
-        (("dns", json!(["9.9.9.9"])), "dns", "the former DNS servers until the next renewal"),
+        (("dns", json!(["9.9.9.9"])), "dns", "the old DNS servers until the next renewal"),
     ];
     for (change, setting, part) in rows {
-        let told = told(&state, &[change]);
-        assert_eq!((told.len(), &told[0].0), (1, &format!("pools.home.{setting}")), "{told:?}");
-        assert!(told[0].1.contains(part), "{told:?}");
+        let got = warnings_for(&state, &[change]);
+        assert_eq!((got.len(), &got[0].0), (1, &format!("pools.home.{setting}")), "{got:?}");
+        assert!(got[0].1.contains(part), "{got:?}");
     }
-    assert_eq!(told(&state, &[("lease_s", json!(7200))]), [], "it is told at the next renewal");
+    assert_eq!(
+        warnings_for(&state, &[("lease_s", json!(7200))]),
+        [],
+        "applied at the next renewal"
+    );
 }

@@ -1,4 +1,4 @@
-//! Former versions: each can be read, whoever wrote it, and costs what it differs by.
+//! Tests of the archive: versions written by any build stay readable and are stored as deltas.
 
 use super::*;
 use crate::config::archive::{self, Archived};
@@ -6,7 +6,7 @@ use api::ApiError;
 use raft_store::LEVEL_PARTS;
 use std::sync::Arc;
 
-/// As builds before [`LEVEL_PARTS`] wrote them.
+/// Documents in the format of builds before [`LEVEL_PARTS`].
 const OLD: [(&str, &str); 2] = [
     (
         "00000000000000000000-0000",
@@ -18,7 +18,7 @@ const OLD: [(&str, &str); 2] = [
     ),
 ];
 
-/// A tree of some size with a small difference.
+/// Returns a large tree that differs slightly for each version.
 fn tree_of(version: u64) -> Value {
     let route = |n: u32| (format!("198.51.100.{n}/32"), json!({ "gateway": "192.0.2.9" }));
     let routes: serde_json::Map<_, _> = (0..200).map(route).collect();
@@ -27,16 +27,16 @@ fn tree_of(version: u64) -> Value {
     tree
 }
 
-/// Archives a version; returns how many octets the log took and which version it is.
+/// Archives a tree; returns the size of the Raft command and the new version.
 fn add(state: &mut State, before: &Value, tree: &Value, keep: usize) -> (usize, u64) {
     let (tree, before) = (Tree::from(tree.clone()), before.clone().into());
     let new = Arc::new(Archived::new(&tree, "ann", "a comment").unwrap());
     let ops = archive::add(state, &new, &before, keep).unwrap();
     let command = Command::Documents(ops.into());
-    let octets = command.encode().len();
+    let bytes = command.encode().len();
     let reply = run(state, command);
     assert!(matches!(reply, Reply::Documents { .. }), "{reply:?}");
-    (octets, state.applied().0)
+    (bytes, state.applied().0)
 }
 
 fn archived(state: &State, version: u64) -> Result<Value, ApiError> {
@@ -44,7 +44,7 @@ fn archived(state: &State, version: u64) -> Result<Value, ApiError> {
 }
 
 #[test]
-fn versions_of_all_builds_stay_readable_and_cost_what_they_differ_by() {
+fn versions_of_all_builds_stay_readable_and_are_stored_as_deltas() {
     let mut state = cluster_at(LEVEL_PARTS - 1);
     for (key, value) in OLD {
         let op = DocumentOp::Put {
@@ -65,9 +65,9 @@ fn versions_of_all_builds_stay_readable_and_cost_what_they_differ_by() {
         }
         let tree = tree_of(n);
         let before = want.last().unwrap().1.clone();
-        let (octets, version) = add(&mut state, &before, &tree, keep);
+        let (bytes, version) = add(&mut state, &before, &tree, keep);
         let whole = tree.to_string().len();
-        assert_eq!(octets < 2000, has_parts, "version {n} took {octets} of {whole}");
+        assert_eq!(bytes < 2000, has_parts, "version {n} took {bytes} of {whole}");
         want.push((version, tree));
         let from = want.len().saturating_sub(keep);
         want.drain(..from);
@@ -77,12 +77,12 @@ fn versions_of_all_builds_stay_readable_and_cost_what_they_differ_by() {
         assert_eq!(state.document_count(Collection::ConfigArchive), want.len());
         assert_eq!(archive::tree_back(&state, 1), Ok(want[want.len() - 2].1.clone().into()));
     }
-    let octets = state.document_octets(Collection::ConfigArchive);
-    assert!(octets < 2 * want[7].1.to_string().len() as u64, "{octets} for {keep} versions");
+    let bytes = state.document_octets(Collection::ConfigArchive);
+    assert!(bytes < 2 * want[7].1.to_string().len() as u64, "{bytes} for {keep} versions");
 }
 
 #[test]
-fn the_first_commit_keeps_what_was_before_it() {
+fn the_first_commit_archives_the_initial_configuration() {
     for (level, keep) in [(LEVEL_PARTS - 1, 50), (LEVEL_PARTS, 50), (LEVEL_PARTS, 1)] {
         let mut state = cluster_at(level);
         let (_, version) = add(&mut state, &tree_of(1), &tree_of(2), keep);

@@ -1,9 +1,9 @@
-//! A small change of a large configuration: what is checked and made anew is what changes, and the outcome is that of the whole.
+//! Tests of incremental validation: only the change is processed, with the same result as for the full tree.
 
 use super::*;
 use crate::config::commit::Compiled;
-use crate::config::news::News;
-use crate::config::shown::Shown;
+use crate::config::delta::Delta;
+use crate::config::running::RunningTree;
 use crate::config::tree::{delete, differences, set};
 
 const RULES: usize = 900;
@@ -21,7 +21,7 @@ fn reservation(n: usize) -> Value {
     json!({ "mac": format!("02:00:00:00:{:02x}:{:02x}", n / 256, n % 256) })
 }
 
-/// A cluster with as many rules and reservations.
+/// Returns a cluster with [`RULES`] rules and [`RESERVATIONS`] reservations.
 fn large() -> State {
     let mut state = cluster();
     let mut tree = tree();
@@ -53,19 +53,19 @@ fn edited(tree: &Tree, path: &str, value: Value) -> Tree {
 }
 
 #[test]
-fn of_a_large_tree_only_what_changes_is_checked_and_goes_into_the_log() {
+fn only_the_changes_of_a_large_tree_are_validated_and_logged() {
     let state = large();
     let running = running_tree(&state).unwrap();
-    let place = |n: usize| format!("pools.village.reservations.\"{}\"", address(n));
+    let path_of = |n: usize| format!("pools.village.reservations.\"{}\"", address(n));
     let mut tree = edited(&running, "system.name", json!("north"));
     tree = edited(&tree, "firewall.rules.new", rule(RULES));
     tree = edited(&tree, "firewall.rules.r0007", Value::Null);
-    tree = edited(&tree, &place(RESERVATIONS), reservation(RESERVATIONS));
-    tree = edited(&tree, &place(5), json!({ "client_id": "five" }));
-    tree = edited(&tree, &place(6), Value::Null);
+    tree = edited(&tree, &path_of(RESERVATIONS), reservation(RESERVATIONS));
+    tree = edited(&tree, &path_of(5), json!({ "client_id": "five" }));
+    tree = edited(&tree, &path_of(6), Value::Null);
 
-    let news = News::new(&tree, &running, &state);
-    let values = differences(&Tree::default(), &news.tree).len();
+    let delta = Delta::new(&tree, &running, &state);
+    let values = differences(&Tree::default(), &delta.tree).len();
     assert!(values < 50, "{values} values are checked");
     let Compiled { config, new_firewall, commands } = compiled(&tree, &state).unwrap();
     assert_eq!(new_firewall.rules.len(), 1);
@@ -80,16 +80,16 @@ fn of_a_large_tree_only_what_changes_is_checked_and_goes_into_the_log() {
     );
     assert_eq!(
         config,
-        Configuration { groups: [].into(), pools: [].into(), ..whole(&tree).unwrap() }
+        Configuration { groups: [].into(), pools: [].into(), ..check_full(&tree).unwrap() }
     );
 }
 
-fn whole(tree: &Tree) -> Result<Configuration, Vec<FieldError>> {
+fn check_full(tree: &Tree) -> Result<Configuration, Vec<FieldError>> {
     Configuration::check(&tree.into())
 }
 
 #[test]
-fn what_the_whole_tree_cannot_be_no_change_can_make_of_it() {
+fn incremental_and_full_validation_report_the_same_errors() {
     let state = large();
     let running = running_tree(&state).unwrap();
     let more: serde_json::Map<_, _> = (0..1001).map(|n| (format!("x{n}"), rule(n))).collect();
@@ -98,7 +98,7 @@ fn what_the_whole_tree_cannot_be_no_change_can_make_of_it() {
         ("firewall.rules.r0003.dst_port", json!("none")),
         ("firewall.rules", json!(7)),
         ("firewall.rules", Value::Object(more)),
-        // Rules that stay name it.
+        // Unchanged rules reference this alias.
         ("firewall.aliases.bad", Value::Null),
         ("firewall.aliases.bad.alias_type", json!("port")),
         ("pools.village.reservations.here", reservation(RESERVATIONS)),
@@ -109,10 +109,10 @@ fn what_the_whole_tree_cannot_be_no_change_can_make_of_it() {
     ];
     for (path, value) in rows {
         let tree = edited(&running, path, value);
-        let want = whole(&tree).expect_err(path);
+        let want = check_full(&tree).expect_err(path);
         assert_eq!(compiled(&tree, &state).expect_err(path), want, "{path}");
     }
-    // What only the state can tell.
+    // Errors that need the state to detect.
     let rows = [
         ("pools.village.reservations.\"100.65.200.9\"", reservation(5), "has another reservation"),
         ("pools.village.reservations.\"100.66.0.9\"", reservation(RESERVATIONS), "no host address"),
@@ -126,7 +126,7 @@ fn what_the_whole_tree_cannot_be_no_change_can_make_of_it() {
 }
 
 #[test]
-fn the_running_tree_is_that_of_the_state_however_it_came_there() {
+fn the_incrementally_built_tree_equals_a_full_rebuild() {
     let mut state = large();
     let rows = [
         ("pools.village.reservations.\"100.65.0.9\".mac", json!("02:00:00:00:ff:ff")),
@@ -151,11 +151,14 @@ fn the_running_tree_is_that_of_the_state_however_it_came_there() {
         write(&mut state, &json!(config));
         let running = running_tree(&state).unwrap();
         assert!(running == tree || running == canonical(&tree), "{path}");
-        assert!(running == Shown::new(&state, &Shown::default()).unwrap().tree, "{path}");
+        assert!(
+            running == RunningTree::new(&state, &RunningTree::default()).unwrap().tree,
+            "{path}"
+        );
     }
 }
 
-/// The tree as the types write it.
+/// Normalizes a tree by a round trip through `Configuration`.
 fn canonical(tree: &Tree) -> Tree {
-    Tree::of(&whole(tree).unwrap()).unwrap()
+    Tree::of(&check_full(tree).unwrap()).unwrap()
 }

@@ -1,8 +1,8 @@
-//! Logins: tokens, tickets, the second factor, and what holds for all of them.
+//! Authentication: tokens, stream tickets, 2FA and login settings.
 
 use super::users::User;
-use super::{Answer, Bare, Created, Done, Json, read, time};
-use crate::http::extract::{Body, Enveloped, Flat, NoQuery, OptionalBody, Personal, TokenOf};
+use super::{AifwResult, Bare, Created, Done, Json, read, time};
+use crate::http::extract::{Body, Enveloped, Flat, LoginCaller, NoQuery, OptionalBody, TokenOf};
 use crate::http::router::App;
 use crate::operations::auth::{account, login, settings};
 use api::PermissionSet;
@@ -13,7 +13,7 @@ use api::types::{
 use axum::Router;
 use axum::extract::{Extension, State};
 use axum::routing::{get, post};
-use management::caller::{Caller, Hold, Origin};
+use management::caller::{Caller, CredentialRef, Origin};
 use management::service::Api;
 use model::{ApiRole, Secret};
 use serde::{Deserialize, Serialize};
@@ -39,7 +39,7 @@ struct Code {
 #[derive(Serialize)]
 struct Tokens {
     access_token: Secret,
-    /// `null` while there is no quorum to keep it.
+    /// `null` if it could not be stored for lack of a quorum.
     refresh_token: Option<Secret>,
     access_expires_at: String,
     refresh_expires_at: Option<String>,
@@ -47,18 +47,18 @@ struct Tokens {
 }
 
 impl From<TokenAnswer> for Tokens {
-    fn from(answer: TokenAnswer) -> Self {
+    fn from(response: TokenAnswer) -> Self {
         Self {
-            access_token: answer.access_token,
-            refresh_token: answer.refresh_token,
-            access_expires_at: time(answer.access_expires_at),
-            refresh_expires_at: answer.refresh_expires_at.map(time),
+            access_token: response.access_token,
+            refresh_token: response.refresh_token,
+            access_expires_at: time(response.access_expires_at),
+            refresh_expires_at: response.refresh_expires_at.map(time),
             token_type: "Bearer",
         }
     }
 }
 
-/// The answer to a right password: tokens, or the wish for a code.
+/// Response to a correct password: tokens, or a request for the TOTP code.
 #[derive(Serialize)]
 struct Login {
     tokens: Option<Tokens>,
@@ -66,7 +66,7 @@ struct Login {
 }
 
 #[derive(Serialize)]
-struct Myself {
+struct CurrentUser {
     id: String,
     username: String,
     role: ApiRole,
@@ -80,10 +80,10 @@ async fn log_in(
     app: State<App>,
     origin: Origin,
     Json(Credentials { username, password, .. }): Json<Credentials>,
-) -> Answer<Bare<Login>> {
+) -> AifwResult<Bare<Login>> {
     let request = LoginRequest { username, password };
-    let Flat(answer, _) = login::login(app, origin, Body(request)).await?;
-    let tokens = match answer {
+    let Flat(response, _) = login::login(app, origin, Body(request)).await?;
+    let tokens = match response {
         LoginAnswer::Tokens(tokens) => Some((*tokens).into()),
         LoginAnswer::Challenge(_) => None,
     };
@@ -94,7 +94,7 @@ async fn log_in_with_code(
     app: State<App>,
     origin: Origin,
     Json(credentials): Json<Credentials>,
-) -> Answer<Bare<Tokens>> {
+) -> AifwResult<Bare<Tokens>> {
     let request = TotpLoginRequest {
         username: Some(credentials.username),
         password: Some(credentials.password),
@@ -109,7 +109,7 @@ async fn refresh(
     api: State<Arc<Api>>,
     origin: Origin,
     Json(Refresh { refresh_token }): Json<Refresh>,
-) -> Answer<Bare<Tokens>> {
+) -> AifwResult<Bare<Tokens>> {
     let request = RefreshRequest { refresh_token };
     let Flat(tokens, _) = login::refresh(api, origin, Body(request)).await?;
     Ok(Bare(tokens.into()))
@@ -120,7 +120,7 @@ async fn log_out(
     claims: TokenOf,
     api: State<Arc<Api>>,
     Json(Refresh { refresh_token }): Json<Refresh>,
-) -> Answer<Done> {
+) -> AifwResult<Done> {
     let request = LogoutRequest { refresh_token: Some(refresh_token) };
     let done = login::logout(caller, claims, api, OptionalBody(request)).await?;
     Ok(Done(done.0.to_owned()))
@@ -130,15 +130,15 @@ async fn register(
     app: State<App>,
     origin: Origin,
     Json(Credentials { username, password, .. }): Json<Credentials>,
-) -> Answer<Created<User>> {
+) -> AifwResult<Created<User>> {
     let request = RegisterRequest { username, password };
     let (_, Enveloped(user, _)) = login::register(app, origin, Body(request)).await?;
     Ok(Created(user.into()))
 }
 
-async fn myself(caller: Caller, api: State<Arc<Api>>) -> Answer<Bare<Myself>> {
+async fn current_user(caller: Caller, api: State<Arc<Api>>) -> AifwResult<Bare<CurrentUser>> {
     let Enveloped(me, _) = account::me(caller, api, read(NoQuery {})).await?;
-    Ok(Bare(Myself {
+    Ok(Bare(CurrentUser {
         id: me.id,
         username: me.username,
         role: me.role,
@@ -151,39 +151,39 @@ async fn myself(caller: Caller, api: State<Arc<Api>>) -> Answer<Bare<Myself>> {
 
 async fn ticket(
     caller: Caller,
-    hold: Extension<Hold>,
+    credential_ref: Extension<CredentialRef>,
     api: State<Arc<Api>>,
-) -> Answer<Bare<StreamTicket>> {
-    let Flat(ticket, _) = account::stream_ticket(caller, hold, api).await?;
+) -> AifwResult<Bare<StreamTicket>> {
+    let Flat(ticket, _) = account::stream_ticket(caller, credential_ref, api).await?;
     Ok(Bare(ticket))
 }
 
-async fn begin_factor(caller: Personal, api: State<Arc<Api>>) -> Answer<Bare<TotpSetup>> {
+async fn begin_totp(caller: LoginCaller, api: State<Arc<Api>>) -> AifwResult<Bare<TotpSetup>> {
     let Enveloped(setup, _) = account::totp_setup(caller, api).await?;
     Ok(Bare(setup))
 }
 
-async fn confirm_factor(
-    caller: Personal,
+async fn confirm_totp(
+    caller: LoginCaller,
     origin: Origin,
     app: State<App>,
     Json(Code { code }): Json<Code>,
-) -> Answer<Done> {
+) -> AifwResult<Done> {
     let done = account::totp_verify(caller, origin, app, Body(CodeRequest { code })).await?;
     Ok(Done(done.0.to_owned()))
 }
 
-async fn drop_factor(
-    caller: Personal,
+async fn disable_totp(
+    caller: LoginCaller,
     origin: Origin,
     app: State<App>,
     Json(Code { code }): Json<Code>,
-) -> Answer<Done> {
+) -> AifwResult<Done> {
     let done = account::totp_disable(caller, origin, app, Body(CodeRequest { code })).await?;
     Ok(Done(done.0.to_owned()))
 }
 
-async fn show_settings(api: State<Arc<Api>>) -> Answer<Bare<AuthSettings>> {
+async fn show_settings(api: State<Arc<Api>>) -> AifwResult<Bare<AuthSettings>> {
     let Enveloped(settings, _) = settings::auth_settings(api, read(NoQuery {})).await?;
     Ok(Bare(settings))
 }
@@ -192,9 +192,9 @@ async fn change_settings(
     caller: Caller,
     api: State<Arc<Api>>,
     Json(request): Json<AuthSettingsUpdate>,
-) -> Answer<Done> {
+) -> AifwResult<Done> {
     settings::update_auth_settings(caller, api, Body(request)).await?;
-    Ok(Done("The settings of logins are changed".to_owned()))
+    Ok(Done("Login settings updated".to_owned()))
 }
 
 pub(super) fn routes() -> Router<App> {
@@ -204,10 +204,10 @@ pub(super) fn routes() -> Router<App> {
         .route("/api/v1/auth/refresh", post(refresh))
         .route("/api/v1/auth/logout", post(log_out))
         .route("/api/v1/auth/register", post(register))
-        .route("/api/v1/auth/me", get(myself))
+        .route("/api/v1/auth/me", get(current_user))
         .route("/api/v1/auth/ws-ticket", post(ticket))
-        .route("/api/v1/auth/totp/setup", post(begin_factor))
-        .route("/api/v1/auth/totp/verify", post(confirm_factor))
-        .route("/api/v1/auth/totp/disable", post(drop_factor))
+        .route("/api/v1/auth/totp/setup", post(begin_totp))
+        .route("/api/v1/auth/totp/verify", post(confirm_totp))
+        .route("/api/v1/auth/totp/disable", post(disable_totp))
         .route("/api/v1/auth/settings", get(show_settings).put(change_settings))
 }

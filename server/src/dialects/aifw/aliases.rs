@@ -1,8 +1,8 @@
-//! Aliases.
+//! Firewall aliases.
 
-use super::interfaces::Refusal;
-use super::rules::{address, given};
-use super::{Created, Data, Done, Json, read, refused, time};
+use super::interfaces::MessageError;
+use super::rules::{address, non_empty};
+use super::{Created, Data, Done, Json, bad_request, read, time};
 use crate::http::extract::{Body, Enveloped, NoQuery, PathArg};
 use crate::http::router::App;
 use crate::operations::config::configuration;
@@ -24,7 +24,7 @@ struct Record {
     entries: Vec<String>,
     description: Option<String>,
     enabled: bool,
-    /// Nobody keeps it.
+    /// Not stored; always the Unix epoch.
     created_at: String,
     updated_at: String,
 }
@@ -36,7 +36,7 @@ impl From<Alias> for Record {
             name: alias.name,
             alias_type: alias.alias_type,
             entries: alias.entries,
-            description: given(alias.description),
+            description: non_empty(alias.description),
             enabled: alias.enabled,
             created_at: time(0),
             updated_at: time(0),
@@ -54,13 +54,13 @@ struct Form {
 }
 
 impl Form {
-    fn request(self) -> Result<AliasRequest, Refusal> {
+    fn request(self) -> Result<AliasRequest, MessageError> {
         let alias_type = match self.alias_type.to_lowercase().as_str() {
             "host" => AliasType::Host,
             "network" => AliasType::Network,
             "port" => AliasType::Port,
             "url_table" | "urltable" | "url" => AliasType::UrlTable,
-            _ => return Err(refused("alias_type is host, network or port").into()),
+            _ => return Err(bad_request("alias_type must be host, network or port").into()),
         };
         let entry = |entry: String| match alias_type {
             AliasType::Network => address(Some(&entry)),
@@ -76,12 +76,12 @@ impl Form {
     }
 }
 
-async fn list(api: State<Arc<Api>>) -> Result<Data<Vec<Record>>, Refusal> {
+async fn list(api: State<Arc<Api>>) -> Result<Data<Vec<Record>>, MessageError> {
     let Enveloped(list, _) = named::list_aliases(api, read(NoQuery {})).await?;
     Ok(Data(list.aliases.into_iter().map(Into::into).collect()))
 }
 
-async fn show(api: State<Arc<Api>>, id: PathArg<String>) -> Result<Data<Record>, Refusal> {
+async fn show(api: State<Arc<Api>>, id: PathArg<String>) -> Result<Data<Record>, MessageError> {
     let Enveloped(alias, _) = named::show_alias(api, id, read(NoQuery {})).await?;
     Ok(Data(alias.into()))
 }
@@ -90,19 +90,19 @@ async fn add(
     caller: Caller,
     api: State<Arc<Api>>,
     Json(form): Json<Form>,
-) -> Result<Created<Record>, Refusal> {
+) -> Result<Created<Record>, MessageError> {
     let request = Body(form.request()?);
     let (_, Enveloped(alias, _)) = named::create_alias(caller, api, request).await?;
     Ok(Created(alias.into()))
 }
 
-/// Changes an alias. With another name it is another one to whoever knows it by its id.
+/// Updates an alias. Its ID is its name, so a rename changes the ID.
 async fn change(
     caller: Caller,
     State(api): State<Arc<Api>>,
     PathArg(id): PathArg<String>,
     Json(form): Json<Form>,
-) -> Result<Data<Record>, Refusal> {
+) -> Result<Data<Record>, MessageError> {
     let name = form.name.clone();
     let request = form.request()?;
     let edit = |firewall: &mut FirewallConfig| {
@@ -120,7 +120,7 @@ async fn remove(
     caller: Caller,
     api: State<Arc<Api>>,
     id: PathArg<String>,
-) -> Result<Done, Refusal> {
+) -> Result<Done, MessageError> {
     let done = named::delete_alias(caller, api, id).await?;
     Ok(Done(done.0.to_owned()))
 }
@@ -129,5 +129,5 @@ pub(super) fn routes() -> Router<App> {
     Router::new()
         .route("/api/v1/aliases", get(list).post(add))
         .route("/api/v1/aliases/{id}", get(show).put(change).delete(remove))
-        .layer(DefaultBodyLimit::max(named::ALIAS_OCTETS_MAX))
+        .layer(DefaultBodyLimit::max(named::ALIAS_BYTES_MAX))
 }

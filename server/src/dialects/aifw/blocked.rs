@@ -1,7 +1,7 @@
-//! Packets that rules have logged, and the table of connections.
+//! Firewall log and conntrack table size.
 
-use super::forms::{Form, taken};
-use super::{Answer, Bare, Data, Json, read};
+use super::forms::{Form, extract};
+use super::{AifwResult, Bare, Data, Json, read};
 use crate::http::extract::{Body, Enveloped, NoQuery};
 use crate::http::router::App;
 use crate::operations::firewall::observed;
@@ -16,7 +16,7 @@ use model::UnixMs;
 use serde_json::{Value, json};
 use std::sync::Arc;
 
-fn shown(packet: &LoggedPacket) -> Value {
+fn to_form(packet: &LoggedPacket) -> Value {
     json!({
         "timestamp": timestamp(UnixMs(packet.at_ms)), "action": packet.action, "direction": "in",
         "interface": packet.interface, "protocol": packet.protocol, "reason": "policy",
@@ -25,17 +25,17 @@ fn shown(packet: &LoggedPacket) -> Value {
     })
 }
 
-/// So many of all data nodes, the newest first.
-pub(super) async fn newest(api: Arc<Api>, limit: u32) -> Answer<Vec<Value>> {
+/// Returns up to `limit` logged packets from all data nodes, newest first.
+pub(super) async fn newest(api: Arc<Api>, limit: u32) -> AifwResult<Vec<Value>> {
     let query = read(LoggedQuery { limit: Some(limit) });
-    Ok(observed::logged_packets(State(api), query).await?.0.packets.iter().map(shown).collect())
+    Ok(observed::logged_packets(State(api), query).await?.0.packets.iter().map(to_form).collect())
 }
 
-async fn list(State(api): State<Arc<Api>>) -> Answer<Data<Vec<Value>>> {
+async fn list(State(api): State<Arc<Api>>) -> AifwResult<Data<Vec<Value>>> {
     newest(api, LoggedQuery::LIMIT_MAX).await.map(Data)
 }
 
-/// Its form wants a number where the memory decides.
+/// Converts the table settings. AiFw's form needs a number even if the kernel derives the size from memory.
 fn table(table: StateTable) -> Bare<Value> {
     let StateTable { configured_max_states, live_max_states, current_states } = table;
     let configured = configured_max_states.map(u64::from).or(live_max_states).unwrap_or(0);
@@ -45,17 +45,17 @@ fn table(table: StateTable) -> Bare<Value> {
     }))
 }
 
-async fn size(api: State<Arc<Api>>) -> Answer<Bare<Value>> {
-    let Enveloped(now, _) = observed::show_state_table(api, read(NoQuery {})).await?;
-    Ok(table(now))
+async fn size(api: State<Arc<Api>>) -> AifwResult<Bare<Value>> {
+    let Enveloped(current, _) = observed::show_state_table(api, read(NoQuery {})).await?;
+    Ok(table(current))
 }
 
 async fn resize(
     caller: Caller,
     api: State<Arc<Api>>,
     Json(form): Json<Form>,
-) -> Answer<Bare<Value>> {
-    let request = Body(taken(form, &["max_states"])?);
+) -> AifwResult<Bare<Value>> {
+    let request = Body(extract(form, &["max_states"])?);
     Ok(table(observed::set_state_table(caller, api, request).await?.0))
 }
 

@@ -1,10 +1,10 @@
-//! Versions of the configuration, its file, and windows in which changes must be confirmed.
+//! Configuration history, import and export, and commit-confirm.
 
-use super::rules::given;
-use super::{Answer, Bare, Data, Done, Json, read, refused, time};
-use crate::http::extract::{Body, Enveloped, NoQuery, OptionalBody, Told};
+use super::rules::non_empty;
+use super::{AifwResult, Bare, Data, Done, Json, bad_request, read, time};
+use crate::http::extract::{Body, Enveloped, NoQuery, OptionalBody, WithMessage};
 use crate::http::router::App;
-use crate::operations::config::TREE_OCTETS_MAX;
+use crate::operations::config::TREE_BYTES_MAX;
 use crate::operations::{confirm, history, interfaces};
 use api::types::config::HistoryQuery;
 use api::types::history::{
@@ -23,7 +23,7 @@ use serde_json::{Map, Value, json};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-/// Where the tree has rules that name interfaces.
+/// JSON pointers to the rule sections that reference interfaces.
 const RULES: [&str; 2] = ["/firewall/rules", "/firewall/nat"];
 
 #[derive(Serialize)]
@@ -49,14 +49,14 @@ impl From<HistoryEntry> for Version {
             rolled_back: entry.rolled_back,
             created_by: entry.created_by,
             created_at: time(entry.created_at),
-            comment: given(entry.comment),
+            comment: non_empty(entry.comment),
             resource_count: entry.resource_count,
         }
     }
 }
 
-/// What ran and what runs, newest first.
-pub(super) async fn versions(api: State<Arc<Api>>) -> Answer<Vec<HistoryEntry>> {
+/// Returns the configuration history, newest first.
+pub(super) async fn versions(api: State<Arc<Api>>) -> AifwResult<Vec<HistoryEntry>> {
     let Enveloped(list, _) = history::list_history(api, read(HistoryQuery::default())).await?;
     Ok(list.versions)
 }
@@ -69,17 +69,17 @@ struct Limit {
 async fn list(
     api: State<Arc<Api>>,
     Query(Limit { limit }): Query<Limit>,
-) -> Answer<Data<Vec<Version>>> {
+) -> AifwResult<Data<Vec<Version>>> {
     let all = versions(api).await?.into_iter().map(Into::into);
     Ok(Data(all.take(limit.unwrap_or(usize::MAX)).collect()))
 }
 
 #[derive(Deserialize)]
-struct Wanted {
+struct VersionParam {
     version: u64,
 }
 
-async fn tree(api: State<Arc<Api>>, version: u64) -> Answer<Value> {
+async fn tree(api: State<Arc<Api>>, version: u64) -> AifwResult<Value> {
     let query = VersionQuery { version: Some(version) };
     let Enveloped(view, _) = history::show_history_version(api, read(query)).await?;
     Ok(view.config)
@@ -87,12 +87,12 @@ async fn tree(api: State<Arc<Api>>, version: u64) -> Answer<Value> {
 
 async fn show(
     api: State<Arc<Api>>,
-    Query(Wanted { version }): Query<Wanted>,
-) -> Answer<Bare<Value>> {
+    Query(VersionParam { version }): Query<VersionParam>,
+) -> AifwResult<Bare<Value>> {
     Ok(Bare(tree(api, version).await?))
 }
 
-/// How many rules there are, and how many of them are in one version only.
+/// Rule counts of two versions, and the numbers of added and removed rules.
 #[derive(Debug, PartialEq, Eq, Serialize)]
 struct Counts {
     added: usize,
@@ -102,9 +102,9 @@ struct Counts {
 }
 
 impl Counts {
-    fn of(v1: &Value, v2: &Value, place: &str) -> Self {
+    fn of(v1: &Value, v2: &Value, pointer: &str) -> Self {
         let ids = |tree: &Value| -> BTreeSet<String> {
-            let rules = tree.pointer(place).and_then(Value::as_object);
+            let rules = tree.pointer(pointer).and_then(Value::as_object);
             rules.into_iter().flat_map(Map::keys).cloned().collect()
         };
         let (v1, v2) = (ids(v1), ids(v2));
@@ -118,7 +118,7 @@ impl Counts {
 }
 
 #[derive(Deserialize)]
-struct Both {
+struct VersionPair {
     v1: u64,
     v2: u64,
 }
@@ -138,7 +138,7 @@ struct Difference {
     v2_json: Value,
 }
 
-/// A tree with the rules where the interface looks for them, at its top.
+/// Moves the firewall's sections to the top level of the tree, where the UI expects them.
 fn with_rules_on_top(mut tree: Value) -> Value {
     let firewall = tree.get_mut("firewall").map(Value::take).unwrap_or_default();
     if let (Value::Object(tree), Value::Object(firewall)) = (&mut tree, firewall) {
@@ -150,8 +150,8 @@ fn with_rules_on_top(mut tree: Value) -> Value {
 
 async fn compare(
     api: State<Arc<Api>>,
-    Query(Both { v1, v2 }): Query<Both>,
-) -> Answer<Data<Difference>> {
+    Query(VersionPair { v1, v2 }): Query<VersionPair>,
+) -> AifwResult<Data<Difference>> {
     let query = DiffQuery { v1: Some(v1), v2: Some(v2), from: None, to: None };
     let Enveloped(diff, _) = history::diff_versions(api.clone(), read(query)).await?;
     let all = versions(api.clone()).await?;
@@ -174,7 +174,7 @@ async fn compare(
     }))
 }
 
-async fn check(api: State<Arc<Api>>) -> Answer<Data<CheckResponse>> {
+async fn check(api: State<Arc<Api>>) -> AifwResult<Data<CheckResponse>> {
     let Enveloped(found, _) = history::check_running_config(api, read(NoQuery {})).await?;
     Ok(Data(found))
 }
@@ -188,29 +188,30 @@ async fn save(
     caller: Caller,
     api: State<Arc<Api>>,
     Json(Comment { comment }): Json<Comment>,
-) -> Answer<Done> {
+) -> AifwResult<Done> {
     let request = SaveRequest { comment: comment.unwrap_or_default() };
-    let Told(text, ..) = history::save_config(caller, api, OptionalBody(request)).await?;
+    let WithMessage(text, ..) = history::save_config(caller, api, OptionalBody(request)).await?;
     Ok(Done(text))
 }
 
-/// The file that people keep.
+/// The export file.
 #[derive(Serialize)]
 struct Export {
     version: &'static str,
     exported_at: String,
     config: Value,
-    /// They stand in the tree.
+    /// Always empty: the routes are part of `config`.
     static_routes: [Value; 0],
 }
 
-async fn export(api: State<Arc<Api>>) -> Answer<Bare<Export>> {
+async fn export(api: State<Arc<Api>>) -> AifwResult<Bare<Export>> {
     let config = history::export_config(api, read(NoQuery {})).await?.0;
     let exported_at = time(clock::wall().as_secs());
     Ok(Bare(Export { version: env!("CARGO_PKG_VERSION"), exported_at, config, static_routes: [] }))
 }
 
-/// For each interface that rules name and this node lacks: its own name to keep it, another one, or `null` to leave out its rules.
+/// Maps each interface that rules reference but this node lacks to its replacement. The same name keeps it; `null`
+/// drops its rules.
 type InterfaceMap = BTreeMap<String, Option<String>>;
 
 #[derive(Deserialize)]
@@ -221,23 +222,23 @@ struct Import {
 }
 
 impl Import {
-    fn tree(self) -> Answer<Value> {
-        let tree = self.config.ok_or_else(|| refused("The file has no part named config"))?;
+    fn tree(self) -> AifwResult<Value> {
+        let tree = self.config.ok_or_else(|| bad_request("The file has no config section"))?;
         Ok(mapped(tree, &self.interface_map))
     }
 }
 
-/// Names of interfaces that rules of a tree have.
+/// Returns the interface names that a tree's rules reference.
 fn interfaces_of(tree: &Value) -> BTreeSet<String> {
-    let rules = RULES.iter().filter_map(|place| tree.pointer(place)?.as_object());
+    let rules = RULES.iter().filter_map(|pointer| tree.pointer(pointer)?.as_object());
     let names = rules.flat_map(Map::values).filter_map(|rule| rule.get("interface")?.as_str());
     names.map(str::to_owned).collect()
 }
 
-/// The tree with other interfaces in its rules.
+/// Applies an interface map to a tree's rules.
 fn mapped(mut tree: Value, map: &InterfaceMap) -> Value {
-    for place in RULES {
-        let Some(Value::Object(rules)) = tree.pointer_mut(place) else { continue };
+    for pointer in RULES {
+        let Some(Value::Object(rules)) = tree.pointer_mut(pointer) else { continue };
         rules.retain(|_, rule| {
             let Some(interface) = rule.get_mut("interface") else { return true };
             match interface.as_str().and_then(|name| map.get(name)) {
@@ -251,8 +252,12 @@ fn mapped(mut tree: Value, map: &InterfaceMap) -> Value {
     tree
 }
 
-async fn import(caller: Caller, api: State<Arc<Api>>, Json(file): Json<Import>) -> Answer<Done> {
-    let Told(text, ..) = history::import_config(caller, api, Body(file.tree()?)).await?;
+async fn import(
+    caller: Caller,
+    api: State<Arc<Api>>,
+    Json(file): Json<Import>,
+) -> AifwResult<Done> {
+    let WithMessage(text, ..) = history::import_config(caller, api, Body(file.tree()?)).await?;
     Ok(Done(text))
 }
 
@@ -267,9 +272,9 @@ async fn restore(
     caller: Caller,
     api: State<Arc<Api>>,
     Json(Restore { version, interface_map }): Json<Restore>,
-) -> Answer<Done> {
-    let stays = |(old, new): (&String, &Option<String>)| new.as_ref() == Some(old);
-    let Told(text, ..) = if interface_map.iter().all(stays) {
+) -> AifwResult<Done> {
+    let is_unmapped = |(old, new): (&String, &Option<String>)| new.as_ref() == Some(old);
+    let WithMessage(text, ..) = if interface_map.iter().all(is_unmapped) {
         let request = RestoreRequest { version, interface_map: BTreeMap::new() };
         history::restore_config(caller, api, Body(request)).await?
     } else {
@@ -280,7 +285,7 @@ async fn restore(
 }
 
 #[derive(Serialize)]
-struct Present {
+struct PresentInterface {
     name: String,
     mac: Option<String>,
     ipv4: Option<String>,
@@ -289,7 +294,7 @@ struct Present {
     status: String,
 }
 
-impl From<InterfaceDetail> for Present {
+impl From<InterfaceDetail> for PresentInterface {
     fn from(detail: InterfaceDetail) -> Self {
         Self {
             name: detail.interface.name,
@@ -302,7 +307,7 @@ impl From<InterfaceDetail> for Present {
     }
 }
 
-/// What goes when no missing interface gets another name.
+/// Numbers of objects that are dropped if no missing interface is mapped.
 #[derive(Debug, Default, PartialEq, Eq, Serialize)]
 struct Dropped {
     rules: usize,
@@ -318,26 +323,27 @@ struct Dropped {
 struct Preview {
     interfaces_found: BTreeSet<String>,
     interfaces_missing: BTreeSet<String>,
-    interfaces_present: Vec<Present>,
+    interfaces_present: Vec<PresentInterface>,
     suggestions: BTreeMap<String, String>,
     drop_summary_if_unmapped: Dropped,
 }
 
-/// Whether a rule means ports of the cluster, whatever a node calls its interfaces.
-fn is_everywhere(name: &str) -> bool {
+/// Returns whether `name` is a cluster-wide port or role name instead of a node's own interface.
+fn is_cluster_wide(name: &str) -> bool {
     let port = name.strip_prefix("port").is_some_and(|n| n.bytes().all(|b| b.is_ascii_digit()));
     port || matches!(name, "access" | "core")
 }
 
-async fn preview(api: State<Arc<Api>>, tree: &Value) -> Answer<Bare<Preview>> {
+async fn preview(api: State<Arc<Api>>, tree: &Value) -> AifwResult<Bare<Preview>> {
     let here = interfaces::list_interface_details(api, read(NodeQuery::default()));
     let Enveloped(here, _) = here.await?;
     let found = interfaces_of(tree);
     let is_here = |name: &String| here.interfaces.iter().any(|i| i.interface.name == *name);
     let missing: BTreeSet<String> =
-        found.iter().filter(|name| !is_everywhere(name) && !is_here(name)).cloned().collect();
-    let left = mapped(tree.clone(), &missing.iter().map(|name| (name.clone(), None)).collect());
-    let dropped = |place: &str| Counts::of(tree, &left, place).removed;
+        found.iter().filter(|name| !is_cluster_wide(name) && !is_here(name)).cloned().collect();
+    let remaining =
+        mapped(tree.clone(), &missing.iter().map(|name| (name.clone(), None)).collect());
+    let dropped = |pointer: &str| Counts::of(tree, &remaining, pointer).removed;
     Ok(Bare(Preview {
         drop_summary_if_unmapped: Dropped {
             rules: dropped(RULES[0]),
@@ -351,33 +357,36 @@ async fn preview(api: State<Arc<Api>>, tree: &Value) -> Answer<Bare<Preview>> {
     }))
 }
 
-async fn preview_import(api: State<Arc<Api>>, Json(file): Json<Import>) -> Answer<Bare<Preview>> {
+async fn preview_import(
+    api: State<Arc<Api>>,
+    Json(file): Json<Import>,
+) -> AifwResult<Bare<Preview>> {
     preview(api, &file.tree()?).await
 }
 
 async fn preview_restore(
     api: State<Arc<Api>>,
-    Query(Wanted { version }): Query<Wanted>,
-) -> Answer<Bare<Preview>> {
+    Query(VersionParam { version }): Query<VersionParam>,
+) -> AifwResult<Bare<Preview>> {
     let tree = tree(api.clone(), version).await?;
     preview(api, &tree).await
 }
 
-async fn retention(api: State<Arc<Api>>) -> Answer<Bare<Retention>> {
+async fn retention(api: State<Arc<Api>>) -> AifwResult<Bare<Retention>> {
     let Enveloped(retention, _) = history::show_retention(api, read(NoQuery {})).await?;
     Ok(Bare(retention))
 }
 
 #[derive(Deserialize)]
-struct Keep {
+struct RetentionForm {
     max_versions: u32,
 }
 
 async fn set_retention(
     caller: Caller,
     api: State<Arc<Api>>,
-    Json(Keep { max_versions }): Json<Keep>,
-) -> Answer<Bare<Retention>> {
+    Json(RetentionForm { max_versions }): Json<RetentionForm>,
+) -> AifwResult<Bare<Retention>> {
     let request = RetentionRequest { max_versions };
     history::set_retention(caller, api.clone(), Body(request)).await?;
     retention(api).await
@@ -393,18 +402,18 @@ async fn open_window(
     caller: Caller,
     api: State<Arc<Api>>,
     Json(Window { timeout_secs, description }): Json<Window>,
-) -> Answer<Done> {
-    let usual = ArmRequest::default();
+) -> AifwResult<Done> {
+    let defaults = ArmRequest::default();
     let request = ArmRequest {
-        timeout_secs: timeout_secs.unwrap_or(usual.timeout_secs),
-        description: description.unwrap_or(usual.description),
+        timeout_secs: timeout_secs.unwrap_or(defaults.timeout_secs),
+        description: description.unwrap_or(defaults.description),
     };
-    let Told(text, ..) = confirm::open_window(caller, api, OptionalBody(request)).await?;
+    let WithMessage(text, ..) = confirm::open_window(caller, api, OptionalBody(request)).await?;
     Ok(Done(text))
 }
 
-async fn confirm_window(caller: Caller, api: State<Arc<Api>>) -> Answer<Done> {
-    let Told(text, ..) = confirm::confirm_window(caller, api).await?;
+async fn confirm_window(caller: Caller, api: State<Arc<Api>>) -> AifwResult<Done> {
+    let WithMessage(text, ..) = confirm::confirm_window(caller, api).await?;
     Ok(Done(text))
 }
 
@@ -416,13 +425,13 @@ struct WindowState {
     description: String,
 }
 
-async fn show_window(api: State<Arc<Api>>) -> Answer<Bare<WindowState>> {
-    let Enveloped(now, _) = confirm::show_window(api, read(NoQuery {})).await?;
+async fn show_window(api: State<Arc<Api>>) -> AifwResult<Bare<WindowState>> {
+    let Enveloped(current, _) = confirm::show_window(api, read(NoQuery {})).await?;
     Ok(Bare(WindowState {
-        active: now.active,
-        expires_at: now.expires_at.map(time).unwrap_or_default(),
-        seconds_remaining: now.seconds_remaining.unwrap_or(0),
-        description: now.description,
+        active: current.active,
+        expires_at: current.expires_at.map(time).unwrap_or_default(),
+        seconds_remaining: current.seconds_remaining.unwrap_or(0),
+        description: current.description,
     }))
 }
 
@@ -430,7 +439,7 @@ pub(super) fn routes() -> Router<App> {
     let trees = Router::new()
         .route("/api/v1/config/import", post(import))
         .route("/api/v1/config/import-preview", post(preview_import))
-        .layer(DefaultBodyLimit::max(TREE_OCTETS_MAX));
+        .layer(DefaultBodyLimit::max(TREE_BYTES_MAX));
     Router::new()
         .route("/api/v1/config/history", get(list))
         .route("/api/v1/config/version", get(show))
@@ -466,7 +475,7 @@ mod tests {
     }
 
     #[test]
-    fn rules_go_to_another_interface_stay_or_go_away() {
+    fn an_interface_map_moves_keeps_or_drops_rules() {
         let map = |pairs: Value| serde_json::from_value::<InterfaceMap>(pairs).unwrap();
         assert_eq!(interfaces_of(&tree()).into_iter().collect::<Vec<_>>(), ["em0", "em1"]);
         assert_eq!(mapped(tree(), &map(json!({ "em0": "em0", "em9": null }))), tree());
@@ -480,10 +489,10 @@ mod tests {
     }
 
     #[test]
-    fn the_interface_finds_rules_at_the_top() {
-        let shown = with_rules_on_top(tree());
-        assert_eq!(shown["rules"]["c"]["action"], "pass");
-        assert_eq!((&shown["system"]["name"], shown.get("firewall")), (&json!("south"), None));
+    fn firewall_sections_move_to_the_top_level() {
+        let to_form = with_rules_on_top(tree());
+        assert_eq!(to_form["rules"]["c"]["action"], "pass");
+        assert_eq!((&to_form["system"]["name"], to_form.get("firewall")), (&json!("south"), None));
         assert_eq!(with_rules_on_top(json!({})), json!({}));
     }
 }

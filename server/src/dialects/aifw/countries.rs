@@ -1,8 +1,8 @@
-//! Rules about countries.
+//! GeoIP rules.
 
-use super::forms::{Form, taken};
-use super::rules::given;
-use super::{Answer, Bare, Created, Data, Done, Json, read, time};
+use super::forms::{Form, extract};
+use super::rules::non_empty;
+use super::{AifwResult, Bare, Created, Data, Done, Json, read, time};
 use crate::http::extract::{Body, Enveloped, NoQuery, PathArg};
 use crate::http::router::App;
 use crate::operations::firewall::countries;
@@ -16,27 +16,27 @@ use serde_json::{Value, json};
 use std::net::IpAddr;
 use std::sync::Arc;
 
-fn shown(rule: CountryRule) -> Value {
-    let made = time(rule.created_at.unwrap_or(0));
+fn to_form(rule: CountryRule) -> Value {
+    let created = time(rule.created_at.unwrap_or(0));
     json!({
-        "id": rule.id, "country": rule.country, "action": rule.action, "label": given(rule.label),
-        "status": rule.status, "created_at": made, "updated_at": made,
+        "id": rule.id, "country": rule.country, "action": rule.action, "label": non_empty(rule.label),
+        "status": rule.status, "created_at": created, "updated_at": created,
     })
 }
 
-async fn list(api: State<Arc<Api>>) -> Answer<Data<Vec<Value>>> {
+async fn list(api: State<Arc<Api>>) -> AifwResult<Data<Vec<Value>>> {
     let Enveloped(list, _) = countries::list_country_rules(api, read(NoQuery {})).await?;
-    Ok(Data(list.rules.into_iter().map(shown).collect()))
+    Ok(Data(list.rules.into_iter().map(to_form).collect()))
 }
 
 async fn add(
     caller: Caller,
     api: State<Arc<Api>>,
     Json(form): Json<Form>,
-) -> Answer<Created<Value>> {
-    let request = Body(taken(form, &["country_code", "action"])?);
+) -> AifwResult<Created<Value>> {
+    let request = Body(extract(form, &["country_code", "action"])?);
     let (_, Enveloped(rule, _)) = countries::create_country_rule(caller, api, request).await?;
-    Ok(Created(shown(rule)))
+    Ok(Created(to_form(rule)))
 }
 
 async fn change(
@@ -44,16 +44,16 @@ async fn change(
     api: State<Arc<Api>>,
     id: PathArg<String>,
     Json(form): Json<Form>,
-) -> Answer<Data<Value>> {
-    let request = Body(taken(form, &["country_code", "action", "status"])?);
-    Ok(Data(shown(countries::update_country_rule(caller, api, id, request).await?.0)))
+) -> AifwResult<Data<Value>> {
+    let request = Body(extract(form, &["country_code", "action", "status"])?);
+    Ok(Data(to_form(countries::update_country_rule(caller, api, id, request).await?.0)))
 }
 
-async fn remove(caller: Caller, api: State<Arc<Api>>, id: PathArg<String>) -> Answer<Done> {
+async fn remove(caller: Caller, api: State<Arc<Api>>, id: PathArg<String>) -> AifwResult<Done> {
     Ok(Done(countries::delete_country_rule(caller, api, id).await?.0.to_owned()))
 }
 
-async fn look_up(api: State<Arc<Api>>, ip: PathArg<IpAddr>) -> Answer<Bare<Value>> {
+async fn look_up(api: State<Arc<Api>>, ip: PathArg<IpAddr>) -> AifwResult<Bare<Value>> {
     let Enveloped(CountryLookup { ip, country, network, .. }, _) =
         countries::look_up_country(api, ip, read(NoQuery {})).await?;
     Ok(Bare(json!({ "ip": ip, "country": country, "network": network })))

@@ -1,7 +1,7 @@
-//! Dynamic DNS. There is one provider: the name server of the page about DHCP.
+//! Dynamic DNS. The only provider is the RFC 2136 server that is configured on the DHCP page.
 
-use super::forms::{Form, check, fields, shown, taken};
-use super::{Answer, Bare, Done, Json, read, time};
+use super::forms::{Form, check, extract, fields, to_form};
+use super::{AifwResult, Bare, Done, Json, read, time};
 use crate::http::extract::{Body, Enveloped, NoQuery, PathArg};
 use crate::http::router::App;
 use crate::operations::ddns;
@@ -22,30 +22,34 @@ const POLLING: [&str; 3] = ["poll_interval_secs", "ip_echo_url_v4", "ip_echo_url
 const RECORD: [&str; 7] =
     ["hostname", "record_type", "source", "interface", "explicit_ip", "ttl", "enabled"];
 
-/// DHCPv6 clients get no names.
+/// Read-only fields. DHCPv6 clients are not registered.
 fn fixed() -> Form {
     fields(json!({ "reverse_zone_v6": "" }))
 }
 
-async fn server(api: State<Arc<Api>>) -> Answer<Bare<Form>> {
-    let Enveloped(now, _) = ddns::show_ddns_server(api, read(NoQuery {})).await?;
-    let mut form = shown(&now, &SERVER, fixed());
-    form.extend(fields(json!({ "enabled": now.leases, "tsig_secret": "" })));
+async fn server(api: State<Arc<Api>>) -> AifwResult<Bare<Form>> {
+    let Enveloped(current, _) = ddns::show_ddns_server(api, read(NoQuery {})).await?;
+    let mut form = to_form(&current, &SERVER, fixed());
+    form.extend(fields(json!({ "enabled": current.leases, "tsig_secret": "" })));
     Ok(Bare(form))
 }
 
-/// A secret that is left empty stays.
-async fn set_server(caller: Caller, api: State<Arc<Api>>, Json(form): Json<Form>) -> Answer<Done> {
+/// Updates the server settings. An empty secret keeps the current one.
+async fn set_server(
+    caller: Caller,
+    api: State<Arc<Api>>,
+    Json(form): Json<Form>,
+) -> AifwResult<Done> {
     check(&form, &fixed())?;
     let leases = form.get("enabled").and_then(Value::as_bool);
     let secret = form.get("tsig_secret").and_then(Value::as_str).filter(|text| !text.is_empty());
     let tsig_secret = secret.map(model::Secret::new);
-    let request = DdnsServer { leases, tsig_secret, ..taken(form, &SERVER)? };
+    let request = DdnsServer { leases, tsig_secret, ..extract(form, &SERVER)? };
     ddns::set_ddns_server(caller, api, Body(request)).await?;
-    Ok(Done("The settings are in force".to_owned()))
+    Ok(Done("Settings applied".to_owned()))
 }
 
-async fn polling(api: State<Arc<Api>>) -> Answer<Bare<DdnsPolling>> {
+async fn polling(api: State<Arc<Api>>) -> AifwResult<Bare<DdnsPolling>> {
     Ok(Bare(ddns::show_ddns_polling(api, read(NoQuery {})).await?.0))
 }
 
@@ -53,38 +57,42 @@ async fn set_polling(
     caller: Caller,
     api: State<Arc<Api>>,
     Json(form): Json<Form>,
-) -> Answer<Bare<DdnsPolling>> {
-    Ok(Bare(ddns::set_ddns_polling(caller, api, Body(taken(form, &POLLING)?)).await?.0))
+) -> AifwResult<Bare<DdnsPolling>> {
+    Ok(Bare(ddns::set_ddns_polling(caller, api, Body(extract(form, &POLLING)?)).await?.0))
 }
 
 fn record(DdnsRecord { id, record, outcome }: DdnsRecord) -> Form {
     let status =
         outcome.as_ref().map(|outcome| if outcome.error.is_none() { "ok" } else { "error" });
     let outcome = outcome.unwrap_or_default();
-    let last = |is_meant: fn(&IpAddr) -> bool| outcome.addresses.iter().copied().find(is_meant);
+    let last = |is_family: fn(&IpAddr) -> bool| outcome.addresses.iter().copied().find(is_family);
     let more = json!({
         "id": id, "provider_id": 1, "provider_name": "RFC 2136",
         "last_ip": last(IpAddr::is_ipv4), "last_ipv6": last(IpAddr::is_ipv6),
         "last_updated": outcome.updated_at.map(time), "last_status": status, "last_error": outcome.error,
     });
-    shown(&record, &RECORD, fields(more))
+    to_form(&record, &RECORD, fields(more))
 }
 
-async fn list(api: State<Arc<Api>>) -> Answer<Bare<Vec<Form>>> {
+async fn list(api: State<Arc<Api>>) -> AifwResult<Bare<Vec<Form>>> {
     let Enveloped(all, _) = ddns::list_ddns_records(api, read(NoQuery {})).await?;
     Ok(Bare(all.records.into_iter().map(record).collect()))
 }
 
-/// Fields that its source does not use come empty.
-fn filled(mut form: Form) -> Form {
+/// Drops empty fields, which the UI sends for settings that the record's source does not use.
+fn without_empty(mut form: Form) -> Form {
     form.retain(|_, value| value != "");
     form
 }
 
-async fn add(caller: Caller, api: State<Arc<Api>>, Json(form): Json<Form>) -> Answer<Bare<Form>> {
-    let (_, made) =
-        ddns::create_ddns_record(caller, api, Body(taken(filled(form), &RECORD)?)).await?;
-    Ok(Bare(record(made.0)))
+async fn add(
+    caller: Caller,
+    api: State<Arc<Api>>,
+    Json(form): Json<Form>,
+) -> AifwResult<Bare<Form>> {
+    let (_, created) =
+        ddns::create_ddns_record(caller, api, Body(extract(without_empty(form), &RECORD)?)).await?;
+    Ok(Bare(record(created.0)))
 }
 
 async fn change(
@@ -92,19 +100,23 @@ async fn change(
     api: State<Arc<Api>>,
     id: PathArg<String>,
     Json(form): Json<Form>,
-) -> Answer<Bare<Form>> {
-    let request = Body(taken(filled(form), &RECORD)?);
+) -> AifwResult<Bare<Form>> {
+    let request = Body(extract(without_empty(form), &RECORD)?);
     Ok(Bare(record(ddns::update_ddns_record(caller, api, id, request).await?.0)))
 }
 
-async fn remove(caller: Caller, api: State<Arc<Api>>, id: PathArg<String>) -> Answer<StatusCode> {
+async fn remove(
+    caller: Caller,
+    api: State<Arc<Api>>,
+    id: PathArg<String>,
+) -> AifwResult<StatusCode> {
     ddns::delete_ddns_record(caller, api, id).await?;
     Ok(StatusCode::NO_CONTENT)
 }
 
-async fn write(api: State<Arc<Api>>, id: PathArg<String>) -> Answer<Bare<Value>> {
+async fn write(api: State<Arc<Api>>, id: PathArg<String>) -> AifwResult<Bare<Value>> {
     let error = ddns::write_ddns_record(api, id).await?.0.error;
-    let message = error.as_deref().unwrap_or("The server has the present address");
+    let message = error.as_deref().unwrap_or("The record is up to date");
     Ok(Bare(json!({ "ok": error.is_none(), "message": message })))
 }
 

@@ -1,11 +1,11 @@
-//! DHCP: its pools are AiFw's subnets.
+//! DHCP server. AiFw's subnets are our pools.
 
 mod reservations;
 mod subnets;
 
 use super::ntp::Lines;
-use super::rules::given;
-use super::{Answer, Bare, Data, Done, Json, read, refused, time};
+use super::rules::non_empty;
+use super::{AifwResult, Bare, Data, Done, Json, bad_request, read, time};
 use crate::http::extract::{Body, Enveloped, NoQuery, PathArg};
 use crate::http::router::App;
 use crate::operations::dhcp::{self, service};
@@ -23,9 +23,9 @@ use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
 use std::sync::Arc;
 
-/// Relay agents have no limit. The interface takes 0 for a mistake, and would save nothing.
+/// Relay rate limit to report. There is none, but the UI rejects 0 and would not save the form.
 const UNLIMITED: u32 = u32::MAX;
-/// Leases that AiFw gives at a time.
+/// Maximum number of leases in one response, as in AiFw.
 const LEASES_MAX: usize = 10_000;
 
 #[derive(Serialize)]
@@ -48,7 +48,7 @@ impl From<DhcpPoolStats> for Usage {
 struct Status {
     running: bool,
     version: String,
-    /// Never there.
+    /// Always `null`.
     uptime: Option<String>,
     total_subnets: usize,
     total_reservations: usize,
@@ -57,16 +57,16 @@ struct Status {
     pool_stats: Vec<Usage>,
 }
 
-/// What is the same for all pools. The interface sends back all of it.
+/// Settings common to all pools. The UI sends back all fields.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 struct Settings {
     enabled: bool,
     interfaces: Vec<String>,
     authoritative: bool,
-    /// 0 where the pools differ.
+    /// 0 if the pools differ.
     default_lease_time: u32,
     max_lease_time: u32,
-    /// Empty where the pools differ.
+    /// Empty if the pools differ.
     dns_servers: Vec<Ipv4Addr>,
     domain_name: String,
     domain_search: Vec<String>,
@@ -121,34 +121,37 @@ impl From<DhcpV4Config> for Settings {
 }
 
 impl Settings {
-    /// Only what differs from what was shown, so that pools which differ go on doing so.
-    fn request(self, now: &Self) -> DhcpV4Config {
-        fn new<T: PartialEq>(wish: T, now: &T) -> Option<T> {
-            (wish != *now).then_some(wish)
+    /// Returns a request with only the fields that differ from `current`, so that per-pool values are not overwritten.
+    fn request(self, current: &Self) -> DhcpV4Config {
+        fn new<T: PartialEq>(submitted: T, current: &T) -> Option<T> {
+            (submitted != *current).then_some(submitted)
         }
-        let text = |wish: Option<String>, now: &Option<String>| {
-            new(wish.unwrap_or_default(), &now.clone().unwrap_or_default())
+        let text = |submitted: Option<String>, current: &Option<String>| {
+            new(submitted.unwrap_or_default(), &current.clone().unwrap_or_default())
         };
         DhcpV4Config {
-            enabled: new(self.enabled, &now.enabled),
-            interfaces: new(self.interfaces, &now.interfaces),
-            authoritative: new(self.authoritative, &now.authoritative),
-            accept_relayed: new(self.accept_relayed, &now.accept_relayed),
-            relay_rate_limit_burst: new(self.relay_rate_limit_burst, &now.relay_rate_limit_burst),
-            relay_rate_limit_pps: new(self.relay_rate_limit_pps, &now.relay_rate_limit_pps),
-            default_lease_time: new(self.default_lease_time, &now.default_lease_time),
-            max_lease_time: new(self.max_lease_time, &now.max_lease_time),
-            dns_servers: new(self.dns_servers, &now.dns_servers),
-            domain_name: new(self.domain_name, &now.domain_name),
-            domain_search: new(self.domain_search, &now.domain_search),
-            ntp_servers: new(self.ntp_servers, &now.ntp_servers),
-            wins_servers: new(self.wins_servers, &now.wins_servers),
-            next_server: text(self.next_server, &now.next_server),
-            boot_filename: text(self.boot_filename, &now.boot_filename),
-            log_level: new(self.log_level, &now.log_level),
-            log_format: new(self.log_format, &now.log_format),
-            api_port: new(self.api_port, &now.api_port),
-            workers: new(self.workers, &now.workers),
+            enabled: new(self.enabled, &current.enabled),
+            interfaces: new(self.interfaces, &current.interfaces),
+            authoritative: new(self.authoritative, &current.authoritative),
+            accept_relayed: new(self.accept_relayed, &current.accept_relayed),
+            relay_rate_limit_burst: new(
+                self.relay_rate_limit_burst,
+                &current.relay_rate_limit_burst,
+            ),
+            relay_rate_limit_pps: new(self.relay_rate_limit_pps, &current.relay_rate_limit_pps),
+            default_lease_time: new(self.default_lease_time, &current.default_lease_time),
+            max_lease_time: new(self.max_lease_time, &current.max_lease_time),
+            dns_servers: new(self.dns_servers, &current.dns_servers),
+            domain_name: new(self.domain_name, &current.domain_name),
+            domain_search: new(self.domain_search, &current.domain_search),
+            ntp_servers: new(self.ntp_servers, &current.ntp_servers),
+            wins_servers: new(self.wins_servers, &current.wins_servers),
+            next_server: text(self.next_server, &current.next_server),
+            boot_filename: text(self.boot_filename, &current.boot_filename),
+            log_level: new(self.log_level, &current.log_level),
+            log_format: new(self.log_format, &current.log_format),
+            api_port: new(self.api_port, &current.api_port),
+            workers: new(self.workers, &current.workers),
         }
     }
 }
@@ -167,13 +170,13 @@ struct Lease {
 }
 
 impl Lease {
-    /// `networks` are those of the pools.
+    /// Converts a lease. `networks` maps pool IDs to their networks.
     fn new(lease: DhcpLease, networks: &BTreeMap<String, String>) -> Self {
         Self {
             ip_address: lease.ip_address,
             mac_address: lease.mac_address.to_string(),
-            hostname: given(lease.hostname),
-            client_id: given(lease.client_id),
+            hostname: non_empty(lease.hostname),
+            client_id: non_empty(lease.client_id),
             state: "bound",
             lease_time: lease.lease_time,
             starts: time(lease.starts),
@@ -183,7 +186,7 @@ impl Lease {
     }
 }
 
-async fn show_status(api: State<Arc<Api>>) -> Answer<Bare<Status>> {
+async fn show_status(api: State<Arc<Api>>) -> AifwResult<Bare<Status>> {
     let Enveloped(status, _) = dhcp::dhcp_status(api, read(NoQuery {})).await?;
     Ok(Bare(Status {
         running: status.running,
@@ -197,12 +200,12 @@ async fn show_status(api: State<Arc<Api>>) -> Answer<Bare<Status>> {
     }))
 }
 
-async fn show_survival(api: State<Arc<Api>>) -> Answer<Bare<DhcpHaStatus>> {
+async fn show_ha_status(api: State<Arc<Api>>) -> AifwResult<Bare<DhcpHaStatus>> {
     let Enveloped(status, _) = dhcp::dhcp_ha_status(api, read(NoQuery {})).await?;
     Ok(Bare(status))
 }
 
-async fn show_members(State(api): State<Arc<Api>>) -> Answer<Bare<Value>> {
+async fn show_ha_config(State(api): State<Arc<Api>>) -> AifwResult<Bare<Value>> {
     let me = api.member()?.local.me.0;
     let Enveloped(config, _) = dhcp::dhcp_ha_config(State(api), read(NoQuery {})).await?;
     Ok(Bare(json!({
@@ -212,16 +215,16 @@ async fn show_members(State(api): State<Arc<Api>>) -> Answer<Bare<Value>> {
     })))
 }
 
-async fn pools(api: State<Arc<Api>>) -> Answer<Vec<DhcpPoolStats>> {
+async fn pools(api: State<Arc<Api>>) -> AifwResult<Vec<DhcpPoolStats>> {
     let Enveloped(list, _) = dhcp::dhcp_pool_stats(api, read(NoQuery {})).await?;
     Ok(list.pools)
 }
 
-async fn show_usage(api: State<Arc<Api>>) -> Answer<Data<Vec<Usage>>> {
+async fn show_usage(api: State<Arc<Api>>) -> AifwResult<Data<Vec<Usage>>> {
     Ok(Data(pools(api).await?.into_iter().map(Into::into).collect()))
 }
 
-async fn show_settings(api: State<Arc<Api>>) -> Answer<Bare<Settings>> {
+async fn show_settings(api: State<Arc<Api>>) -> AifwResult<Bare<Settings>> {
     let Enveloped(config, _) = dhcp::dhcp_config(api, read(NoQuery {})).await?;
     Ok(Bare(config.into()))
 }
@@ -230,25 +233,25 @@ async fn change_settings(
     caller: Caller,
     api: State<Arc<Api>>,
     Json(form): Json<Settings>,
-) -> Answer<Done> {
-    let Bare(now) = show_settings(api.clone()).await?;
-    let request = form.request(&now);
-    let is_of_pools = request.default_lease_time.is_some() || request.dns_servers.is_some();
-    if is_of_pools && pools(api.clone()).await?.is_empty() {
-        let why = "There is no DHCP pool that could have this lease time or these DNS servers: add a subnet first";
-        return Err(refused(why));
+) -> AifwResult<Done> {
+    let Bare(current) = show_settings(api.clone()).await?;
+    let request = form.request(&current);
+    let needs_pool = request.default_lease_time.is_some() || request.dns_servers.is_some();
+    if needs_pool && pools(api.clone()).await?.is_empty() {
+        let why = "Lease time and DNS servers are stored per DHCP pool, and there is none: add a subnet first";
+        return Err(bad_request(why));
     }
     if request != DhcpV4Config::default() {
         dhcp::set_dhcp_config(caller, api, Body(request)).await?;
     }
-    Ok(Done("The settings are those of all DHCP pools now".to_owned()))
+    Ok(Done("Settings applied to all DHCP pools".to_owned()))
 }
 
-async fn apply(api: State<Arc<Api>>) -> Answer<Done> {
+async fn apply(api: State<Arc<Api>>) -> AifwResult<Done> {
     Ok(Done(dhcp::apply_dhcp(api).await?.0.to_owned()))
 }
 
-async fn list_leases(api: State<Arc<Api>>) -> Answer<Data<Vec<Lease>>> {
+async fn list_leases(api: State<Arc<Api>>) -> AifwResult<Data<Vec<Lease>>> {
     let pools = pools(api.clone()).await?.into_iter();
     let networks = pools.map(|pool| (pool.id, pool.subnet)).collect();
     let (mut leases, mut after) = (Vec::new(), None);
@@ -267,25 +270,25 @@ async fn end_lease(
     caller: Caller,
     api: State<Arc<Api>>,
     address: PathArg<Ipv4Addr>,
-) -> Answer<Done> {
-    let Enveloped(gone, _) = dhcp::end_lease(caller, api, address).await?;
-    Ok(Done(format!("The lease on {} is over", gone.id)))
+) -> AifwResult<Done> {
+    let Enveloped(deleted, _) = dhcp::end_lease(caller, api, address).await?;
+    Ok(Done(format!("Lease {} released", deleted.id)))
 }
 
-async fn start(caller: Caller, api: State<Arc<Api>>) -> Answer<Done> {
+async fn start(caller: Caller, api: State<Arc<Api>>) -> AifwResult<Done> {
     Ok(Done(service::start_dhcp(caller, api).await?.0.to_owned()))
 }
 
-async fn stop(caller: Caller, api: State<Arc<Api>>) -> Answer<Done> {
+async fn stop(caller: Caller, api: State<Arc<Api>>) -> AifwResult<Done> {
     Ok(Done(service::stop_dhcp(caller, api).await?.0.to_owned()))
 }
 
-async fn log(api: State<Arc<Api>>, Query(lines): Query<Lines>) -> Answer<Data<Vec<String>>> {
+async fn log(api: State<Arc<Api>>, Query(lines): Query<Lines>) -> AifwResult<Data<Vec<String>>> {
     Ok(Data(service::dhcp_log(api, read(lines.into())).await?.0.lines))
 }
 
-/// As AiFw answers while its cluster sets the peers.
-async fn choose_members() -> (StatusCode, Bare<Value>) {
+/// Rejects the change as AiFw does when its cluster manages the HA peers.
+async fn set_ha_config() -> (StatusCode, Bare<Value>) {
     let detail = service::set_dhcp_ha_config().await.to_string();
     (StatusCode::CONFLICT, Bare(json!({ "detail": detail })))
 }
@@ -293,8 +296,8 @@ async fn choose_members() -> (StatusCode, Bare<Value>) {
 pub(super) fn routes() -> Router<App> {
     Router::new()
         .route("/api/v1/dhcp/status", get(show_status))
-        .route("/api/v1/dhcp/ha/status", get(show_survival))
-        .route("/api/v1/dhcp/ha/config", get(show_members).put(choose_members))
+        .route("/api/v1/dhcp/ha/status", get(show_ha_status))
+        .route("/api/v1/dhcp/ha/config", get(show_ha_config).put(set_ha_config))
         .route("/api/v1/dhcp/start", post(start))
         .route("/api/v1/dhcp/restart", post(start))
         .route("/api/v1/dhcp/stop", post(stop))
@@ -314,14 +317,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_sent_back_as_it_was_read_changes_nothing() {
+    fn an_unchanged_form_changes_nothing() {
         let config =
             DhcpV4Config { next_server: Some("192.0.2.9".to_owned()), ..DhcpV4Config::default() };
-        let now = Settings::from(config);
+        let current = Settings::from(config);
         let sent = |changes: Value| {
-            let mut form = serde_json::to_value(&now).unwrap();
+            let mut form = serde_json::to_value(&current).unwrap();
             form.as_object_mut().unwrap().extend(changes.as_object().unwrap().clone());
-            serde_json::from_value::<Settings>(form).unwrap().request(&now)
+            serde_json::from_value::<Settings>(form).unwrap().request(&current)
         };
         assert_eq!(sent(json!({})), DhcpV4Config::default());
         let cleared = DhcpV4Config { next_server: Some(String::new()), ..DhcpV4Config::default() };

@@ -1,14 +1,14 @@
-//! The name service: its settings, names of one's own, domains with servers of theirs, and who may ask.
+//! DNS resolver: settings, host overrides, domain forwarding and access lists.
 
 mod blocklists;
 
-use super::forms::{Form, check, fields, shown, taken};
-use super::interfaces::Refusal;
+use super::forms::{Form, check, extract, fields, to_form};
+use super::interfaces::MessageError;
 use super::ntp::Lines;
-use super::{Answer, Bare, Created, Data, Done, Json, read};
-use crate::http::extract::{Body, Enveloped, NoQuery, PathArg, Told};
+use super::{AifwResult, Bare, Created, Data, Done, Json, read};
+use crate::http::extract::{Body, Enveloped, NoQuery, PathArg, WithMessage};
 use crate::http::router::App;
-use crate::http::stream::StreamRight;
+use crate::http::stream::StreamGrant;
 use crate::operations::dns::{self, records};
 use crate::operations::live::open;
 use api::types::dns::DnsFrame;
@@ -45,7 +45,7 @@ const HOST: [&str; 7] =
 const DOMAIN: [&str; 4] = ["domain", "server", "description", "enabled"];
 const ACL: [&str; 3] = ["network", "action", "description"];
 
-/// How the service is, whatever is set.
+/// Read-only fields of the form.
 fn fixed() -> Form {
     fields(json!({
         "backend": "unbound",
@@ -75,7 +75,7 @@ fn fixed() -> Form {
     }))
 }
 
-/// Servers that know all names: one list here, and there one for each way to ask.
+/// Upstream DNS servers. We keep one list; AiFw has one for plain DNS and one for DNS over TLS.
 #[derive(Debug, Default, PartialEq, Eq, Serialize)]
 struct Forwarding {
     forwarding_enabled: bool,
@@ -98,7 +98,7 @@ impl Forwarding {
         }
     }
 
-    /// The servers of a form, if it says anything about them.
+    /// Returns the upstream servers of a form; `None` if it has no forwarding fields.
     fn servers(form: &Form) -> Option<Vec<String>> {
         let on = |name: &str| form.get(name).and_then(Value::as_bool);
         let list = |name: &str| -> Vec<String> {
@@ -118,7 +118,7 @@ struct Servers {
     servers: Vec<String>,
 }
 
-async fn machine(api: State<Arc<Api>>) -> Bare<Servers> {
+async fn host_resolvers(api: State<Arc<Api>>) -> Bare<Servers> {
     let Enveloped(found, _) = dns::list_name_servers(api, read(NoQuery {})).await;
     Bare(Servers { servers: found.servers })
 }
@@ -141,27 +141,27 @@ struct Status {
     probe_enabled: bool,
 }
 
-async fn status(api: State<Arc<Api>>) -> Answer<Bare<Status>> {
-    let Enveloped(now, _) = dns::dns_status(api, read(NoQuery {})).await?;
+async fn status(api: State<Arc<Api>>) -> AifwResult<Bare<Status>> {
+    let Enveloped(current, _) = dns::dns_status(api, read(NoQuery {})).await?;
     Ok(Bare(Status {
-        running: now.running,
-        version: now.version,
-        backend: now.backend,
-        total_hosts: now.total_hosts,
-        total_domains: now.total_domains,
-        total_acls: now.total_acls,
-        queries_total: now.queries_total,
-        cache_hits: now.cache_hits,
-        cache_misses: now.cache_misses,
-        listening_udp: now.running,
-        listening_tcp: now.running,
+        running: current.running,
+        version: current.version,
+        backend: current.backend,
+        total_hosts: current.total_hosts,
+        total_domains: current.total_domains,
+        total_acls: current.total_acls,
+        queries_total: current.queries_total,
+        cache_hits: current.cache_hits,
+        cache_misses: current.cache_misses,
+        listening_udp: current.running,
+        listening_tcp: current.running,
         last_switch_at: None,
         last_switch_result: None,
         probe_enabled: true,
     }))
 }
 
-/// What is remembered and blocked. Nobody counts what is forgotten, nor questions by list.
+/// Converts the cache and blocklist statistics. Evictions and per-list hits are not counted.
 fn counts(DnsStats { ts, cache, rpz, .. }: DnsStats) -> Value {
     let zone = |zone: DnsZoneStats| json!({ "name": zone.name, "rules": zone.rules, "hits": 0 });
     let per_zone: Vec<_> = rpz.per_zone.into_iter().map(zone).collect();
@@ -175,37 +175,37 @@ fn counts(DnsStats { ts, cache, rpz, .. }: DnsStats) -> Value {
     })
 }
 
-async fn stats(api: State<Arc<Api>>) -> Answer<Bare<Value>> {
+async fn stats(api: State<Arc<Api>>) -> AifwResult<Bare<Value>> {
     Ok(Bare(counts(dns::dns_stats(api, read(NoQuery {})).await?.0)))
 }
 
 async fn socket(
     State(app): State<App>,
-    Extension(right): Extension<StreamRight>,
+    Extension(grant): Extension<StreamGrant>,
     upgrade: Result<WebSocketUpgrade, WebSocketUpgradeRejection>,
-) -> Answer<Response> {
+) -> AifwResult<Response> {
     let texts = dns::stream::frames(app.api.clone()).map(|frame| match frame {
         DnsFrame::Stats(stats) => json!({ "type": "stats", "data": counts(stats) }).to_string(),
         DnsFrame::Block(_) => json!(frame).to_string(),
     });
-    Ok(open(&app, right, upgrade, texts.boxed())?)
+    Ok(open(&app, grant, upgrade, texts.boxed())?)
 }
 
-async fn settings(api: State<Arc<Api>>) -> Answer<Bare<Form>> {
-    let Enveloped(now, _) = dns::dns_config(api, read(NoQuery {})).await?;
-    let forwarding = Forwarding::of(now.forwarding_servers.clone().unwrap_or_default());
-    Ok(Bare(shown(&now, &SETTINGS, shown(&forwarding, &FORWARDING, fixed()))))
+async fn settings(api: State<Arc<Api>>) -> AifwResult<Bare<Form>> {
+    let Enveloped(current, _) = dns::dns_config(api, read(NoQuery {})).await?;
+    let forwarding = Forwarding::of(current.forwarding_servers.clone().unwrap_or_default());
+    Ok(Bare(to_form(&current, &SETTINGS, to_form(&forwarding, &FORWARDING, fixed()))))
 }
 
-async fn change(caller: Caller, api: State<Arc<Api>>, Json(form): Json<Form>) -> Answer<Done> {
+async fn change(caller: Caller, api: State<Arc<Api>>, Json(form): Json<Form>) -> AifwResult<Done> {
     check(&form, &fixed())?;
     let forwarding_servers = Forwarding::servers(&form);
-    let request = DnsSettings { forwarding_servers, ..taken(form, &SETTINGS)? };
-    let Told(text, ..) = dns::set_dns_config(caller, api, Body(request)).await?;
+    let request = DnsSettings { forwarding_servers, ..extract(form, &SETTINGS)? };
+    let WithMessage(text, ..) = dns::set_dns_config(caller, api, Body(request)).await?;
     Ok(Done(text))
 }
 
-/// What became of the service.
+/// Result of a service action.
 #[derive(Serialize)]
 struct Report {
     backend: &'static str,
@@ -217,10 +217,11 @@ struct Report {
     message: String,
 }
 
-/// It may need a moment to start, and its page would call that a failure.
-async fn report(api: State<Arc<Api>>, message: String) -> Result<Bare<Report>, Refusal> {
-    let Enveloped(now, _) = dns::dns_config(api, read(NoQuery {})).await?;
-    let enabled = now.enabled.unwrap_or_default();
+/// Builds the report from the settings instead of a probe: the resolver may take a moment to start, which the UI would
+/// show as a failure.
+async fn report(api: State<Arc<Api>>, message: String) -> Result<Bare<Report>, MessageError> {
+    let Enveloped(current, _) = dns::dns_config(api, read(NoQuery {})).await?;
+    let enabled = current.enabled.unwrap_or_default();
     Ok(Bare(Report {
         backend: "unbound",
         enabled,
@@ -232,56 +233,56 @@ async fn report(api: State<Arc<Api>>, message: String) -> Result<Bare<Report>, R
     }))
 }
 
-async fn apply(api: State<Arc<Api>>) -> Result<Bare<Report>, Refusal> {
+async fn apply(api: State<Arc<Api>>) -> Result<Bare<Report>, MessageError> {
     let done = dns::apply_dns(api.clone()).await?;
     report(api, done.0.to_owned()).await
 }
 
-async fn start(caller: Caller, api: State<Arc<Api>>) -> Result<Bare<Report>, Refusal> {
-    let Told(text, ..) = dns::start_dns(caller, api.clone()).await?;
+async fn start(caller: Caller, api: State<Arc<Api>>) -> Result<Bare<Report>, MessageError> {
+    let WithMessage(text, ..) = dns::start_dns(caller, api.clone()).await?;
     report(api, text).await
 }
 
-async fn stop(caller: Caller, api: State<Arc<Api>>) -> Result<Bare<Report>, Refusal> {
-    let Told(text, ..) = dns::stop_dns(caller, api.clone()).await?;
+async fn stop(caller: Caller, api: State<Arc<Api>>) -> Result<Bare<Report>, MessageError> {
+    let WithMessage(text, ..) = dns::stop_dns(caller, api.clone()).await?;
     report(api, text).await
 }
 
-async fn restart(caller: Caller, api: State<Arc<Api>>) -> Result<Bare<Report>, Refusal> {
-    let Told(text, ..) = dns::restart_dns(caller, api.clone()).await?;
+async fn restart(caller: Caller, api: State<Arc<Api>>) -> Result<Bare<Report>, MessageError> {
+    let WithMessage(text, ..) = dns::restart_dns(caller, api.clone()).await?;
     report(api, text).await
 }
 
-async fn log(api: State<Arc<Api>>, Query(lines): Query<Lines>) -> Answer<Data<Vec<String>>> {
+async fn log(api: State<Arc<Api>>, Query(lines): Query<Lines>) -> AifwResult<Data<Vec<String>>> {
     let Enveloped(log, _) = dns::dns_log(api, read(lines.into())).await?;
     Ok(Data(log.lines))
 }
 
-/// An entry, when it was made: nobody keeps that.
+/// An entry with an empty creation time, which is not stored.
 #[derive(Serialize)]
-struct Made<T> {
+struct WithCreatedAt<T> {
     #[serde(flatten)]
     entry: T,
     created_at: &'static str,
 }
 
-fn made<T>(entry: T) -> Made<T> {
-    Made { entry, created_at: "" }
+fn with_created_at<T>(entry: T) -> WithCreatedAt<T> {
+    WithCreatedAt { entry, created_at: "" }
 }
 
-async fn hosts(api: State<Arc<Api>>) -> Answer<Data<Vec<Made<DnsHost>>>> {
+async fn hosts(api: State<Arc<Api>>) -> AifwResult<Data<Vec<WithCreatedAt<DnsHost>>>> {
     let Enveloped(list, _) = records::list_dns_hosts(api, read(NoQuery {})).await?;
-    Ok(Data(list.hosts.into_iter().map(made).collect()))
+    Ok(Data(list.hosts.into_iter().map(with_created_at).collect()))
 }
 
 async fn add_host(
     caller: Caller,
     api: State<Arc<Api>>,
     Json(form): Json<Form>,
-) -> Answer<Created<Made<DnsHost>>> {
-    let request = Body(taken(form, &HOST)?);
+) -> AifwResult<Created<WithCreatedAt<DnsHost>>> {
+    let request = Body(extract(form, &HOST)?);
     let (_, Enveloped(host, _)) = records::create_dns_host(caller, api, request).await?;
-    Ok(Created(made(host)))
+    Ok(Created(with_created_at(host)))
 }
 
 async fn change_host(
@@ -289,30 +290,34 @@ async fn change_host(
     api: State<Arc<Api>>,
     id: PathArg<String>,
     Json(form): Json<Form>,
-) -> Answer<Data<Made<DnsHost>>> {
-    let request = Body(taken(form, &HOST)?);
+) -> AifwResult<Data<WithCreatedAt<DnsHost>>> {
+    let request = Body(extract(form, &HOST)?);
     let Enveloped(host, _) = records::update_dns_host(caller, api, id, request).await?;
-    Ok(Data(made(host)))
+    Ok(Data(with_created_at(host)))
 }
 
-async fn remove_host(caller: Caller, api: State<Arc<Api>>, id: PathArg<String>) -> Answer<Done> {
+async fn remove_host(
+    caller: Caller,
+    api: State<Arc<Api>>,
+    id: PathArg<String>,
+) -> AifwResult<Done> {
     records::delete_dns_host(caller, api, id).await?;
-    Ok(Done("The name is removed".to_owned()))
+    Ok(Done("Host override deleted".to_owned()))
 }
 
-async fn domains(api: State<Arc<Api>>) -> Answer<Data<Vec<Made<DnsDomain>>>> {
+async fn domains(api: State<Arc<Api>>) -> AifwResult<Data<Vec<WithCreatedAt<DnsDomain>>>> {
     let Enveloped(list, _) = records::list_dns_domains(api, read(NoQuery {})).await?;
-    Ok(Data(list.domains.into_iter().map(made).collect()))
+    Ok(Data(list.domains.into_iter().map(with_created_at).collect()))
 }
 
 async fn add_domain(
     caller: Caller,
     api: State<Arc<Api>>,
     Json(form): Json<Form>,
-) -> Answer<Created<Made<DnsDomain>>> {
-    let request = Body(taken(form, &DOMAIN)?);
+) -> AifwResult<Created<WithCreatedAt<DnsDomain>>> {
+    let request = Body(extract(form, &DOMAIN)?);
     let (_, Enveloped(domain, _)) = records::create_dns_domain(caller, api, request).await?;
-    Ok(Created(made(domain)))
+    Ok(Created(with_created_at(domain)))
 }
 
 async fn change_domain(
@@ -320,40 +325,44 @@ async fn change_domain(
     api: State<Arc<Api>>,
     id: PathArg<String>,
     Json(form): Json<Form>,
-) -> Answer<Data<Made<DnsDomain>>> {
-    let request = Body(taken(form, &DOMAIN)?);
+) -> AifwResult<Data<WithCreatedAt<DnsDomain>>> {
+    let request = Body(extract(form, &DOMAIN)?);
     let Enveloped(domain, _) = records::update_dns_domain(caller, api, id, request).await?;
-    Ok(Data(made(domain)))
+    Ok(Data(with_created_at(domain)))
 }
 
-async fn remove_domain(caller: Caller, api: State<Arc<Api>>, id: PathArg<String>) -> Answer<Done> {
+async fn remove_domain(
+    caller: Caller,
+    api: State<Arc<Api>>,
+    id: PathArg<String>,
+) -> AifwResult<Done> {
     records::delete_dns_domain(caller, api, id).await?;
-    Ok(Done("The domain is removed".to_owned()))
+    Ok(Done("Domain override deleted".to_owned()))
 }
 
-async fn acls(api: State<Arc<Api>>) -> Answer<Data<Vec<Made<DnsAcl>>>> {
+async fn acls(api: State<Arc<Api>>) -> AifwResult<Data<Vec<WithCreatedAt<DnsAcl>>>> {
     let Enveloped(list, _) = records::list_dns_acls(api, read(NoQuery {})).await?;
-    Ok(Data(list.acls.into_iter().map(made).collect()))
+    Ok(Data(list.acls.into_iter().map(with_created_at).collect()))
 }
 
 async fn add_acl(
     caller: Caller,
     api: State<Arc<Api>>,
     Json(form): Json<Form>,
-) -> Answer<Created<Made<DnsAcl>>> {
-    let request = Body(taken(form, &ACL)?);
+) -> AifwResult<Created<WithCreatedAt<DnsAcl>>> {
+    let request = Body(extract(form, &ACL)?);
     let (_, Enveloped(acl, _)) = records::create_dns_acl(caller, api, request).await?;
-    Ok(Created(made(acl)))
+    Ok(Created(with_created_at(acl)))
 }
 
-async fn remove_acl(caller: Caller, api: State<Arc<Api>>, id: PathArg<String>) -> Answer<Done> {
+async fn remove_acl(caller: Caller, api: State<Arc<Api>>, id: PathArg<String>) -> AifwResult<Done> {
     records::delete_dns_acl(caller, api, id).await?;
-    Ok(Done("The rule is removed".to_owned()))
+    Ok(Done("Access rule deleted".to_owned()))
 }
 
 pub(super) fn routes() -> Router<App> {
     Router::new()
-        .route("/api/v1/dns", get(machine).put(super::updates::set_name_servers))
+        .route("/api/v1/dns", get(host_resolvers).put(super::updates::set_name_servers))
         .route("/api/v1/dns/stats", get(stats))
         .route("/api/v1/dns/stream", get(socket))
         .route("/api/v1/dns/resolver/status", get(status))
@@ -377,7 +386,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn one_list_of_servers_is_two_there_and_back() {
+    fn forwarding_servers_round_trip_through_both_lists() {
         let list = |servers: &[&str]| servers.iter().map(|s| (*s).to_owned()).collect::<Vec<_>>();
         for servers in [list(&[]), list(&["192.0.2.53"]), list(&["192.0.2.53@853#dns.example"])] {
             let form = fields(serde_json::to_value(Forwarding::of(servers.clone())).unwrap());

@@ -1,13 +1,14 @@
-//! Forms with more fields than this product has settings. What stands in them is taken, and nobody may change the rest.
+//! Helpers for forms that have more fields than this product has settings. Supported fields are extracted; the others
+//! are read-only.
 
-use super::{Answer, refused};
+use super::{AifwResult, bad_request};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::{Map, Value};
 
 pub(super) type Form = Map<String, Value>;
 
-/// Whether a field of a form is left empty.
+/// Returns whether a form field is empty.
 fn is_empty(value: &Value) -> bool {
     match value {
         Value::Null => true,
@@ -17,31 +18,35 @@ fn is_empty(value: &Value) -> bool {
     }
 }
 
-/// What a form says under these names; `null` stands for what is left off.
-pub(super) fn taken<T: DeserializeOwned>(mut form: Form, names: &[&str]) -> Answer<T> {
+/// Deserializes the fields `names` of a form. `null` counts as omitted.
+pub(super) fn extract<T: DeserializeOwned>(mut form: Form, names: &[&str]) -> AifwResult<T> {
     form.retain(|name, value| names.contains(&name.as_str()) && !value.is_null());
-    serde_json::from_value(Value::Object(form)).map_err(|error| refused(error.to_string()))
+    serde_json::from_value(Value::Object(form)).map_err(|error| bad_request(error.to_string()))
 }
 
-/// Refuses another value for what is as it is. A form sends back all that it has read.
-pub(super) fn check(form: &Form, fixed: &Form) -> Answer<()> {
-    let changed = fixed.iter().find(|(name, is)| {
-        form.get(*name).is_some_and(|sent| sent != *is && !(is_empty(sent) && is_empty(is)))
+/// Rejects changes to the read-only fields in `fixed`. Unchanged values pass, because the UI sends back everything that
+/// it read.
+pub(super) fn check(form: &Form, fixed: &Form) -> AifwResult<()> {
+    let changed = fixed.iter().find(|(name, fixed_value)| {
+        form.get(*name)
+            .is_some_and(|sent| sent != *fixed_value && !(is_empty(sent) && is_empty(fixed_value)))
     });
     match changed {
-        Some((name, is)) => Err(refused(format!("{name} cannot be changed: it is {is}"))),
+        Some((name, fixed_value)) => {
+            Err(bad_request(format!("{name} cannot be changed: it is {fixed_value}")))
+        }
         None => Ok(()),
     }
 }
 
-/// What a form shows: settings under these names, and the rest as it is.
-pub(super) fn shown(settings: &impl Serialize, names: &[&str], fixed: Form) -> Form {
+/// Builds a form from the fields `names` of `settings` and the read-only fields.
+pub(super) fn to_form(settings: &impl Serialize, names: &[&str], fixed: Form) -> Form {
     let settings = serde_json::to_value(settings).unwrap_or_default();
     let set = names.iter().map(|name| ((*name).to_owned(), settings[*name].clone()));
     fixed.into_iter().chain(set).collect()
 }
 
-/// The fields of a JSON object.
+/// Returns the fields of a JSON object.
 pub(super) fn fields(object: Value) -> Form {
     if let Value::Object(fields) = object { fields } else { Form::new() }
 }
@@ -52,9 +57,9 @@ mod tests {
     use serde_json::json;
 
     #[test]
-    fn a_form_may_send_back_what_it_has_read_and_change_what_can_be() {
+    fn read_only_fields_may_be_sent_back_but_not_changed() {
         let fixed = fields(json!({ "port": 53, "interface": null }));
-        let read = shown(&json!({ "enabled": true, "own": 1 }), &["enabled"], fixed.clone());
+        let read = to_form(&json!({ "enabled": true, "own": 1 }), &["enabled"], fixed.clone());
         assert_eq!(read, fields(json!({ "enabled": true, "port": 53, "interface": null })));
         for (form, is_fine) in [
             (Value::Object(read), true),
@@ -65,6 +70,9 @@ mod tests {
             assert_eq!(check(&fields(form.clone()), &fixed).is_ok(), is_fine, "{form}");
         }
         let form = fields(json!({ "enabled": true, "note": null, "port": 53 }));
-        assert_eq!(taken::<Value>(form, &["enabled", "note"]).unwrap(), json!({ "enabled": true }));
+        assert_eq!(
+            extract::<Value>(form, &["enabled", "note"]).unwrap(),
+            json!({ "enabled": true })
+        );
     }
 }

@@ -1,8 +1,8 @@
-//! Interfaces of the node that answers.
+//! Network interfaces of this node.
 
-use super::rules::given;
-use super::{Data, Done, Json, Wrong, read};
-use crate::http::extract::{Body, Enveloped, NoQuery, PathArg, Told};
+use super::rules::non_empty;
+use super::{AifwError, Data, Done, Json, read};
+use crate::http::extract::{Body, Enveloped, NoQuery, PathArg, WithMessage};
 use crate::http::router::App;
 use crate::operations::{interfaces, network};
 use api::ApiError;
@@ -19,38 +19,38 @@ use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
 use std::sync::Arc;
 
-/// What an interface without a role has for one here.
+/// Our role name for an interface without a role.
 const NO_ROLE: &str = "other";
-/// What FreeBSD takes for an IPv6 address without a prefix length.
+/// FreeBSD's default prefix length for an IPv6 address.
 const PREFIX_LEN: u8 = 64;
 
-/// A refusal as `{"message": …}`: the pages about aliases, interfaces, routes and VLANs show that.
-pub(super) struct Refusal(Wrong);
+/// An error of the form `{"message": …}`, which the alias, interface, route and VLAN pages display.
+pub(super) struct MessageError(AifwError);
 
-impl From<ApiError> for Refusal {
+impl From<ApiError> for MessageError {
     fn from(error: ApiError) -> Self {
         Self(error.into())
     }
 }
 
-impl From<Wrong> for Refusal {
-    fn from(wrong: Wrong) -> Self {
-        Self(wrong)
+impl From<AifwError> for MessageError {
+    fn from(error: AifwError) -> Self {
+        Self(error)
     }
 }
 
-impl IntoResponse for Refusal {
+impl IntoResponse for MessageError {
     fn into_response(self) -> Response {
         (self.0.status, Done(self.0.error.to_string())).into_response()
     }
 }
 
-/// An address without its prefix length.
+/// Strips the prefix length from an address.
 fn bare(address: &str) -> String {
     address.split('/').next().unwrap_or_default().to_owned()
 }
 
-/// The first IPv6 address that is known beyond the link.
+/// Returns the first IPv6 address that is not link-local.
 fn global(interface: &Interface) -> Option<String> {
     let mut all = interface.addresses.iter();
     all.find(|text| text.contains(':') && !text.starts_with("fe80:")).map(|text| bare(text))
@@ -60,24 +60,24 @@ pub(super) fn with_prefix_len(address: &str) -> String {
     if address.contains('/') { address.to_owned() } else { format!("{address}/{PREFIX_LEN}") }
 }
 
-/// The interface looks for the role WAN; what leads to subscribers is its LAN.
+/// Maps a role to AiFw's name: core and upstream are WAN, access is LAN.
 pub(super) fn role(role: &str) -> Option<String> {
-    let word = match role {
+    let label = match role {
         "core" | "upstream" => "WAN",
         "access" => "LAN",
         NO_ROLE => return None,
         other => other,
     };
-    Some(word.to_owned())
+    Some(label.to_owned())
 }
 
-/// Whether it is switched on: forms send that back.
+/// Returns the administrative status instead of the link state, because forms send it back.
 fn status(interface: &Interface) -> &'static str {
     if interface.status == "disabled" { "down" } else { "up" }
 }
 
 #[derive(Serialize)]
-struct Brief {
+struct Summary {
     name: String,
     ipv4: Option<String>,
     ipv6: Option<String>,
@@ -86,7 +86,7 @@ struct Brief {
     role: Option<String>,
 }
 
-impl From<Interface> for Brief {
+impl From<Interface> for Summary {
     fn from(interface: Interface) -> Self {
         Self {
             ipv4: interface.ipv4.as_deref().map(bare),
@@ -102,7 +102,7 @@ impl From<Interface> for Brief {
 #[derive(Serialize)]
 struct Record {
     #[serde(flatten)]
-    brief: Brief,
+    summary: Summary,
     ipv4_netmask: Option<String>,
     mtu: u32,
     media: Option<String>,
@@ -146,14 +146,14 @@ impl From<InterfaceDetail> for Record {
             ipv4_netmask: netmask.map(|mask| format!("{:#010x}", mask.to_bits())),
             mtu: detail.interface.mtu,
             media: None,
-            description: given(detail.description),
+            description: non_empty(detail.description),
             is_vlan: detail.is_vlan,
             vlan_id: detail.vlan_id,
             vlan_parent: detail.vlan_parent,
             traffic: (&detail.interface).into(),
             gateway: detail.gateway,
             ipv4_mode: detail.ipv4_mode,
-            brief: detail.interface.into(),
+            summary: detail.interface.into(),
         }
     }
 }
@@ -181,61 +181,64 @@ struct RoleForm {
     role: String,
 }
 
-async fn list(api: State<Arc<Api>>) -> Result<Data<Vec<Brief>>, Refusal> {
+async fn list(api: State<Arc<Api>>) -> Result<Data<Vec<Summary>>, MessageError> {
     let Enveloped(list, _) = network::list_interfaces(api, read(NoQuery {})).await?;
     let others = list.interfaces.into_iter().filter(|interface| !interface.name.starts_with("lo"));
     Ok(Data(others.map(Into::into).collect()))
 }
 
-async fn details(api: State<Arc<Api>>) -> Result<Vec<InterfaceDetail>, Refusal> {
+async fn details(api: State<Arc<Api>>) -> Result<Vec<InterfaceDetail>, MessageError> {
     let list = interfaces::list_interface_details(api, read(NodeQuery::default()));
     let Enveloped(list, _) = list.await?;
     Ok(list.interfaces)
 }
 
-/// The largest packet of each interface that there is.
-pub(super) async fn mtus(api: State<Arc<Api>>) -> Result<BTreeMap<String, u32>, Refusal> {
+/// Returns the MTU of each existing interface.
+pub(super) async fn mtus(api: State<Arc<Api>>) -> Result<BTreeMap<String, u32>, MessageError> {
     let all = details(api).await?.into_iter();
     Ok(all.map(|detail| (detail.interface.name, detail.interface.mtu)).collect())
 }
 
-async fn list_details(api: State<Arc<Api>>) -> Result<Data<Vec<Record>>, Refusal> {
+async fn list_details(api: State<Arc<Api>>) -> Result<Data<Vec<Record>>, MessageError> {
     Ok(Data(details(api).await?.into_iter().map(Into::into).collect()))
 }
 
-async fn list_roles(api: State<Arc<Api>>) -> Result<Data<Vec<(String, String)>>, Refusal> {
+async fn list_roles(api: State<Arc<Api>>) -> Result<Data<Vec<(String, String)>>, MessageError> {
     let list = interfaces::list_interface_roles(api, read(NodeQuery::default()));
     let Enveloped(list, _) = list.await?;
     let pairs = list.roles.into_iter().filter_map(|found| Some((found.name, role(&found.role)?)));
     Ok(Data(pairs.collect()))
 }
 
-async fn count(api: State<Arc<Api>>, name: PathArg<String>) -> Result<Data<Counters>, Refusal> {
+async fn count(
+    api: State<Arc<Api>>,
+    name: PathArg<String>,
+) -> Result<Data<Counters>, MessageError> {
     let stats = interfaces::interface_stats(api, name, read(NodeQuery::default()));
     let Enveloped(stats, _) = stats.await?;
     let traffic = (&stats.interface).into();
     Ok(Data(Counters { name: stats.interface.name, traffic }))
 }
 
-async fn give_role(
+async fn assign_role(
     caller: Caller,
     api: State<Arc<Api>>,
     PathArg(name): PathArg<String>,
-    wanted: &str,
-) -> Result<Done, Refusal> {
-    let now =
+    requested: &str,
+) -> Result<Done, MessageError> {
+    let current =
         interfaces::interface_role(api.clone(), PathArg(name.clone()), read(NodeQuery::default()));
-    let Enveloped(now, _) = now.await?;
-    let role = match wanted.to_lowercase() {
-        _ if role(&now.role).as_deref() == Some(wanted) => now.role,
-        word if word == "wan" => "upstream".to_owned(),
-        word => word,
+    let Enveloped(current, _) = current.await?;
+    let role = match requested.to_lowercase() {
+        _ if role(&current.role).as_deref() == Some(requested) => current.role,
+        label if label == "wan" => "upstream".to_owned(),
+        label => label,
     };
     let request = Body(RoleRequest { role });
     let query = read(NodeQuery::default());
-    let Told(words, ..) =
+    let WithMessage(message, ..) =
         interfaces::set_interface_role(caller, api, PathArg(name), query, request).await?;
-    Ok(Done(words))
+    Ok(Done(message))
 }
 
 async fn set_role(
@@ -243,30 +246,32 @@ async fn set_role(
     api: State<Arc<Api>>,
     name: PathArg<String>,
     Json(RoleForm { role }): Json<RoleForm>,
-) -> Result<Done, Refusal> {
-    give_role(caller, api, name, &role).await
+) -> Result<Done, MessageError> {
+    assign_role(caller, api, name, &role).await
 }
 
 async fn drop_role(
     caller: Caller,
     api: State<Arc<Api>>,
     name: PathArg<String>,
-) -> Result<Done, Refusal> {
-    give_role(caller, api, name, NO_ROLE).await
+) -> Result<Done, MessageError> {
+    assign_role(caller, api, name, NO_ROLE).await
 }
 
-/// Changes an interface; what is left off stays.
+/// Updates an interface. Omitted fields keep their values.
 async fn configure(
     caller: Caller,
     api: State<Arc<Api>>,
     PathArg(name): PathArg<String>,
     Json(form): Json<Form>,
-) -> Result<Done, Refusal> {
+) -> Result<Done, MessageError> {
     let all = details(api.clone()).await?;
     let addresses = all.into_iter().filter(|detail| detail.interface.name == name);
-    let there: Vec<_> = addresses.flat_map(|detail| detail.interface.addresses).collect();
-    // The form has it without the prefix length, which then stays.
-    let is_new = |wish: &String| !wish.is_empty() && there.iter().all(|text| bare(text) != *wish);
+    let existing: Vec<_> = addresses.flat_map(|detail| detail.interface.addresses).collect();
+    // The form has the address without a prefix length; skip an existing address so that it keeps its own.
+    let is_new = |address_text: &String| {
+        !address_text.is_empty() && existing.iter().all(|text| bare(text) != *address_text)
+    };
     let request = InterfaceRequest {
         ipv4_mode: form.ipv4_mode,
         ipv4_address: form.ipv4_address,
@@ -278,9 +283,9 @@ async fn configure(
         ..InterfaceRequest::default()
     };
     let (query, request) = (read(NodeQuery::default()), Body(request));
-    let Told(words, ..) =
+    let WithMessage(message, ..) =
         interfaces::set_interface(caller, api, PathArg(name), query, request).await?;
-    Ok(Done(words))
+    Ok(Done(message))
 }
 
 pub(super) fn routes() -> Router<App> {

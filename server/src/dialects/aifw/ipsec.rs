@@ -1,7 +1,8 @@
-//! Tunnels of IPsec. The form has neither key nor networks: a tunnel gets a key, and joins its two addresses unless a script names more.
+//! IPsec tunnels. AiFw's form has no key and no networks, so a key is generated and the tunnel connects just the two
+//! endpoints, unless a script supplies more.
 
-use super::forms::{Form, check, fields, taken};
-use super::{Answer, Created, Data, Done, Json, read, refused, time};
+use super::forms::{Form, check, extract, fields};
+use super::{AifwResult, Created, Data, Done, Json, bad_request, read, time};
 use crate::http::extract::{Body, NoQuery, PathArg};
 use crate::http::router::App;
 use crate::operations::vpn::ipsec;
@@ -22,7 +23,7 @@ type Node = State<Arc<Api>>;
 const FIELDS: [&str; 6] =
     ["name", "remote_addr", "preshared_key", "local_networks", "remote_networks", "enabled"];
 
-fn shown(IpsecTunnel { id, config, local_addr, state }: IpsecTunnel) -> Value {
+fn to_form(IpsecTunnel { id, config, local_addr, state }: IpsecTunnel) -> Value {
     let status = if state.is_up {
         "up"
     } else if state.problem.is_some() {
@@ -38,27 +39,31 @@ fn shown(IpsecTunnel { id, config, local_addr, state }: IpsecTunnel) -> Value {
     })
 }
 
-/// What is absent stays as it is in `now`.
-async fn wanted(api: &Node, now: &IpsecTunnelConfig, form: Form) -> Answer<IpsecTunnelConfig> {
+/// Merges a form into `current`. Omitted fields keep their values.
+async fn merged(
+    api: &Node,
+    current: &IpsecTunnelConfig,
+    form: Form,
+) -> AifwResult<IpsecTunnelConfig> {
     let own = running(&*api.read(ReadLevel::default()).await?).config.vpn.address;
     let own = own.ok_or_else(|| {
-        refused("vpn.address of the configuration is missing: it is the local address")
+        bad_request("Set vpn.address in the configuration first: it is the tunnel's local address")
     })?;
     check(&form, &fields(json!({ "local_addr": own, "protocol": "esp", "mode": "tunnel" })))?;
-    taken(fields(json!(now)).into_iter().chain(form).collect(), &FIELDS)
+    extract(fields(json!(current)).into_iter().chain(form).collect(), &FIELDS)
 }
 
-async fn all(api: Node) -> Answer<Vec<IpsecTunnel>> {
+async fn all(api: Node) -> AifwResult<Vec<IpsecTunnel>> {
     Ok(ipsec::list_ipsec_tunnels(api, read(NoQuery {})).await?.0.tunnels)
 }
 
-async fn list(api: Node) -> Answer<Data<Vec<Value>>> {
-    Ok(Data(all(api).await?.into_iter().map(shown).collect()))
+async fn list(api: Node) -> AifwResult<Data<Vec<Value>>> {
+    Ok(Data(all(api).await?.into_iter().map(to_form).collect()))
 }
 
-async fn add(caller: Caller, api: Node, Json(form): Json<Form>) -> Answer<Created<Value>> {
-    let new = wanted(&api, &IpsecTunnelConfig::default(), form).await?;
-    Ok(Created(shown(ipsec::create_ipsec_tunnel(caller, api, Body(new)).await?.1.0)))
+async fn add(caller: Caller, api: Node, Json(form): Json<Form>) -> AifwResult<Created<Value>> {
+    let new = merged(&api, &IpsecTunnelConfig::default(), form).await?;
+    Ok(Created(to_form(ipsec::create_ipsec_tunnel(caller, api, Body(new)).await?.1.0)))
 }
 
 async fn change(
@@ -66,15 +71,15 @@ async fn change(
     api: Node,
     id: PathArg<String>,
     Json(form): Json<Form>,
-) -> Answer<Data<Value>> {
-    let now = all(api.clone()).await?.into_iter().find(|one| one.id == id.0);
-    let new = wanted(&api, &now.map(|one| one.config).unwrap_or_default(), form).await?;
-    Ok(Data(shown(ipsec::update_ipsec_tunnel(caller, api, id, Body(new)).await?.0)))
+) -> AifwResult<Data<Value>> {
+    let current = all(api.clone()).await?.into_iter().find(|one| one.id == id.0);
+    let new = merged(&api, &current.map(|one| one.config).unwrap_or_default(), form).await?;
+    Ok(Data(to_form(ipsec::update_ipsec_tunnel(caller, api, id, Body(new)).await?.0)))
 }
 
-async fn remove(caller: Caller, api: Node, id: PathArg<String>) -> Answer<Done> {
+async fn remove(caller: Caller, api: Node, id: PathArg<String>) -> AifwResult<Done> {
     ipsec::delete_ipsec_tunnel(caller, api, id).await?;
-    Ok(Done("The tunnel is removed".to_owned()))
+    Ok(Done("Tunnel deleted".to_owned()))
 }
 
 pub(super) fn routes() -> Router<App> {

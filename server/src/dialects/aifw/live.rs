@@ -1,12 +1,12 @@
-//! The socket behind AiFw's dashboard: earlier updates first, then one every second.
+//! WebSocket of AiFw's dashboard: sends the history first, then one update per second.
 
-use super::Answer;
+use super::AifwResult;
 use super::blocked::newest as newest_blocked;
 use super::interfaces::role;
 use super::status::{Status, Tracked, own_rules};
 use super::vpn::live as tunnels;
 use crate::http::router::App;
-use crate::http::stream::StreamRight;
+use crate::http::stream::StreamGrant;
 use crate::operations::auth::credentials;
 use crate::operations::live::open;
 use crate::operations::live::status;
@@ -23,7 +23,7 @@ use axum::response::Response;
 use axum::routing::get;
 use futures::{StreamExt as _, stream};
 use ipnet::Ipv4Net;
-use management::host::{self, Carried};
+use management::host::{self, InterfaceCounters};
 use management::live::{Trace, follow};
 use management::service::Api;
 use serde::Serialize;
@@ -31,13 +31,13 @@ use serde_json::Value;
 use std::path::Path;
 use std::sync::Arc;
 
-/// Logged packets in one update.
+/// Maximum number of logged packets in one update.
 const BLOCKED_MAX: u32 = 50;
-/// Updates after which what changes rarely is looked at again: it asks other programs.
-const RARELY: u32 = 30;
-/// Updates after which the connections are sent again: the kernel walks its whole table for them.
-const SELDOM: u32 = 5;
-/// Connections in one update.
+/// Updates between refreshes of the slowly changing data, which runs external programs.
+const SLOW_DATA_PERIOD: u32 = 30;
+/// Updates between conntrack dumps, each of which walks the kernel's whole table.
+const CONNECTIONS_PERIOD: u32 = 5;
+/// Maximum number of connections in one update.
 const CONNECTIONS_MAX: usize = 1000;
 
 #[derive(Clone, Serialize)]
@@ -49,9 +49,9 @@ struct Disk {
     pct: f64,
 }
 
-/// What changes rarely.
+/// Host data that changes slowly.
 #[derive(Clone, Default, Serialize)]
-struct Rare {
+struct SlowData {
     disks: Vec<Disk>,
     dns_servers: Vec<String>,
     default_gateway: String,
@@ -64,8 +64,8 @@ fn percent(part: u64, whole: u64) -> f64 {
     100.0 * part as f64 / whole.max(1) as f64
 }
 
-impl Rare {
-    async fn now(api: &Arc<Api>) -> Self {
+impl SlowData {
+    async fn current(api: &Arc<Api>) -> Self {
         let disk = |(mount, filesystem): (String, String)| {
             let (total, free) = dataplane::host::disk(Path::new(&mount))?;
             let used = total.saturating_sub(free);
@@ -83,7 +83,7 @@ impl Rare {
     }
 }
 
-/// What the disks do; a kilobyte has 1024 octets.
+/// Disk I/O rates. `kbps` means KiB per second.
 #[derive(Clone, Copy, Default, Serialize)]
 struct DiskIo {
     reads_per_sec: f64,
@@ -93,15 +93,15 @@ struct DiskIo {
 }
 
 impl DiskIo {
-    /// Between two traces, which are a second apart.
-    fn between(before: &Trace, now: &Trace) -> Self {
-        let (before, now) = (before.disks, now.disks);
-        let more = |before: u64, now: u64| now.saturating_sub(before) as f64;
+    /// Computes the rates from two samples one second apart.
+    fn between(before: &Trace, current: &Trace) -> Self {
+        let (before, current) = (before.disks, current.disks);
+        let delta = |before: u64, current: u64| current.saturating_sub(before) as f64;
         Self {
-            reads_per_sec: more(before.reads, now.reads),
-            writes_per_sec: more(before.writes, now.writes),
-            read_kbps: more(before.bytes_read, now.bytes_read) / 1024.0,
-            write_kbps: more(before.bytes_written, now.bytes_written) / 1024.0,
+            reads_per_sec: delta(before.reads, current.reads),
+            writes_per_sec: delta(before.writes, current.writes),
+            read_kbps: delta(before.bytes_read, current.bytes_read) / 1024.0,
+            write_kbps: delta(before.bytes_written, current.bytes_written) / 1024.0,
         }
     }
 }
@@ -118,11 +118,11 @@ struct System {
     hostname: String,
     os_version: String,
     #[serde(flatten)]
-    rare: Rare,
+    slow: SlowData,
 }
 
 impl System {
-    fn of(machine: MachineInfo, disk_io: DiskIo, rare: Rare) -> Self {
+    fn of(machine: MachineInfo, disk_io: DiskIo, slow: SlowData) -> Self {
         Self {
             cpu_usage: machine.cpu_usage_pct,
             cpu_cores: machine.cpu_count,
@@ -133,7 +133,7 @@ impl System {
             uptime_secs: machine.uptime_secs,
             hostname: machine.hostname,
             os_version: machine.os_version,
-            rare,
+            slow,
         }
     }
 }
@@ -148,7 +148,7 @@ struct Port {
     #[serde(skip_serializing_if = "Option::is_none")]
     role: Option<String>,
     #[serde(flatten)]
-    carried: Carried,
+    counters: InterfaceCounters,
 }
 
 impl Port {
@@ -159,7 +159,7 @@ impl Port {
             subnet: ipv4.map(|ipv4| ipv4.trunc().to_string()),
             role: role(&interface.role),
             name: interface.name,
-            carried: Carried {
+            counters: InterfaceCounters {
                 bytes_in: interface.bytes_in,
                 bytes_out: interface.bytes_out,
                 packets_in: interface.packets_in,
@@ -168,14 +168,14 @@ impl Port {
         }
     }
 
-    /// As it was when it had carried so much.
-    fn then(&self, trace: &Trace) -> Self {
-        let then = trace.interfaces.iter().find(|(name, _)| *name == self.name);
-        Self { carried: then.map_or(self.carried, |(_, carried)| *carried), ..self.clone() }
+    /// Returns this port with the counters of an earlier sample.
+    fn at(&self, trace: &Trace) -> Self {
+        let sample = trace.interfaces.iter().find(|(name, _)| *name == self.name);
+        Self { counters: sample.map_or(self.counters, |(_, counters)| *counters), ..self.clone() }
     }
 }
 
-/// What a node serves. Where it stands by for another one, nothing is wrong: the interface would call it down.
+/// Reports a stopped service as disabled. That is normal on a standby, but the UI would show it as down.
 fn service(service: ServiceState) -> ServiceState {
     let enabled = service.running || service.name == "cluster";
     ServiceState { enabled, ..service }
@@ -192,44 +192,44 @@ enum Frame {
 struct Update {
     status: Status,
     system: System,
-    /// Left off in the history, and while they have not changed.
+    /// Omitted in the history and between conntrack dumps.
     #[serde(skip_serializing_if = "Option::is_none")]
     connections: Option<Vec<Tracked>>,
     interfaces: Vec<Port>,
-    /// Left empty in the history, and for those who may not see connections.
+    /// Empty in the history, and without the permission to view connections.
     blocked: Vec<Value>,
-    /// Likewise for tunnels.
+    /// Empty in the history, and without the permission to read VPN settings.
     vpn: Vec<Value>,
     services: Vec<ServiceState>,
 }
 
 impl Update {
-    fn of(now: StatusUpdate, disk_io: DiskIo, rare: Rare) -> Self {
-        let interfaces = now.interfaces.into_iter().filter(|interface| interface.name != "lo");
+    fn of(current: StatusUpdate, disk_io: DiskIo, slow: SlowData) -> Self {
+        let interfaces = current.interfaces.into_iter().filter(|interface| interface.name != "lo");
         Self {
-            status: Status::of(&now.status, rare.own_rules),
-            system: System::of(now.system, disk_io, rare),
+            status: Status::of(&current.status, slow.own_rules),
+            system: System::of(current.system, disk_io, slow),
             connections: None,
             interfaces: interfaces.map(Port::of).collect(),
             blocked: Vec::new(),
             vpn: Vec::new(),
-            services: now.services.into_iter().map(service).collect(),
+            services: current.services.into_iter().map(service).collect(),
         }
     }
 
-    /// As it was at the end of the second trace.
-    fn then(&self, before: &Trace, then: &Trace) -> Self {
+    /// Reconstructs the update at the time of `sample`.
+    fn at(&self, before: &Trace, sample: &Trace) -> Self {
         Self {
             status: self.status.clone(),
             system: System {
-                cpu_usage: then.cpu_percent,
-                memory_used: then.memory_used,
-                memory_pct: then.memory_percent,
-                disk_io: DiskIo::between(before, then),
+                cpu_usage: sample.cpu_percent,
+                memory_used: sample.memory_used,
+                memory_pct: sample.memory_percent,
+                disk_io: DiskIo::between(before, sample),
                 ..self.system.clone()
             },
             connections: None,
-            interfaces: self.interfaces.iter().map(|port| port.then(then)).collect(),
+            interfaces: self.interfaces.iter().map(|port| port.at(sample)).collect(),
             blocked: Vec::new(),
             vpn: Vec::new(),
             services: self.services.clone(),
@@ -238,31 +238,31 @@ impl Update {
 
     fn history(&self, past: &[Trace]) -> Frame {
         let update = |pair: &[Trace]| match pair {
-            [before, then] => Some(Frame::StatusUpdate(Box::new(self.then(before, then)))),
+            [before, sample] => Some(Frame::StatusUpdate(Box::new(self.at(before, sample)))),
             _ => None,
         };
         Frame::History { data: past.windows(2).filter_map(update).collect() }
     }
 }
 
-/// Makes updates of one socket.
-struct Teller {
+/// Builds the updates for one WebSocket.
+struct UpdateBuilder {
     api: Arc<Api>,
-    rare: Rare,
-    /// `None` for those who may not see them.
+    slow: SlowData,
+    /// `None` without the permission.
     blocked: Option<Vec<Value>>,
     vpn: Option<Vec<Value>>,
-    told: u32,
+    sent: u32,
 }
 
-impl Teller {
-    async fn update(&mut self, now: StatusUpdate) -> Update {
-        if self.told.is_multiple_of(RARELY) {
-            self.rare = Rare::now(&self.api).await;
+impl UpdateBuilder {
+    async fn update(&mut self, current: StatusUpdate) -> Update {
+        if self.sent.is_multiple_of(SLOW_DATA_PERIOD) {
+            self.slow = SlowData::current(&self.api).await;
         }
         let [newest, before] = self.api.process.live.newest_traces();
-        let mut update = Update::of(now, DiskIo::between(&before, &newest), self.rare.clone());
-        if self.told.is_multiple_of(SELDOM) {
+        let mut update = Update::of(current, DiskIo::between(&before, &newest), self.slow.clone());
+        if self.sent.is_multiple_of(CONNECTIONS_PERIOD) {
             update.connections = tracked(&self.api, 0, CONNECTIONS_MAX)
                 .await
                 .ok()
@@ -276,7 +276,7 @@ impl Teller {
         }
         update.blocked = self.blocked.clone().unwrap_or_default();
         update.vpn = self.vpn.clone().unwrap_or_default();
-        self.told += 1;
+        self.sent += 1;
         update
     }
 }
@@ -287,28 +287,31 @@ fn text(frame: &Frame) -> String {
 
 async fn socket(
     State(app): State<App>,
-    Extension(right): Extension<StreamRight>,
+    Extension(grant): Extension<StreamGrant>,
     upgrade: Result<WebSocketUpgrade, WebSocketUpgradeRejection>,
-) -> Answer<Response> {
+) -> AifwResult<Response> {
     let frames = follow(&app.api.process.live, &app.api.process.phase);
-    let held = credentials::stream_permissions(&app.api, &right.hold).unwrap_or_default();
-    let may = |needs| held.contains(needs).then(Vec::new);
-    let (blocked, vpn) = (may(Permission::ConnectionsView), may(Permission::VpnRead));
-    let mut teller = Teller { api: app.api.clone(), rare: Rare::default(), blocked, vpn, told: 0 };
-    let now = teller.update(status(&app.api).await?).await;
-    let first = text(&now.history(&app.api.process.live.past()));
-    let second = text(&Frame::StatusUpdate(Box::new(now)));
-    let rest = stream::unfold((frames, teller), async |(mut frames, mut teller)| {
+    let permissions =
+        credentials::stream_permissions(&app.api, &grant.credential_ref).unwrap_or_default();
+    let if_permitted = |needs| permissions.contains(needs).then(Vec::new);
+    let (blocked, vpn) =
+        (if_permitted(Permission::ConnectionsView), if_permitted(Permission::VpnRead));
+    let mut builder =
+        UpdateBuilder { api: app.api.clone(), slow: SlowData::default(), blocked, vpn, sent: 0 };
+    let current = builder.update(status(&app.api).await?).await;
+    let first = text(&current.history(&app.api.process.live.trace_history()));
+    let second = text(&Frame::StatusUpdate(Box::new(current)));
+    let rest = stream::unfold((frames, builder), async |(mut frames, mut builder)| {
         loop {
-            // What happens in the cluster has words of this product only.
-            if let LiveFrame::Node(NodeFrame::StatusUpdate(now)) = &*frames.next().await? {
-                let update = teller.update(StatusUpdate::clone(now)).await;
-                return Some((text(&Frame::StatusUpdate(Box::new(update))), (frames, teller)));
+            // Skip cluster events, which AiFw does not have.
+            if let LiveFrame::Node(NodeFrame::StatusUpdate(current)) = &*frames.next().await? {
+                let update = builder.update(StatusUpdate::clone(current)).await;
+                return Some((text(&Frame::StatusUpdate(Box::new(update))), (frames, builder)));
             }
         }
     });
     let texts = stream::iter([first, second]).chain(rest);
-    Ok(open(&app, right, upgrade, texts.boxed())?)
+    Ok(open(&app, grant, upgrade, texts.boxed())?)
 }
 
 pub(super) fn routes() -> Router<App> {

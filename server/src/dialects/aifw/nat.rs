@@ -1,10 +1,10 @@
-//! Address translation: port forwards and outbound rules are one list.
+//! NAT rules. Port forwards and outbound rules share one list.
 
 use super::rules::{
-    Ends, Order, Port, Ports, address, begins, change_item, given, ports, protocol, reorder,
-    shown_address,
+    Endpoints, Order, Port, Ports, address, aifw_address, change_item, is_same_or_first_port,
+    non_empty, ports, protocol, reorder,
 };
-use super::{Answer, Created, Data, Done, Json, Wrong, read, refused, time};
+use super::{AifwError, AifwResult, Created, Data, Done, Json, bad_request, read, time};
 use crate::http::extract::{Body, Enveloped, NoQuery, PathArg};
 use crate::http::router::App;
 use crate::operations::firewall::nat;
@@ -38,31 +38,31 @@ struct Record {
     redirect: Redirect,
     label: Option<String>,
     status: RuleStatus,
-    /// 1970 for a rule whose id an operator chose.
+    /// The Unix epoch for a rule with an operator-chosen ID.
     created_at: String,
     updated_at: String,
 }
 
 impl From<NatItem> for Record {
     fn from(rule: NatItem) -> Self {
-        let made = time(rule.created_at.unwrap_or_default());
+        let created = time(rule.created_at.unwrap_or_default());
         Self {
             id: rule.id,
             nat_type: rule.nat_type,
             interface: rule.interface,
             protocol: rule.protocol,
-            src_addr: shown_address(rule.src_addr),
+            src_addr: aifw_address(rule.src_addr),
             src_port: rule.src_port.as_deref().map(Ports::of),
-            dst_addr: shown_address(rule.dst_addr),
+            dst_addr: aifw_address(rule.dst_addr),
             dst_port: rule.dst_port.as_deref().map(Ports::of),
             redirect: Redirect {
                 address: rule.redirect.address.unwrap_or_else(|| "any".to_owned()),
                 port: rule.redirect.port.as_deref().map(Ports::of),
             },
-            label: given(rule.label),
+            label: non_empty(rule.label),
             status: rule.status,
-            created_at: made.clone(),
-            updated_at: made,
+            created_at: created.clone(),
+            updated_at: created,
         }
     }
 }
@@ -73,7 +73,7 @@ struct Form {
     interface: String,
     protocol: String,
     #[serde(flatten)]
-    ends: Ends,
+    endpoints: Endpoints,
     redirect_addr: String,
     redirect_port_start: Option<Port>,
     redirect_port_end: Option<Port>,
@@ -82,8 +82,8 @@ struct Form {
 }
 
 impl Form {
-    /// All that a form has is replaced: a port that is left off is any.
-    fn request(self) -> Result<NatRequest, Wrong> {
+    /// Converts the form, which replaces all fields: an omitted port means any port.
+    fn request(self) -> Result<NatRequest, AifwError> {
         let nat_type = match self.nat_type.to_lowercase().as_str() {
             "snat" => NatType::Snat,
             "dnat" | "rdr" => NatType::Dnat,
@@ -91,24 +91,24 @@ impl Form {
             "binat" => NatType::Binat,
             "nat64" => NatType::Nat64,
             "nat46" => NatType::Nat46,
-            _ => return Err(refused("nat_type is snat, dnat, masquerade or binat")),
+            _ => return Err(bad_request("nat_type must be snat, dnat, masquerade or binat")),
         };
         let port = ports(self.redirect_port_start.as_ref(), self.redirect_port_end.as_ref());
         let redirect = match (nat_type, address(Some(&self.redirect_addr))) {
-            // Whatever the form says there, it is the address of the interface.
+            // Masquerading always uses the interface's address, whatever the form contains.
             (NatType::Masquerade, _) => (String::new(), String::new()),
             (_, any) if any == "any" => (String::new(), port),
             (_, address) => (address, port),
         };
-        let ends = self.ends.request();
+        let endpoints = self.endpoints.request();
         Ok(NatRequest {
             nat_type: Some(nat_type),
             interface: Some(self.interface),
             protocol: Some(protocol(&self.protocol)?),
-            src_addr: ends.src_addr,
-            src_port: ends.src_port,
-            dst_addr: ends.dst_addr,
-            dst_port: ends.dst_port,
+            src_addr: endpoints.src_addr,
+            src_port: endpoints.src_port,
+            dst_addr: endpoints.dst_addr,
+            dst_port: endpoints.dst_port,
             redirect: Some(NatRedirectRequest {
                 address: Some(redirect.0),
                 port: Some(redirect.1),
@@ -120,27 +120,27 @@ impl Form {
     }
 }
 
-/// Keeps the ports of a rule that is only switched on or off: the interface leaves them off then, or sends the first one.
+/// Keeps the ports of a rule that is only enabled or disabled. For a toggle, the UI omits them or sends only the first.
 fn keep_ports(before: NatRuleConfig, rule: &mut NatRuleConfig) {
-    let left_off = |before: &Option<String>, now: &Option<String>| {
-        now.is_none() || begins(before.as_ref(), now.as_ref())
+    let is_omitted = |before: &Option<String>, current: &Option<String>| {
+        current.is_none() || is_same_or_first_port(before.as_ref(), current.as_ref())
     };
-    let stay = left_off(&before.src_port, &rule.src_port)
-        && left_off(&before.dst_port, &rule.dst_port)
-        && left_off(&before.redirect_port, &rule.redirect_port);
-    let switched = NatRuleConfig { enabled: rule.enabled, ..before.clone() };
-    let now = NatRuleConfig {
+    let ports_omitted = is_omitted(&before.src_port, &rule.src_port)
+        && is_omitted(&before.dst_port, &rule.dst_port)
+        && is_omitted(&before.redirect_port, &rule.redirect_port);
+    let toggled = NatRuleConfig { enabled: rule.enabled, ..before.clone() };
+    let current = NatRuleConfig {
         src_port: before.src_port,
         dst_port: before.dst_port,
         redirect_port: before.redirect_port,
         ..rule.clone()
     };
-    if stay && rule.enabled != before.enabled && now == switched {
-        *rule = switched;
+    if ports_omitted && rule.enabled != before.enabled && current == toggled {
+        *rule = toggled;
     }
 }
 
-async fn list(api: State<Arc<Api>>) -> Answer<Data<Vec<Record>>> {
+async fn list(api: State<Arc<Api>>) -> AifwResult<Data<Vec<Record>>> {
     let Enveloped(list, _) = nat::list_nat(api, read(NoQuery {})).await?;
     Ok(Data(list.nat.into_iter().map(Into::into).collect()))
 }
@@ -149,7 +149,7 @@ async fn add(
     caller: Caller,
     api: State<Arc<Api>>,
     Json(form): Json<Form>,
-) -> Answer<Created<Record>> {
+) -> AifwResult<Created<Record>> {
     let request = Body(form.request()?);
     let (_, Enveloped(rule, _)) = nat::create_nat_rule(caller, api, request).await?;
     Ok(Created(rule.into()))
@@ -160,13 +160,13 @@ async fn change(
     State(api): State<Arc<Api>>,
     PathArg(id): PathArg<String>,
     Json(form): Json<Form>,
-) -> Answer<Data<Record>> {
+) -> AifwResult<Data<Record>> {
     let request = form.request()?;
     let rule = change_item::<NatRuleConfig>(&api, &caller, &id, request, keep_ports).await?;
     Ok(Data(rule.into()))
 }
 
-async fn remove(caller: Caller, api: State<Arc<Api>>, id: PathArg<String>) -> Answer<Done> {
+async fn remove(caller: Caller, api: State<Arc<Api>>, id: PathArg<String>) -> AifwResult<Done> {
     let done = nat::delete_nat_rule(caller, api, id).await?;
     Ok(Done(done.0.to_owned()))
 }
@@ -175,12 +175,12 @@ async fn move_rules(
     caller: Caller,
     State(api): State<Arc<Api>>,
     Json(order): Json<Order>,
-) -> Answer<Done> {
+) -> AifwResult<Done> {
     reorder::<NatRuleConfig>(&api, &caller, &order).await?;
-    Ok(Done("The NAT rules have this order".to_owned()))
+    Ok(Done("NAT rules reordered".to_owned()))
 }
 
-async fn list_rendered(api: State<Arc<Api>>) -> Answer<Data<Vec<String>>> {
+async fn list_rendered(api: State<Arc<Api>>) -> AifwResult<Data<Vec<String>>> {
     let Enveloped(rules, _) = nat::show_rendered_nat(api, read(NoQuery {})).await?;
     Ok(Data(rules.lines))
 }
@@ -200,7 +200,7 @@ mod tests {
     use serde_json::json;
 
     #[test]
-    fn a_switch_keeps_the_ports_that_it_leaves_off_and_a_form_clears_them() {
+    fn a_toggle_keeps_omitted_ports_and_an_edit_clears_them() {
         let text = |text: &str| Some(text.to_owned());
         let before = NatRuleConfig {
             dst_port: text("8080"),

@@ -1,9 +1,9 @@
-//! The time service.
+//! NTP service.
 
-use super::forms::{Form, check, fields, shown, taken};
-use super::interfaces::Refusal;
-use super::{Answer, Bare, Created, Data, Done, Json, read};
-use crate::http::extract::{Body, Enveloped, NoQuery, PathArg, Told};
+use super::forms::{Form, check, extract, fields, to_form};
+use super::interfaces::MessageError;
+use super::{AifwResult, Bare, Created, Data, Done, Json, read};
+use crate::http::extract::{Body, Enveloped, NoQuery, PathArg, WithMessage};
 use crate::http::router::App;
 use crate::operations::time;
 use api::types::config::TimeSourceConfig;
@@ -29,7 +29,7 @@ const SETTINGS: [&str; 7] = [
 ];
 const SOURCE: [&str; 5] = ["address", "nts", "min_poll", "max_poll", "enabled"];
 
-/// How the service is, whatever is set.
+/// Read-only fields of the form.
 fn fixed() -> Form {
     fields(json!({
         "log_level": "info",
@@ -60,48 +60,49 @@ struct Status {
     sources_count: usize,
 }
 
-async fn status(api: State<Arc<Api>>) -> Answer<Bare<Status>> {
-    let Enveloped(now, _) = time::time_status(api, read(NoQuery {})).await?;
-    let (running, version, sources_count) = (now.running, now.version, now.sources_count);
+async fn status(api: State<Arc<Api>>) -> AifwResult<Bare<Status>> {
+    let Enveloped(current, _) = time::time_status(api, read(NoQuery {})).await?;
+    let (running, version, sources_count) =
+        (current.running, current.version, current.sources_count);
     Ok(Bare(Status { running, version, sources_count }))
 }
 
-async fn settings(api: State<Arc<Api>>) -> Answer<Bare<Form>> {
-    let Enveloped(now, _) = time::time_config(api, read(NoQuery {})).await?;
-    Ok(Bare(shown(&now, &SETTINGS, fixed())))
+async fn settings(api: State<Arc<Api>>) -> AifwResult<Bare<Form>> {
+    let Enveloped(current, _) = time::time_config(api, read(NoQuery {})).await?;
+    Ok(Bare(to_form(&current, &SETTINGS, fixed())))
 }
 
 async fn change(
     caller: Caller,
     api: State<Arc<Api>>,
     Json(form): Json<Form>,
-) -> Result<Done, Refusal> {
+) -> Result<Done, MessageError> {
     check(&form, &fixed())?;
-    let request: TimeSettings = taken(form, &SETTINGS)?;
-    let Told(text, ..) = time::set_time_config(caller, api, Body(request)).await?;
+    let request: TimeSettings = extract(form, &SETTINGS)?;
+    let WithMessage(text, ..) = time::set_time_config(caller, api, Body(request)).await?;
     Ok(Done(text))
 }
 
-async fn apply(api: State<Arc<Api>>) -> Result<Done, Refusal> {
+async fn apply(api: State<Arc<Api>>) -> Result<Done, MessageError> {
     Ok(Done(time::apply_time(api).await?.0.to_owned()))
 }
 
-async fn start(caller: Caller, api: State<Arc<Api>>) -> Result<Done, Refusal> {
-    let Told(text, ..) = time::start_time(caller, api).await?;
+async fn start(caller: Caller, api: State<Arc<Api>>) -> Result<Done, MessageError> {
+    let WithMessage(text, ..) = time::start_time(caller, api).await?;
     Ok(Done(text))
 }
 
-async fn stop(caller: Caller, api: State<Arc<Api>>) -> Result<Done, Refusal> {
-    let Told(text, ..) = time::stop_time(caller, api).await?;
+async fn stop(caller: Caller, api: State<Arc<Api>>) -> Result<Done, MessageError> {
+    let WithMessage(text, ..) = time::stop_time(caller, api).await?;
     Ok(Done(text))
 }
 
-async fn restart(caller: Caller, api: State<Arc<Api>>) -> Result<Done, Refusal> {
-    let Told(text, ..) = time::restart_time(caller, api).await?;
+async fn restart(caller: Caller, api: State<Arc<Api>>) -> Result<Done, MessageError> {
+    let WithMessage(text, ..) = time::restart_time(caller, api).await?;
     Ok(Done(text))
 }
 
-/// Which lines of a log.
+/// Query parameters of a service log.
 #[derive(Deserialize)]
 pub(super) struct Lines {
     lines: Option<u32>,
@@ -114,7 +115,7 @@ impl From<Lines> for ServiceLogQuery {
     }
 }
 
-async fn log(api: State<Arc<Api>>, Query(lines): Query<Lines>) -> Answer<Data<Vec<String>>> {
+async fn log(api: State<Arc<Api>>, Query(lines): Query<Lines>) -> AifwResult<Data<Vec<String>>> {
     let Enveloped(log, _) = time::time_log(api, read(lines.into())).await?;
     Ok(Data(log.lines))
 }
@@ -142,7 +143,7 @@ impl From<TimeSource> for Source {
     }
 }
 
-async fn sources(api: State<Arc<Api>>) -> Answer<Data<Vec<Source>>> {
+async fn sources(api: State<Arc<Api>>) -> AifwResult<Data<Vec<Source>>> {
     let Enveloped(list, _) = time::list_time_sources(api, read(NoQuery {})).await?;
     Ok(Data(list.sources.into_iter().map(Into::into).collect()))
 }
@@ -151,8 +152,8 @@ async fn add_source(
     caller: Caller,
     api: State<Arc<Api>>,
     Json(form): Json<Form>,
-) -> Answer<Created<Source>> {
-    let request: TimeSourceConfig = taken(form, &SOURCE)?;
+) -> AifwResult<Created<Source>> {
+    let request: TimeSourceConfig = extract(form, &SOURCE)?;
     let (_, Enveloped(source, _)) = time::create_time_source(caller, api, Body(request)).await?;
     Ok(Created(source.into()))
 }
@@ -162,15 +163,19 @@ async fn change_source(
     api: State<Arc<Api>>,
     id: PathArg<String>,
     Json(form): Json<Form>,
-) -> Answer<Done> {
-    let request: TimeSourceConfig = taken(form, &SOURCE)?;
+) -> AifwResult<Done> {
+    let request: TimeSourceConfig = extract(form, &SOURCE)?;
     let changed = time::update_time_source(caller, api, id, Body(request)).await?;
-    Ok(Done(format!("{} is changed", changed.0.address)))
+    Ok(Done(format!("{} updated", changed.0.address)))
 }
 
-async fn remove_source(caller: Caller, api: State<Arc<Api>>, id: PathArg<String>) -> Answer<Done> {
+async fn remove_source(
+    caller: Caller,
+    api: State<Arc<Api>>,
+    id: PathArg<String>,
+) -> AifwResult<Done> {
     time::delete_time_source(caller, api, id).await?;
-    Ok(Done("The source is removed".to_owned()))
+    Ok(Done("Time source deleted".to_owned()))
 }
 
 pub(super) fn routes() -> Router<App> {

@@ -1,10 +1,12 @@
-//! Filter rules, and what they share with address translation.
+//! Firewall rules, and helpers shared with NAT rules.
 
 mod traffic;
 
-pub(super) use traffic::{Ends, Port, Ports, address, begins, ports, protocol, shown_address};
+pub(super) use traffic::{
+    Endpoints, Port, Ports, address, aifw_address, is_same_or_first_port, ports, protocol,
+};
 
-use super::{Answer, Created, Data, Done, Json, Wrong, read, refused, time};
+use super::{AifwError, AifwResult, Created, Data, Done, Json, bad_request, read, time};
 use crate::http::extract::{Body, Enveloped, NoQuery, PathArg};
 use crate::http::router::App;
 use crate::operations::config::configuration;
@@ -23,8 +25,8 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use std::sync::Arc;
 
-/// A text, or `null` for none.
-pub(super) fn given(text: String) -> Option<String> {
+/// Converts an empty string to `None`.
+pub(super) fn non_empty(text: String) -> Option<String> {
     Some(text).filter(|text| !text.is_empty())
 }
 
@@ -33,7 +35,7 @@ pub(super) struct Order {
     rule_ids: Vec<String>,
 }
 
-/// Changes an item by its form. `keep` puts back what a form loses that only switches the item on or off.
+/// Updates an item from a form. `keep` restores the fields that the UI drops when it only enables or disables the item.
 pub(super) async fn change_item<I: Item>(
     api: &Api,
     caller: &Caller,
@@ -53,11 +55,12 @@ pub(super) async fn change_item<I: Item>(
     Ok(configuration(api)?.change_firewall(&what, &caller.into(), edit).await?.0)
 }
 
-/// The order of all when `some` change places among themselves: a page of the interface has only its own.
-fn whole_order(all: impl Iterator<Item = String>, some: &[String]) -> Vec<String> {
-    let mut places = some.iter();
+/// Returns the full order after reordering `subset` within its own positions. Each UI page lists only some of the
+/// rules.
+fn full_order(all: impl Iterator<Item = String>, subset: &[String]) -> Vec<String> {
+    let mut reordered = subset.iter();
     let order = all.map(|id| {
-        let other = if some.contains(&id) { places.next() } else { None };
+        let other = if subset.contains(&id) { reordered.next() } else { None };
         other.cloned().unwrap_or(id)
     });
     order.collect()
@@ -72,7 +75,7 @@ pub(super) async fn reorder<I: Item>(
         let all = I::all(firewall).iter();
         let mut all: Vec<_> = all.map(|(id, item)| (item.priority(), id.clone())).collect();
         all.sort();
-        let order = whole_order(all.into_iter().map(|(_, id)| id), rule_ids);
+        let order = full_order(all.into_iter().map(|(_, id)| id), rule_ids);
         firewall.reorder::<I>(&RuleOrder { rule_ids: Some(order), order: None })
     };
     let what = format!("{} order changed", I::WHAT);
@@ -108,15 +111,15 @@ struct Record {
     state_options: Value,
     status: RuleStatus,
     schedule_id: Option<String>,
-    /// 1970 for a rule whose id an operator chose.
+    /// The Unix epoch for a rule with an operator-chosen ID.
     created_at: String,
     updated_at: String,
 }
 
 impl From<Rule> for Record {
     fn from(rule: Rule) -> Self {
-        let ends = rule.rule_match;
-        let made = time(rule.created_at.unwrap_or_default());
+        let endpoints = rule.rule_match;
+        let created = time(rule.created_at.unwrap_or_default());
         Self {
             id: rule.id,
             priority: rule.priority,
@@ -126,27 +129,27 @@ impl From<Rule> for Record {
             interface: rule.interface,
             protocol: rule.protocol,
             rule_match: Match {
-                src_addr: shown_address(ends.src_addr),
-                src_port: ends.src_port.as_deref().map(Ports::of),
-                dst_addr: shown_address(ends.dst_addr),
-                dst_port: ends.dst_port.as_deref().map(Ports::of),
+                src_addr: aifw_address(endpoints.src_addr),
+                src_port: endpoints.src_port.as_deref().map(Ports::of),
+                dst_addr: aifw_address(endpoints.dst_addr),
+                dst_port: endpoints.dst_port.as_deref().map(Ports::of),
             },
             src_invert: false,
             dst_invert: false,
             log: rule.log,
             quick: rule.quick,
-            label: given(rule.label),
+            label: non_empty(rule.label),
             description: None,
             gateway: None,
-            // A rule that blocks has it, too, so that it can be made one that passes.
+            // Also set on block rules, so that the UI can turn them into pass rules.
             state_options: json!({
                 "tracking": "keep_state", "policy": null, "adaptive_timeouts": null,
                 "timeout_tcp": null, "timeout_udp": null, "timeout_icmp": null
             }),
             status: rule.status,
             schedule_id: rule.schedule_id,
-            created_at: made.clone(),
-            updated_at: made,
+            created_at: created.clone(),
+            updated_at: created,
         }
     }
 }
@@ -159,7 +162,7 @@ struct Form {
     interface: Option<String>,
     protocol: String,
     #[serde(flatten)]
-    ends: Ends,
+    endpoints: Endpoints,
     src_invert: Option<bool>,
     dst_invert: Option<bool>,
     priority: Option<u32>,
@@ -174,30 +177,27 @@ struct Form {
 }
 
 impl Form {
-    /// All that a form has is replaced: an interface that is left off is any.
-    fn request(self) -> Result<RuleRequest, Wrong> {
+    /// Converts the form, which replaces all fields: an omitted interface means any interface.
+    fn request(self) -> Result<RuleRequest, AifwError> {
         if self.src_invert == Some(true) || self.dst_invert == Some(true) {
-            let why = "A rule cannot mean every address but one: put a rule for that one before it";
-            return Err(refused(why));
+            let why =
+                "Inverted matches are not supported: put a rule for the excluded address first";
+            return Err(bad_request(why));
         }
         if self.gateway.is_some_and(|gateway| !gateway.is_empty()) {
-            return Err(refused(
-                "A rule has no gateway: where packets go is for the static routes",
-            ));
+            return Err(bad_request("A gateway in a rule is not supported: use static routes"));
         }
         let action = action(&self.action)?;
         match self.state_tracking.as_deref() {
-            // Without a word about it pf keeps state, too.
+            // pf also keeps state by default.
             None | Some("keep_state" | "none") => {}
             Some("modulate_state" | "synproxy_state") if action != RuleAction::Pass => {}
             Some(_) => {
-                return Err(refused(
-                    "The state of a rule that passes is only kept: choose keep_state",
-                ));
+                return Err(bad_request("Pass rules support only keep_state"));
             }
         }
         let ip_version = self.ip_version.as_deref().map(ip_version).transpose()?;
-        // Here `any` would be the name of an interface.
+        // We would take `any` for an interface name.
         let interface = self.interface.filter(|name| name != "any");
         Ok(RuleRequest {
             action: Some(action),
@@ -205,7 +205,7 @@ impl Form {
             interface: Some(interface.unwrap_or_default()),
             ip_version,
             protocol: Some(protocol(&self.protocol)?),
-            rule_match: Some(self.ends.request()),
+            rule_match: Some(self.endpoints.request()),
             priority: self.priority,
             log: self.log,
             quick: self.quick,
@@ -217,49 +217,50 @@ impl Form {
     }
 }
 
-fn action(text: &str) -> Result<RuleAction, Wrong> {
+fn action(text: &str) -> Result<RuleAction, AifwError> {
     Ok(match text {
         "pass" => RuleAction::Pass,
         "block" => RuleAction::Block,
         "block_drop" | "block-drop" | "blockdrop" => RuleAction::BlockDrop,
         "block_return" | "block-return" | "blockreturn" => RuleAction::BlockReturn,
         _ => {
-            return Err(refused(format!(
+            return Err(bad_request(format!(
                 "{text:?} is not pass, block, block_drop or block_return"
             )));
         }
     })
 }
 
-fn ip_version(text: &str) -> Result<IpVersion, Wrong> {
+fn ip_version(text: &str) -> Result<IpVersion, AifwError> {
     Ok(match text {
         "inet" => IpVersion::Inet,
         "inet6" => IpVersion::Inet6,
         "inet46" | "both" | "any" | "" => IpVersion::Both,
-        _ => return Err(refused(format!("{text:?} is not inet, inet6 or inet46"))),
+        _ => return Err(bad_request(format!("{text:?} is not inet, inet6 or inet46"))),
     })
 }
 
-/// Keeps the ranges of a rule that is only switched on or off: the interface then sends the first port of each.
+/// Keeps the port ranges of a rule that is only enabled or disabled. For a toggle, the UI sends only the first port of
+/// each.
 fn keep_ranges(before: RuleConfig, rule: &mut RuleConfig) {
-    let begin = begins(before.src_port.as_ref(), rule.src_port.as_ref())
-        && begins(before.dst_port.as_ref(), rule.dst_port.as_ref());
-    let switched = RuleConfig { enabled: rule.enabled, ..before.clone() };
+    let ports_match = is_same_or_first_port(before.src_port.as_ref(), rule.src_port.as_ref())
+        && is_same_or_first_port(before.dst_port.as_ref(), rule.dst_port.as_ref());
+    let toggled = RuleConfig { enabled: rule.enabled, ..before.clone() };
     let (src_port, dst_port) = (before.src_port, before.dst_port);
-    if begin
+    if ports_match
         && rule.enabled != before.enabled
-        && switched == (RuleConfig { src_port, dst_port, ..rule.clone() })
+        && toggled == (RuleConfig { src_port, dst_port, ..rule.clone() })
     {
-        *rule = switched;
+        *rule = toggled;
     }
 }
 
-async fn list(api: State<Arc<Api>>) -> Answer<Data<Vec<Record>>> {
+async fn list(api: State<Arc<Api>>) -> AifwResult<Data<Vec<Record>>> {
     let Enveloped(list, _) = firewall::list_rules(api, read(NoQuery {})).await?;
     Ok(Data(list.rules.into_iter().map(Into::into).collect()))
 }
 
-async fn show(api: State<Arc<Api>>, id: PathArg<String>) -> Answer<Data<Record>> {
+async fn show(api: State<Arc<Api>>, id: PathArg<String>) -> AifwResult<Data<Record>> {
     let Enveloped(rule, _) = firewall::show_rule(api, id, read(NoQuery {})).await?;
     Ok(Data(rule.into()))
 }
@@ -268,7 +269,7 @@ async fn add(
     caller: Caller,
     api: State<Arc<Api>>,
     Json(form): Json<Form>,
-) -> Answer<Created<Record>> {
+) -> AifwResult<Created<Record>> {
     let request = Body(form.request()?);
     let (_, Enveloped(rule, _)) = firewall::create_rule(caller, api, request).await?;
     Ok(Created(rule.into()))
@@ -279,13 +280,13 @@ async fn change(
     State(api): State<Arc<Api>>,
     PathArg(id): PathArg<String>,
     Json(form): Json<Form>,
-) -> Answer<Data<Record>> {
+) -> AifwResult<Data<Record>> {
     let request = form.request()?;
     let rule = change_item::<RuleConfig>(&api, &caller, &id, request, keep_ranges).await?;
     Ok(Data(rule.into()))
 }
 
-async fn remove(caller: Caller, api: State<Arc<Api>>, id: PathArg<String>) -> Answer<Done> {
+async fn remove(caller: Caller, api: State<Arc<Api>>, id: PathArg<String>) -> AifwResult<Done> {
     let done = firewall::delete_rule(caller, api, id).await?;
     Ok(Done(done.0.to_owned()))
 }
@@ -294,12 +295,12 @@ async fn move_rules(
     caller: Caller,
     State(api): State<Arc<Api>>,
     Json(order): Json<Order>,
-) -> Answer<Done> {
+) -> AifwResult<Done> {
     reorder::<RuleConfig>(&api, &caller, &order).await?;
-    Ok(Done("The rules have this order".to_owned()))
+    Ok(Done("Rules reordered".to_owned()))
 }
 
-async fn list_others(api: State<Arc<Api>>) -> Answer<Data<Vec<String>>> {
+async fn list_system_rules(api: State<Arc<Api>>) -> AifwResult<Data<Vec<String>>> {
     let Enveloped(rules, _) = firewall::show_system_rules(api, read(NoQuery {})).await?;
     Ok(Data(rules.lines))
 }
@@ -310,12 +311,12 @@ struct Logging {
     enabled: bool,
 }
 
-/// Has every rule that blocks log, or none: the interface reads off the rules how it stands.
+/// Enables or disables logging on every block rule. The UI derives the switch's state from the rules.
 async fn log_blocked(
     caller: Caller,
     State(api): State<Arc<Api>>,
     Json(Logging { enabled }): Json<Logging>,
-) -> Answer<Done> {
+) -> AifwResult<Done> {
     let edit = |firewall: &mut FirewallConfig| {
         firewall.block_logging &= enabled;
         firewall.change_all(|rule: &mut RuleConfig| {
@@ -325,10 +326,14 @@ async fn log_blocked(
         });
         Ok(())
     };
-    let who = (&caller).into();
-    configuration(&api)?.change_firewall("block logging changed", &who, edit).await?;
-    let how = if enabled { "Every rule that blocks logs" } else { "No rule that blocks logs" };
-    Ok(Done(how.to_owned()))
+    let actor = (&caller).into();
+    configuration(&api)?.change_firewall("block logging changed", &actor, edit).await?;
+    let message = if enabled {
+        "Logging enabled on all block rules"
+    } else {
+        "Logging disabled on all block rules"
+    };
+    Ok(Done(message.to_owned()))
 }
 
 pub(super) fn routes() -> Router<App> {
@@ -336,7 +341,7 @@ pub(super) fn routes() -> Router<App> {
         .route("/api/v1/rules", get(list).post(add))
         .route("/api/v1/rules/{id}", get(show).put(change).delete(remove))
         .route("/api/v1/rules/reorder", put(move_rules))
-        .route("/api/v1/rules/system", get(list_others))
+        .route("/api/v1/rules/system", get(list_system_rules))
         .route("/api/v1/rules/block-logging", post(log_blocked))
 }
 
@@ -345,7 +350,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_left_off_is_any_and_what_nothing_can_do_is_refused() {
+    fn omitted_fields_mean_any_and_unsupported_options_are_rejected() {
         let form = |more: Value| {
             let mut form = json!({
                 "action": "block_return", "direction": "in", "protocol": "tcp", "ip_version": "inet46",
@@ -375,7 +380,7 @@ mod tests {
     }
 
     #[test]
-    fn a_switch_keeps_the_range_and_a_form_narrows_it() {
+    fn a_toggle_keeps_the_port_range_and_an_edit_narrows_it() {
         let text = |text: &str| Some(text.to_owned());
         let before =
             RuleConfig { dst_port: text("8000-8100"), ..RuleConfig::new(RuleAction::Block) };
@@ -394,10 +399,11 @@ mod tests {
     }
 
     #[test]
-    fn rules_of_one_page_change_places_among_themselves() {
+    fn a_subset_is_reordered_within_its_positions() {
         let ids = |text: &str| text.split(' ').map(str::to_owned).collect::<Vec<_>>();
-        for (some, want) in [("d b", "a d c b e"), ("e d c b a", "e d c b a"), ("b", "a b c d e")] {
-            assert_eq!(whole_order(ids("a b c d e").into_iter(), &ids(some)), ids(want));
+        for (subset, want) in [("d b", "a d c b e"), ("e d c b a", "e d c b a"), ("b", "a b c d e")]
+        {
+            assert_eq!(full_order(ids("a b c d e").into_iter(), &ids(subset)), ids(want));
         }
     }
 }

@@ -1,7 +1,7 @@
-//! Schedules of rules.
+//! Firewall rule schedules.
 
-use super::rules::given;
-use super::{Answer, Created, Data, Done, Json, read, time};
+use super::rules::non_empty;
+use super::{AifwResult, Created, Data, Done, Json, read, time};
 use crate::http::extract::{Body, Enveloped, NoQuery, PathArg};
 use crate::http::router::App;
 use crate::operations::firewall::named;
@@ -14,7 +14,7 @@ use management::service::Api;
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 
-/// What AiFw gives for a schedule without days, in the capitals that its interface looks for.
+/// AiFw's value for a schedule without days, capitalized as its UI expects.
 const EVERY_DAY: &str = "Mon,Tue,Wed,Thu,Fri,Sat,Sun";
 
 #[derive(Serialize)]
@@ -33,28 +33,28 @@ impl From<Schedule> for Record {
         Self {
             id: schedule.id,
             name: schedule.name,
-            description: given(schedule.description),
+            description: non_empty(schedule.description),
             time_ranges: schedule.time_ranges,
-            days_of_week: given(schedule.days_of_week).unwrap_or_else(|| EVERY_DAY.to_owned()),
+            days_of_week: non_empty(schedule.days_of_week).unwrap_or_else(|| EVERY_DAY.to_owned()),
             enabled: schedule.enabled,
             created_at: schedule.created_at.map(time).unwrap_or_default(),
         }
     }
 }
 
-/// Answers have text with commas, forms a list.
+/// A comma-separated string, as in responses, or a list, as in forms.
 #[derive(Deserialize)]
-#[serde(untagged, expecting = "give a text or a list of texts")]
-enum Several {
+#[serde(untagged, expecting = "expected a string or a list of strings")]
+enum StringOrList {
     Text(String),
     List(Vec<String>),
 }
 
-impl From<Several> for String {
-    fn from(several: Several) -> Self {
-        match several {
-            Several::Text(text) => text,
-            Several::List(list) => list.join(","),
+impl From<StringOrList> for String {
+    fn from(value: StringOrList) -> Self {
+        match value {
+            StringOrList::Text(text) => text,
+            StringOrList::List(list) => list.join(","),
         }
     }
 }
@@ -63,8 +63,8 @@ impl From<Several> for String {
 struct Form {
     name: String,
     description: Option<String>,
-    time_ranges: Several,
-    days_of_week: Option<Several>,
+    time_ranges: StringOrList,
+    days_of_week: Option<StringOrList>,
     enabled: Option<bool>,
 }
 
@@ -80,7 +80,7 @@ impl From<Form> for ScheduleRequest {
     }
 }
 
-async fn list(api: State<Arc<Api>>) -> Answer<Data<Vec<Record>>> {
+async fn list(api: State<Arc<Api>>) -> AifwResult<Data<Vec<Record>>> {
     let Enveloped(mut list, _) = named::list_schedules(api, read(NoQuery {})).await?;
     list.schedules.sort_by(|a, b| a.name.cmp(&b.name));
     Ok(Data(list.schedules.into_iter().map(Into::into).collect()))
@@ -90,9 +90,9 @@ async fn add(
     caller: Caller,
     api: State<Arc<Api>>,
     Json(form): Json<Form>,
-) -> Answer<Created<Record>> {
-    let (_, Enveloped(made, _)) = named::create_schedule(caller, api, Body(form.into())).await?;
-    Ok(Created(made.into()))
+) -> AifwResult<Created<Record>> {
+    let (_, Enveloped(created, _)) = named::create_schedule(caller, api, Body(form.into())).await?;
+    Ok(Created(created.into()))
 }
 
 async fn change(
@@ -100,12 +100,12 @@ async fn change(
     api: State<Arc<Api>>,
     id: PathArg<String>,
     Json(form): Json<Form>,
-) -> Answer<Data<Record>> {
-    let Enveloped(now, _) = named::update_schedule(caller, api, id, Body(form.into())).await?;
-    Ok(Data(now.into()))
+) -> AifwResult<Data<Record>> {
+    let Enveloped(current, _) = named::update_schedule(caller, api, id, Body(form.into())).await?;
+    Ok(Data(current.into()))
 }
 
-async fn remove(caller: Caller, api: State<Arc<Api>>, id: PathArg<String>) -> Answer<Done> {
+async fn remove(caller: Caller, api: State<Arc<Api>>, id: PathArg<String>) -> AifwResult<Done> {
     let done = named::delete_schedule(caller, api, id).await?;
     Ok(Done(done.0.to_owned()))
 }

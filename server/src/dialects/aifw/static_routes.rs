@@ -1,8 +1,8 @@
-//! Static routes, and what the kernel of the node that answers makes of them.
+//! Static routes, and this node's kernel routing table.
 
-use super::interfaces::Refusal;
-use super::rules::{address, given};
-use super::{Created, Data, Done, Json, read, refused};
+use super::interfaces::MessageError;
+use super::rules::{address, non_empty};
+use super::{Created, Data, Done, Json, bad_request, read};
 use crate::http::extract::{Body, Enveloped, NoQuery, PathArg};
 use crate::http::router::App;
 use crate::operations::static_routes;
@@ -25,7 +25,7 @@ struct Record {
     metric: u32,
     enabled: bool,
     description: Option<String>,
-    /// Nobody keeps it.
+    /// Not stored; always empty.
     created_at: &'static str,
     fib: u32,
 }
@@ -39,7 +39,7 @@ impl From<StaticRouteInfo> for Record {
             interface: route.interface,
             metric: route.metric,
             enabled: route.enabled,
-            description: given(route.description),
+            description: non_empty(route.description),
             created_at: "",
             fib: route.fib,
         }
@@ -58,9 +58,12 @@ struct Form {
 }
 
 impl Form {
-    fn request(self) -> Result<StaticRouteRequest, Refusal> {
+    fn request(self) -> Result<StaticRouteRequest, MessageError> {
         let gateway = self.gateway.trim().parse().map_err(|_| {
-            refused(format!("{:?} is no IPv4 address: static routes are for IPv4", self.gateway))
+            bad_request(format!(
+                "{:?} is not an IPv4 address: static routes are IPv4 only",
+                self.gateway
+            ))
         })?;
         Ok(StaticRouteRequest {
             destination: address(Some(&self.destination)),
@@ -74,7 +77,7 @@ impl Form {
     }
 }
 
-/// A route as `netstat -rn` has it.
+/// A route in the format of `netstat -rn`.
 #[derive(Serialize)]
 struct Line {
     destination: String,
@@ -109,7 +112,7 @@ struct Table {
     fib: u32,
 }
 
-async fn list(api: State<Arc<Api>>) -> Result<Data<Vec<Record>>, Refusal> {
+async fn list(api: State<Arc<Api>>) -> Result<Data<Vec<Record>>, MessageError> {
     let Enveloped(list, _) = static_routes::list_static_routes(api, read(NoQuery {})).await?;
     Ok(Data(list.routes.into_iter().map(Into::into).collect()))
 }
@@ -118,10 +121,11 @@ async fn add(
     caller: Caller,
     api: State<Arc<Api>>,
     Json(form): Json<Form>,
-) -> Result<Created<Record>, Refusal> {
+) -> Result<Created<Record>, MessageError> {
     let request = Body(form.request()?);
-    let (_, Enveloped(made, _)) = static_routes::create_static_route(caller, api, request).await?;
-    Ok(Created(made.into()))
+    let (_, Enveloped(created, _)) =
+        static_routes::create_static_route(caller, api, request).await?;
+    Ok(Created(created.into()))
 }
 
 async fn change(
@@ -129,26 +133,27 @@ async fn change(
     api: State<Arc<Api>>,
     id: PathArg<String>,
     Json(form): Json<Form>,
-) -> Result<Data<Record>, Refusal> {
+) -> Result<Data<Record>, MessageError> {
     let request = Body(form.request()?);
-    let Enveloped(now, _) = static_routes::update_static_route(caller, api, id, request).await?;
-    Ok(Data(now.into()))
+    let Enveloped(current, _) =
+        static_routes::update_static_route(caller, api, id, request).await?;
+    Ok(Data(current.into()))
 }
 
 async fn remove(
     caller: Caller,
     api: State<Arc<Api>>,
     id: PathArg<String>,
-) -> Result<Done, Refusal> {
-    let Enveloped(gone, _) = static_routes::delete_static_route(caller, api, id).await?;
-    Ok(Done(format!("Route {} is removed", gone.id)))
+) -> Result<Done, MessageError> {
+    let Enveloped(deleted, _) = static_routes::delete_static_route(caller, api, id).await?;
+    Ok(Done(format!("Route {} deleted", deleted.id)))
 }
 
-/// IPv4 routes of one table. AiFw calls `main` 0.
+/// Lists the IPv4 routes of one table. FIB 0 is the table `main`.
 async fn list_kernel(
     api: State<Arc<Api>>,
     Query(Table { fib }): Query<Table>,
-) -> Result<Data<Vec<Line>>, Refusal> {
+) -> Result<Data<Vec<Line>>, MessageError> {
     let table = if fib == 0 { "main".to_owned() } else { fib.to_string() };
     let Enveloped(list, _) = static_routes::list_system_routes(api, read(NoQuery {})).await?;
     let of_table = |route: &RouteInfo| route.table == table && !route.destination.contains(':');

@@ -1,8 +1,8 @@
-//! What the node that answers does: status, versions, series, connections, changes, and what waits to be applied.
+//! Status of this node: version, metrics, connections, change log and pending changes.
 
 use super::config::versions;
-use super::{Answer, Bare, Data, Done, read, time};
-use crate::http::extract::{Enveloped, NoQuery, Read, Told};
+use super::{AifwResult, Bare, Data, Done, read, time};
+use crate::http::extract::{Enveloped, NoQuery, Read, WithMessage};
 use crate::http::router::App;
 use crate::operations::{firewall, status};
 use api::ReadLevel;
@@ -21,7 +21,7 @@ use std::convert::Infallible;
 use std::net::IpAddr;
 use std::sync::Arc;
 
-/// The most connections in one answer.
+/// Maximum number of connections in one response.
 const CONNECTIONS_MAX: usize = 10_000;
 
 #[derive(Clone, Serialize)]
@@ -39,40 +39,40 @@ pub(super) struct Status {
 }
 
 impl Status {
-    /// With the number of rules that the product itself has in the kernel.
-    pub(super) fn of(now: &NodeOverview, own_rules: usize) -> Self {
+    /// Converts the overview. `own_rules` is the number of built-in rules in the kernel.
+    pub(super) fn of(current: &NodeOverview, own_rules: usize) -> Self {
         Self {
-            pf_running: now.pf_running,
-            pf_states: now.pf_states,
-            pf_rules: own_rules + now.aifw_active_rules + now.nat_rules,
-            aifw_rules: now.aifw_rules,
-            aifw_active_rules: now.aifw_active_rules,
-            nat_rules: now.nat_rules,
-            packets_in: now.packets_in,
-            packets_out: now.packets_out,
-            bytes_in: now.bytes_in,
-            bytes_out: now.bytes_out,
+            pf_running: current.pf_running,
+            pf_states: current.pf_states,
+            pf_rules: own_rules + current.aifw_active_rules + current.nat_rules,
+            aifw_rules: current.aifw_rules,
+            aifw_active_rules: current.aifw_active_rules,
+            nat_rules: current.nat_rules,
+            packets_in: current.packets_in,
+            packets_out: current.packets_out,
+            bytes_in: current.bytes_in,
+            bytes_out: current.bytes_out,
         }
     }
 }
 
-/// The number of lines that the product itself adds to the packet filter.
+/// Returns the number of built-in firewall rules.
 pub(super) async fn own_rules(api: &Arc<Api>) -> usize {
     let here = Read { level: ReadLevel::Local, query: NoQuery {} };
     let rules = firewall::show_system_rules(State(api.clone()), here).await;
     rules.map_or(0, |Enveloped(rules, _)| rules.count)
 }
 
-async fn now(api: State<Arc<Api>>) -> Answer<Status> {
-    let Enveloped(now, _) = status::node_status(api.clone(), read(NoQuery {})).await?;
-    Ok(Status::of(&now, own_rules(&api).await))
+async fn current(api: State<Arc<Api>>) -> AifwResult<Status> {
+    let Enveloped(current, _) = status::node_status(api.clone(), read(NoQuery {})).await?;
+    Ok(Status::of(&current, own_rules(&api).await))
 }
 
-async fn show(api: State<Arc<Api>>) -> Answer<Bare<Status>> {
-    now(api).await.map(Bare)
+async fn show(api: State<Arc<Api>>) -> AifwResult<Bare<Status>> {
+    current(api).await.map(Bare)
 }
 
-/// The same under the names that the older clients know.
+/// [`Status`] with the field names of older clients.
 #[derive(Serialize)]
 struct Metrics {
     pf_running: bool,
@@ -87,19 +87,19 @@ struct Metrics {
     aifw_nat_rules_total: usize,
 }
 
-async fn metrics(api: State<Arc<Api>>) -> Answer<Bare<Metrics>> {
-    let now = now(api).await?;
+async fn metrics(api: State<Arc<Api>>) -> AifwResult<Bare<Metrics>> {
+    let current = current(api).await?;
     Ok(Bare(Metrics {
-        pf_running: now.pf_running,
-        pf_states_count: now.pf_states,
-        pf_rules_count: now.pf_rules,
-        pf_packets_in: now.packets_in,
-        pf_packets_out: now.packets_out,
-        pf_bytes_in: now.bytes_in,
-        pf_bytes_out: now.bytes_out,
-        aifw_rules_total: now.aifw_rules,
-        aifw_rules_active: now.aifw_active_rules,
-        aifw_nat_rules_total: now.nat_rules,
+        pf_running: current.pf_running,
+        pf_states_count: current.pf_states,
+        pf_rules_count: current.pf_rules,
+        pf_packets_in: current.packets_in,
+        pf_packets_out: current.packets_out,
+        pf_bytes_in: current.bytes_in,
+        pf_bytes_out: current.bytes_out,
+        aifw_rules_total: current.aifw_rules,
+        aifw_rules_active: current.aifw_active_rules,
+        aifw_nat_rules_total: current.nat_rules,
     }))
 }
 
@@ -108,7 +108,7 @@ struct Names {
     names: Vec<String>,
 }
 
-async fn series_names() -> Answer<Bare<Names>> {
+async fn series_names() -> AifwResult<Bare<Names>> {
     let Enveloped(list, _) = status::metric_names(read(NoQuery {})).await?;
     let mut names = list.names;
     names.sort();
@@ -116,7 +116,7 @@ async fn series_names() -> Answer<Bare<Names>> {
 }
 
 #[derive(Deserialize)]
-struct Wanted {
+struct SeriesParams {
     name: String,
     range_secs: Option<u32>,
     limit: Option<u32>,
@@ -132,8 +132,8 @@ struct Series {
 
 async fn series(
     api: State<Arc<Api>>,
-    Query(Wanted { name, range_secs, limit }): Query<Wanted>,
-) -> Answer<Bare<Series>> {
+    Query(SeriesParams { name, range_secs, limit }): Query<SeriesParams>,
+) -> AifwResult<Bare<Series>> {
     let query = SeriesQuery {
         name,
         range_secs: range_secs.map(|range| range.clamp(1, SeriesQuery::RANGE_MAX)),
@@ -144,7 +144,7 @@ async fn series(
     Ok(Bare(Series { name, tier, interval_secs, points: found.points }))
 }
 
-/// What takes memory, in MiB. This product is one process, and has neither intrusion detection nor ZFS.
+/// Memory usage in MiB. This product is a single process without IDS or ZFS, so those fields are 0.
 #[derive(Default, Serialize)]
 struct Memory {
     active_mb: f64,
@@ -165,8 +165,8 @@ struct Memory {
     arc_mb: f64,
 }
 
-fn mib(octets: u64) -> f64 {
-    octets as f64 / f64::from(1 << 20)
+fn mib(bytes: u64) -> f64 {
+    bytes as f64 / f64::from(1 << 20)
 }
 
 #[derive(Serialize)]
@@ -177,7 +177,7 @@ struct About {
     memory: Memory,
 }
 
-async fn about(api: State<Arc<Api>>) -> Answer<Bare<About>> {
+async fn about(api: State<Arc<Api>>) -> AifwResult<Bare<About>> {
     let Enveloped(about, _) = status::about(api.clone(), read(NoQuery {})).await?;
     let machine = host::memory_use();
     let (pf_states, pf_states_max) = dataplane::tracked_flows().unwrap_or_default();
@@ -188,7 +188,7 @@ async fn about(api: State<Arc<Api>>) -> Answer<Bare<About>> {
         cached_mb: mib(machine.cached),
         free_mb: mib(machine.free),
         daemon_rss_mb: mib(about.memory.resident_bytes),
-        metrics_history_count: api.process.live.past().len(),
+        metrics_history_count: api.process.live.trace_history().len(),
         pf_states,
         pf_states_max,
         db_size_mb: mib(api.member()?.local.store.metrics().log_octets),
@@ -199,7 +199,7 @@ async fn about(api: State<Arc<Api>>) -> Answer<Bare<About>> {
     Ok(Bare(About { version, git_commit, built_at, memory }))
 }
 
-/// A connection. What the kernel does not count is 0, and so is its age, which it does not keep.
+/// A conntrack entry. Missing counters are 0, as is the age, which the kernel does not track.
 #[derive(Serialize)]
 pub(super) struct Tracked {
     id: u32,
@@ -235,12 +235,12 @@ impl From<Connection> for Tracked {
     }
 }
 
-async fn connections(api: State<Arc<Api>>) -> Answer<Data<Vec<Tracked>>> {
+async fn connections(api: State<Arc<Api>>) -> AifwResult<Data<Vec<Tracked>>> {
     let all = status::tracked(&api, 0, CONNECTIONS_MAX).await?;
     Ok(Data(all.into_iter().map(Into::into).collect()))
 }
 
-/// A change of the configuration.
+/// A configuration change.
 #[derive(Serialize)]
 struct Change {
     id: String,
@@ -265,13 +265,13 @@ impl From<HistoryEntry> for Change {
     }
 }
 
-/// AiFw logs who changed what, not what the node does.
-async fn logs(api: State<Arc<Api>>) -> Answer<Data<Vec<Change>>> {
+/// Lists configuration changes: AiFw's log is an audit log, not a daemon log.
+async fn logs(api: State<Arc<Api>>) -> AifwResult<Data<Vec<Change>>> {
     let all = versions(api).await?;
     Ok(Data(all.into_iter().map(Into::into).collect()))
 }
 
-/// What waits for the button that applies it: nothing, since a change is in force when its answer comes.
+/// Changes that await "Apply". Always none, because a change takes effect before its response is sent.
 #[derive(Default, Serialize)]
 struct Pending {
     firewall: bool,
@@ -285,7 +285,7 @@ async fn pending() -> Bare<Pending> {
 
 async fn follow_pending(
     State(app): State<App>,
-) -> Answer<Sse<impl Stream<Item = Result<Event, Infallible>>>> {
+) -> AifwResult<Sse<impl Stream<Item = Result<Event, Infallible>>>> {
     let slot = app.stream_slot()?;
     let event =
         Event::default().data(serde_json::to_string(&Pending::default()).unwrap_or_default());
@@ -293,11 +293,12 @@ async fn follow_pending(
         let _held_while_the_stream_lives = &slot;
         event
     });
-    Ok(Sse::new(events.take_until(app.api.process.phase.ends())).keep_alive(KeepAlive::default()))
+    Ok(Sse::new(events.take_until(app.api.process.phase.ends()))
+        .keep_alive(KeepAlive::default()))
 }
 
-async fn reload(caller: Caller, api: State<Arc<Api>>) -> Answer<Done> {
-    let Told(text, ..) = status::reload(caller, api).await?;
+async fn reload(caller: Caller, api: State<Arc<Api>>) -> AifwResult<Done> {
+    let WithMessage(text, ..) = status::reload(caller, api).await?;
     Ok(Done(text))
 }
 

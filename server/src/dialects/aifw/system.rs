@@ -1,7 +1,7 @@
-//! The machine of the node that answers, and the words for those who log in.
+//! Host settings of this node, login banner and message of the day.
 
-use super::{Answer, Bare, Json, read};
-use crate::http::extract::{Body, Enveloped, NoQuery, Told};
+use super::{AifwResult, Bare, Json, read};
+use crate::http::extract::{Body, Enveloped, NoQuery, WithMessage};
 use crate::http::router::App;
 use crate::operations::machine;
 use api::types::machine::{Banner, BannerRequest, GeneralRequest, SettingsChanged};
@@ -20,12 +20,12 @@ struct General {
     timezone: String,
 }
 
-/// What a change still needs.
+/// Follow-up actions that a change requires.
 #[derive(Serialize)]
 struct Report {
     ok: bool,
     requires_reboot: bool,
-    /// Which one: none, since the node's own services take the change up.
+    /// Always `null`: the node's services pick up changes on their own.
     requires_service_restart: Option<String>,
     warning: Option<String>,
 }
@@ -41,9 +41,9 @@ impl From<SettingsChanged> for Report {
     }
 }
 
-async fn general(api: State<Arc<Api>>) -> Answer<Bare<General>> {
-    let Enveloped(now, _) = machine::show_general(api, read(NoQuery {})).await?;
-    let (hostname, domain, timezone) = (now.hostname, now.domain, now.timezone);
+async fn general(api: State<Arc<Api>>) -> AifwResult<Bare<General>> {
+    let Enveloped(current, _) = machine::show_general(api, read(NoQuery {})).await?;
+    let (hostname, domain, timezone) = (current.hostname, current.domain, current.timezone);
     Ok(Bare(General { hostname, domain, timezone }))
 }
 
@@ -51,35 +51,35 @@ async fn set_general(
     caller: Caller,
     api: State<Arc<Api>>,
     Json(General { hostname, domain, timezone }): Json<General>,
-) -> Answer<Bare<Report>> {
+) -> AifwResult<Bare<Report>> {
     let request = GeneralRequest {
         hostname: Some(hostname),
         domain: Some(domain),
         timezone: Some(timezone),
         ..GeneralRequest::default()
     };
-    let Told(_, changed, _) = machine::set_general(caller, api, Body(request)).await?;
+    let WithMessage(_, changed, _) = machine::set_general(caller, api, Body(request)).await?;
     Ok(Bare(changed.into()))
 }
 
 #[derive(Deserialize)]
-struct Words {
+struct BannerForm {
     login_banner: String,
     motd: String,
 }
 
-async fn banner(api: State<Arc<Api>>) -> Answer<Bare<Banner>> {
-    let Enveloped(now, _) = machine::show_banner(api, read(NoQuery {})).await?;
-    Ok(Bare(now))
+async fn banner(api: State<Arc<Api>>) -> AifwResult<Bare<Banner>> {
+    let Enveloped(current, _) = machine::show_banner(api, read(NoQuery {})).await?;
+    Ok(Bare(current))
 }
 
 async fn set_banner(
     caller: Caller,
     api: State<Arc<Api>>,
-    Json(Words { login_banner, motd }): Json<Words>,
-) -> Answer<Bare<Report>> {
+    Json(BannerForm { login_banner, motd }): Json<BannerForm>,
+) -> AifwResult<Bare<Report>> {
     let request = BannerRequest { login_banner: Some(login_banner), motd: Some(motd) };
-    let Told(_, changed, _) = machine::set_banner(caller, api, Body(request)).await?;
+    let WithMessage(_, changed, _) = machine::set_banner(caller, api, Body(request)).await?;
     Ok(Bare(changed.into()))
 }
 
@@ -108,27 +108,27 @@ struct Info {
 }
 
 async fn info(api: State<Arc<Api>>) -> Bare<Info> {
-    let Enveloped(now, _) = machine::machine_info(api, read(NoQuery {})).await;
+    let Enveloped(current, _) = machine::machine_info(api, read(NoQuery {})).await;
     let temperature = |(core, celsius)| Temperature { core, celsius };
     Bare(Info {
-        hostname: now.hostname,
-        domain: now.domain,
-        os_version: now.os_version,
-        kernel: now.kernel,
-        uptime_secs: now.uptime_secs,
-        load_avg: now.load_avg,
-        cpu_model: now.cpu_model,
-        cpu_count: now.cpu_count,
-        cpu_usage_pct: now.cpu_usage_pct,
-        mem_total_bytes: now.mem_total_bytes,
-        mem_used_bytes: now.mem_used_bytes,
-        disk_total_bytes: now.disk_total_bytes,
-        disk_used_bytes: now.disk_used_bytes,
-        temperatures_c: now.temperatures_c.into_iter().enumerate().map(temperature).collect(),
+        hostname: current.hostname,
+        domain: current.domain,
+        os_version: current.os_version,
+        kernel: current.kernel,
+        uptime_secs: current.uptime_secs,
+        load_avg: current.load_avg,
+        cpu_model: current.cpu_model,
+        cpu_count: current.cpu_count,
+        cpu_usage_pct: current.cpu_usage_pct,
+        mem_total_bytes: current.mem_total_bytes,
+        mem_used_bytes: current.mem_used_bytes,
+        disk_total_bytes: current.disk_total_bytes,
+        disk_used_bytes: current.disk_used_bytes,
+        temperatures_c: current.temperatures_c.into_iter().enumerate().map(temperature).collect(),
     })
 }
 
-async fn timezones() -> Answer<Bare<Vec<String>>> {
+async fn timezones() -> AifwResult<Bare<Vec<String>>> {
     let Enveloped(list, _) = machine::list_timezones(read(NoQuery {})).await?;
     Ok(Bare(list.timezones))
 }

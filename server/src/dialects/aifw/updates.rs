@@ -1,8 +1,8 @@
-//! Packages and power of the machine that answers, its SSH server, its console and its name servers.
+//! Host management of this node: package updates, reboot and shutdown, SSH, console and DNS servers.
 
-use super::forms::{Form, check, fields, taken};
-use super::{Answer, Bare, Data, Done, Json, read, time};
-use crate::http::extract::{Body, NoQuery, OptionalBody, Told};
+use super::forms::{Form, check, extract, fields};
+use super::{AifwResult, Bare, Data, Done, Json, read, time};
+use crate::http::extract::{Body, NoQuery, OptionalBody, WithMessage};
 use crate::http::router::App;
 use crate::operations::updates;
 use api::ApiError;
@@ -18,27 +18,27 @@ use serde_json::{Value, json};
 use std::sync::Arc;
 
 type Node = State<Arc<Api>>;
-type Ordered = Result<Told<MachineOrder>, ApiError>;
+type JobResult = Result<WithMessage<MachineOrder>, ApiError>;
 
 const SCHEDULE: [&str; 6] =
     ["enabled", "day_of_week", "time", "auto_check", "auto_install", "auto_reboot"];
-const PLAIN: OptionalBody<PowerRequest> = OptionalBody(PowerRequest { force: false });
+const NOT_FORCED: OptionalBody<PowerRequest> = OptionalBody(PowerRequest { force: false });
 
-fn done(ordered: Ordered) -> Answer<Done> {
-    Ok(Done(ordered?.0))
+fn done(result: JobResult) -> AifwResult<Done> {
+    Ok(Done(result?.0))
 }
 
-async fn status(api: Node) -> Answer<Bare<Value>> {
-    let now = updates::update_status(api, read(NoQuery {})).await?.0;
-    // The system is packages, too.
+async fn status(api: Node) -> AifwResult<Bare<Value>> {
+    let current = updates::update_status(api, read(NoQuery {})).await?.0;
+    // On Debian, OS updates are package updates.
     Ok(Bare(json!({
-        "os_version": now.os_version, "last_check": now.last_check.map(time), "pending_os_updates": false,
-        "pending_pkg_count": now.pending_packages.len(), "pending_packages": now.pending_packages,
-        "needs_reboot": now.needs_reboot, "checking": now.checking, "installing": now.installing,
+        "os_version": current.os_version, "last_check": current.last_check.map(time), "pending_os_updates": false,
+        "pending_pkg_count": current.pending_packages.len(), "pending_packages": current.pending_packages,
+        "needs_reboot": current.needs_reboot, "checking": current.checking, "installing": current.installing,
     })))
 }
 
-async fn history(api: Node) -> Answer<Data<Vec<Value>>> {
+async fn history(api: Node) -> AifwResult<Data<Vec<Value>>> {
     let job = |(n, job): (usize, MachineJob)| {
         json!({
             "id": format!("{}-{n}", job.at), "action": job.action, "details": job.details,
@@ -57,92 +57,94 @@ async fn history(api: Node) -> Answer<Data<Vec<Value>>> {
     ))
 }
 
-/// Somebody has to read the changelog before Tandem is upgraded.
+/// Read-only fields. Tandem never upgrades itself automatically: an operator must read the changelog first.
 fn fixed() -> Form {
     fields(json!({ "auto_update_aifw": false }))
 }
 
-async fn schedule(api: Node) -> Answer<Bare<Form>> {
-    let now = updates::update_schedule(api, read(NoQuery {})).await?.0;
-    Ok(Bare(super::forms::shown(&now, &SCHEDULE, fixed())))
+async fn schedule(api: Node) -> AifwResult<Bare<Form>> {
+    let current = updates::update_schedule(api, read(NoQuery {})).await?.0;
+    Ok(Bare(super::forms::to_form(&current, &SCHEDULE, fixed())))
 }
 
-async fn set_schedule(caller: Caller, api: Node, Json(form): Json<Form>) -> Answer<Done> {
+async fn set_schedule(caller: Caller, api: Node, Json(form): Json<Form>) -> AifwResult<Done> {
     check(&form, &fixed())?;
-    updates::set_update_schedule(caller, api, Body(taken(form, &SCHEDULE)?)).await?;
-    Ok(Done("The schedule holds for every node".to_owned()))
+    updates::set_update_schedule(caller, api, Body(extract(form, &SCHEDULE)?)).await?;
+    Ok(Done("Schedule updated on all nodes".to_owned()))
 }
 
-async fn product(api: Node) -> Answer<Bare<Value>> {
-    let now = updates::product_status(api, read(NoQuery {})).await?.0;
-    let current = now.current_version.unwrap_or_else(|| now.running_version.clone());
-    let latest = now.latest_version.unwrap_or_else(|| current.clone());
+async fn product(api: Node) -> AifwResult<Bare<Value>> {
+    let status = updates::product_status(api, read(NoQuery {})).await?.0;
+    let current = status.current_version.unwrap_or_else(|| status.running_version.clone());
+    let latest = status.latest_version.unwrap_or_else(|| current.clone());
     Ok(Bare(json!({
         "update_available": latest != current, "current_version": current, "latest_version": latest, "release_notes": "",
-        "published_at": "", "tarball_url": null, "checksum_url": null, "has_backup": now.backup_version.is_some(),
-        "backup_version": now.backup_version, "restart_pending": now.restart_pending, "running_version": now.running_version,
+        "published_at": "", "tarball_url": null, "checksum_url": null, "has_backup": status.backup_version.is_some(),
+        "backup_version": status.backup_version, "restart_pending": status.restart_pending, "running_version": status.running_version,
         "reboot_recommended": false, "reboot_reason": null,
     })))
 }
 
-async fn check_product(caller: Caller, api: Node) -> Answer<Bare<Value>> {
+async fn check_product(caller: Caller, api: Node) -> AifwResult<Bare<Value>> {
     updates::check_product(caller, api.clone()).await?;
     product(api).await
 }
 
-fn installed(ordered: Ordered) -> Answer<Bare<Value>> {
-    let (message, is_replaced) = (ordered?.0, management::machine::packages::is_replaced());
+fn installed(result: JobResult) -> AifwResult<Bare<Value>> {
+    let (message, is_replaced) = (result?.0, management::machine::packages::is_replaced());
     Ok(Bare(
         json!({ "message": message, "restart_required": is_replaced, "reboot_recommended": false, "reboot_reason": null }),
     ))
 }
 
-fn report(ordered: Ordered, requires_reboot: bool) -> Answer<Bare<Value>> {
-    let Told(text, order, _) = ordered?;
+fn report(result: JobResult, requires_reboot: bool) -> AifwResult<Bare<Value>> {
+    let WithMessage(text, order, _) = result?;
     let warning = (!order.is_over).then_some(text);
     Ok(Bare(
         json!({ "ok": true, "requires_reboot": requires_reboot, "requires_service_restart": null, "warning": warning }),
     ))
 }
 
-async fn ssh(api: Node) -> Answer<Bare<SshSettings>> {
+async fn ssh(api: Node) -> AifwResult<Bare<SshSettings>> {
     Ok(Bare(updates::show_ssh(api, read(NoQuery {})).await?.0))
 }
 
-async fn set_ssh(caller: Caller, api: Node, Json(form): Json<Form>) -> Answer<Bare<Value>> {
-    let new = taken(form, &["enabled", "port", "password_auth", "permit_root_login"])?;
+async fn set_ssh(caller: Caller, api: Node, Json(form): Json<Form>) -> AifwResult<Bare<Value>> {
+    let new = extract(form, &["enabled", "port", "password_auth", "permit_root_login"])?;
     report(updates::set_ssh(caller, api, Body(new)).await, false)
 }
 
-async fn console() -> Answer<Bare<ConsoleSettings>> {
+async fn console() -> AifwResult<Bare<ConsoleSettings>> {
     Ok(Bare(updates::show_console(read(NoQuery {})).await?.0))
 }
 
-async fn set_console(caller: Caller, api: Node, Json(form): Json<Form>) -> Answer<Bare<Value>> {
-    report(updates::set_console(caller, api, Body(taken(form, &["kind", "baud"])?)).await, true)
+async fn set_console(caller: Caller, api: Node, Json(form): Json<Form>) -> AifwResult<Bare<Value>> {
+    report(updates::set_console(caller, api, Body(extract(form, &["kind", "baud"])?)).await, true)
 }
 
 pub(super) async fn set_name_servers(
     caller: Caller,
     api: Node,
     Json(form): Json<Form>,
-) -> Answer<Done> {
-    let new: NameServersRequest = taken(form, &["servers"])?;
+) -> AifwResult<Done> {
+    let new: NameServersRequest = extract(form, &["servers"])?;
     done(updates::set_name_servers(caller, api, Body(new)).await)
 }
 
 pub(super) fn routes() -> Router<App> {
-    let reboot = async |caller: Caller, api: Node| done(updates::reboot(caller, api, PLAIN).await);
+    let reboot =
+        async |caller: Caller, api: Node| done(updates::reboot(caller, api, NOT_FORCED).await);
     let shut_down =
-        async |caller: Caller, api: Node| done(updates::shut_down(caller, api, PLAIN).await);
-    let restart =
-        async |caller: Caller, api: Node| done(updates::restart_product(caller, api, PLAIN).await);
+        async |caller: Caller, api: Node| done(updates::shut_down(caller, api, NOT_FORCED).await);
+    let restart = async |caller: Caller, api: Node| {
+        done(updates::restart_product(caller, api, NOT_FORCED).await)
+    };
     let check = async |caller: Caller, api: Node| done(updates::check_updates(caller, api).await);
     let install =
         async |caller: Caller, api: Node| done(updates::install_updates(caller, api).await);
     let upgrade =
         async |caller: Caller, api: Node| installed(updates::install_product(caller, api).await);
-    let back =
+    let roll_back =
         async |caller: Caller, api: Node| installed(updates::roll_product_back(caller, api).await);
     Router::new()
         .route("/api/v1/updates/status", get(status))
@@ -155,7 +157,7 @@ pub(super) fn routes() -> Router<App> {
         .route("/api/v1/updates/aifw/status", get(product))
         .route("/api/v1/updates/aifw/check", post(check_product))
         .route("/api/v1/updates/aifw/install", post(upgrade))
-        .route("/api/v1/updates/aifw/rollback", post(back))
+        .route("/api/v1/updates/aifw/rollback", post(roll_back))
         .route("/api/v1/updates/aifw/restart", post(restart))
         .route("/api/v1/updates/aifw/reboot", post(reboot))
         .route("/api/v1/system/ssh", get(ssh).put(set_ssh))

@@ -1,10 +1,11 @@
-//! Several uplinks: instances, gateways, groups, policies and leaks. The instance `default` is listed, and cannot be changed.
+//! Multi-WAN: routing instances, gateways, groups, policies and route leaks. The instance `default` is listed but
+//! read-only.
 
 mod live;
 mod records;
 
-use super::forms::{Form, taken};
-use super::{Answer, Created, Data, Done, Json, read};
+use super::forms::{Form, extract};
+use super::{AifwResult, Created, Data, Done, Json, read};
 use crate::http::extract::{Body, NoQuery, PathArg};
 use crate::http::router::App;
 use crate::operations::uplinks::{kinds, parts};
@@ -25,23 +26,23 @@ use std::sync::Arc;
 
 type Node = State<Arc<Api>>;
 type Id = PathArg<String>;
-type Both = PathArg<(String, String)>;
+type IdPair = PathArg<(String, String)>;
 
-async fn settings(api: &Node) -> Answer<UplinksConfig> {
+async fn settings(api: &Node) -> AifwResult<UplinksConfig> {
     Ok(parts::export_uplinks(api.clone(), read(NoQuery {})).await?.0)
 }
 
-fn is_changeable(id: &str) -> Answer<()> {
+fn check_writable(id: &str) -> AifwResult<()> {
     if id == DEFAULT_INSTANCE {
         return Err(ApiError::conflict(
-            "The default instance has the routes of the machine, and stays as it is",
+            "The default instance holds the host's routes and cannot be changed",
         )
         .into());
     }
     Ok(())
 }
 
-/// The page of each kind, as a module.
+/// Generates a module with the CRUD handlers for each kind of object.
 macro_rules! pages {
     ($($kind:ident: $list:ident, $create:ident, $show:ident, $update:ident, $delete:ident;)+) => {$(
         mod $kind {
@@ -49,13 +50,13 @@ macro_rules! pages {
 
             const KIND: &str = stringify!($kind);
 
-            pub(super) async fn list(api: Node) -> Answer<Data<Vec<Value>>> {
+            pub(super) async fn list(api: Node) -> AifwResult<Data<Vec<Value>>> {
                 let (all, items) = (settings(&api).await?, kinds::$list(api, read(NoQuery {})).await?.0.$kind);
                 let first = (KIND == "instances").then(default_instance);
                 Ok(Data(first.into_iter().chain(items.iter().map(|one| record(KIND, one, &all))).collect()))
             }
 
-            async fn show(api: Node, id: Id) -> Answer<Data<Value>> {
+            async fn show(api: Node, id: Id) -> AifwResult<Data<Value>> {
                 if KIND == "instances" && id.0 == DEFAULT_INSTANCE {
                     return Ok(Data(default_instance()));
                 }
@@ -63,22 +64,22 @@ macro_rules! pages {
                 Ok(Data(record(KIND, &one, &settings(&api).await?)))
             }
 
-            async fn add(caller: Caller, api: Node, Json(form): Json<Form>) -> Answer<Created<Value>> {
+            async fn add(caller: Caller, api: Node, Json(form): Json<Form>) -> AifwResult<Created<Value>> {
                 let new = Body(item(KIND, &Default::default(), form)?);
-                let made = kinds::$create(caller, api.clone(), new).await?.1.0;
-                Ok(Created(record(KIND, &made, &settings(&api).await?)))
+                let created = kinds::$create(caller, api.clone(), new).await?.1.0;
+                Ok(Created(record(KIND, &created, &settings(&api).await?)))
             }
 
-            async fn change(caller: Caller, api: Node, id: Id, Json(form): Json<Form>) -> Answer<Data<Value>> {
-                is_changeable(&id.0)?;
+            async fn change(caller: Caller, api: Node, id: Id, Json(form): Json<Form>) -> AifwResult<Data<Value>> {
+                check_writable(&id.0)?;
                 let all = settings(&api).await?;
                 let new = Body(item(KIND, &all.$kind.get(&id.0).cloned().unwrap_or_default(), form)?);
                 Ok(Data(record(KIND, &kinds::$update(caller, api, id, new).await?.0, &all)))
             }
 
-            async fn remove(caller: Caller, api: Node, id: Id) -> Answer<Done> {
-                is_changeable(&id.0)?;
-                Ok(Done(format!("{} is removed", kinds::$delete(caller, api, id).await?.0.id)))
+            async fn remove(caller: Caller, api: Node, id: Id) -> AifwResult<Done> {
+                check_writable(&id.0)?;
+                Ok(Done(format!("{} deleted", kinds::$delete(caller, api, id).await?.0.id)))
             }
 
             pub(super) fn routes() -> Router<App> {
@@ -98,7 +99,7 @@ pages! {
     leaks: list_leaks, create_leak, show_leak, update_leak, delete_leak;
 }
 
-async fn interfaces(api: Node, id: Id) -> Answer<Data<Vec<Value>>> {
+async fn interfaces(api: Node, id: Id) -> AifwResult<Data<Vec<Value>>> {
     if id.0 == DEFAULT_INSTANCE {
         return Ok(Data(Vec::new()));
     }
@@ -112,23 +113,23 @@ async fn add_interface(
     api: Node,
     id: Id,
     Json(form): Json<Form>,
-) -> Answer<Created<Value>> {
-    is_changeable(&id.0)?;
+) -> AifwResult<Created<Value>> {
+    check_writable(&id.0)?;
     let member = json!({ "instance_id": id.0, "interface": form.get("interface") });
-    parts::add_instance_member(caller, api, id, Body(taken(form, &["interface"])?)).await?;
+    parts::add_instance_member(caller, api, id, Body(extract(form, &["interface"])?)).await?;
     Ok(Created(member))
 }
 
-async fn remove_interface(caller: Caller, api: Node, ids: Both) -> Answer<Done> {
+async fn remove_interface(caller: Caller, api: Node, ids: IdPair) -> AifwResult<Done> {
     parts::remove_instance_member(caller, api, ids).await?;
-    Ok(Done("The interface has the routes of the machine again".to_owned()))
+    Ok(Done("Interface returned to the default instance".to_owned()))
 }
 
 fn member(group: &str, UplinkMemberRequest { gateway_id, member }: &UplinkMemberRequest) -> Value {
     json!({ "group_id": group, "gateway_id": gateway_id, "tier": member.tier, "weight": member.weight })
 }
 
-async fn members(api: Node, id: Id) -> Answer<Data<Vec<Value>>> {
+async fn members(api: Node, id: Id) -> AifwResult<Data<Vec<Value>>> {
     let one = parts::uplink_group_members(api, id, read(NoQuery {})).await?.0;
     let all = one
         .config
@@ -143,26 +144,26 @@ async fn add_member(
     api: Node,
     id: Id,
     Json(form): Json<Form>,
-) -> Answer<Created<Value>> {
-    let new = taken(form, &["gateway_id", "tier", "weight"])?;
-    let made = member(&id.0, &new);
+) -> AifwResult<Created<Value>> {
+    let new = extract(form, &["gateway_id", "tier", "weight"])?;
+    let created = member(&id.0, &new);
     parts::add_uplink_group_member(caller, api, id, Body(new)).await?;
-    Ok(Created(made))
+    Ok(Created(created))
 }
 
-async fn remove_member(caller: Caller, api: Node, ids: Both) -> Answer<Done> {
+async fn remove_member(caller: Caller, api: Node, ids: IdPair) -> AifwResult<Done> {
     parts::remove_uplink_group_member(caller, api, ids).await?;
-    Ok(Done("The gateway has left the group".to_owned()))
+    Ok(Done("Gateway removed from the group".to_owned()))
 }
 
-async fn reorder(caller: Caller, api: Node, Json(order): Json<PolicyOrder>) -> Answer<Done> {
+async fn reorder(caller: Caller, api: Node, Json(order): Json<PolicyOrder>) -> AifwResult<Done> {
     parts::reorder_uplink_policies(caller, api, Body(order)).await?;
-    Ok(Done("The policies have their new order".to_owned()))
+    Ok(Done("Policies reordered".to_owned()))
 }
 
-async fn duplicate(caller: Caller, api: Node, id: Id) -> Answer<Created<Value>> {
-    let made = parts::duplicate_uplink_policy(caller, api.clone(), id).await?.1.0;
-    Ok(Created(record("policies", &made, &settings(&api).await?)))
+async fn duplicate(caller: Caller, api: Node, id: Id) -> AifwResult<Created<Value>> {
+    let created = parts::duplicate_uplink_policy(caller, api.clone(), id).await?.1.0;
+    Ok(Created(record("policies", &created, &settings(&api).await?)))
 }
 
 async fn toggle(
@@ -170,12 +171,12 @@ async fn toggle(
     api: Node,
     id: Id,
     Json(switch): Json<PolicySwitch>,
-) -> Answer<Data<Value>> {
-    let now = parts::switch_uplink_policy(caller, api.clone(), id, Body(switch)).await?.0;
-    Ok(Data(record("policies", &now, &settings(&api).await?)))
+) -> AifwResult<Data<Value>> {
+    let current = parts::switch_uplink_policy(caller, api.clone(), id, Body(switch)).await?.0;
+    Ok(Data(record("policies", &current, &settings(&api).await?)))
 }
 
-async fn export(api: Node) -> Answer<Data<Value>> {
+async fn export(api: Node) -> AifwResult<Data<Value>> {
     Ok(Data(json!({
         "instances": instances::list(api.clone()).await?.0, "gateways": gateways::list(api.clone()).await?.0,
         "groups": groups::list(api.clone()).await?.0, "policies": policies::list(api.clone()).await?.0,
@@ -193,13 +194,13 @@ struct Records {
     leaks: Vec<Form>,
 }
 
-/// Items of records, which keep their ids; `main` is what they call the default instance.
+/// Converts imported records to items, keeping their IDs. `main` is the import's ID for the default instance.
 fn items<T: Clone + Default + Serialize + DeserializeOwned>(
     kind: &str,
-    now: &BTreeMap<String, T>,
+    current: &BTreeMap<String, T>,
     records: Vec<Form>,
     main: Option<&Value>,
-) -> Answer<BTreeMap<String, T>> {
+) -> AifwResult<BTreeMap<String, T>> {
     let one = |(n, mut form): (usize, Form)| {
         form.values_mut()
             .filter(|value| Some(&**value) == main)
@@ -208,25 +209,25 @@ fn items<T: Clone + Default + Serialize + DeserializeOwned>(
             .get("id")
             .and_then(Value::as_str)
             .map_or_else(|| format!("{kind}-{n}"), str::to_owned);
-        Ok((id.clone(), item(kind, &now.get(&id).cloned().unwrap_or_default(), form)?))
+        Ok((id.clone(), item(kind, &current.get(&id).cloned().unwrap_or_default(), form)?))
     };
     records.into_iter().enumerate().map(one).collect()
 }
 
-async fn import(caller: Caller, api: Node, Json(all): Json<Records>) -> Answer<Done> {
-    let now = settings(&api).await?;
+async fn import(caller: Caller, api: Node, Json(all): Json<Records>) -> AifwResult<Done> {
+    let current = settings(&api).await?;
     let (main, others): (Vec<_>, _) =
         all.instances.into_iter().partition(|one| one.get("fib_number") == Some(&json!(0)));
     let main = main.first().and_then(|one| one.get("id"));
     let new = UplinksConfig {
-        instances: items("instances", &now.instances, others, main)?,
-        gateways: items("gateways", &now.gateways, all.gateways, main)?,
-        groups: items("groups", &now.groups, all.groups, main)?,
-        policies: items("policies", &now.policies, all.policies, main)?,
-        leaks: items("leaks", &now.leaks, all.leaks, main)?,
+        instances: items("instances", &current.instances, others, main)?,
+        gateways: items("gateways", &current.gateways, all.gateways, main)?,
+        groups: items("groups", &current.groups, all.groups, main)?,
+        policies: items("policies", &current.policies, all.policies, main)?,
+        leaks: items("leaks", &current.leaks, all.leaks, main)?,
     };
     parts::import_uplinks(caller, api, Body(new)).await?;
-    Ok(Done("All of it is in force".to_owned()))
+    Ok(Done("Configuration applied".to_owned()))
 }
 
 pub(super) fn routes() -> Router<App> {

@@ -1,8 +1,8 @@
-//! Users, their roles and keys, and who did what.
+//! Users, roles, API keys and the audit log.
 
-use super::interfaces::Refusal;
-use super::{Answer, Bare, Created, Data, Done, Json, Wrong, read, refused, time};
-use crate::http::extract::{Body, Enveloped, NoQuery, PathArg, Personal, TokenOf};
+use super::interfaces::MessageError;
+use super::{AifwError, AifwResult, Bare, Created, Data, Done, Json, bad_request, read, time};
+use crate::http::extract::{Body, Enveloped, LoginCaller, NoQuery, PathArg, TokenOf};
 use crate::http::router::App;
 use crate::operations::auth::{audit, keys, roles, users};
 use api::types::{
@@ -20,7 +20,7 @@ use model::{ApiRole, Secret};
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 
-/// Records that AiFw gives at a time.
+/// Maximum number of audit records in one response, as in AiFw.
 const AUDIT_MAX: u32 = 200;
 
 #[derive(Serialize)]
@@ -65,12 +65,12 @@ struct ChangedUser {
     enabled: Option<bool>,
 }
 
-async fn list(api: State<Arc<Api>>) -> Answer<Data<Vec<User>>> {
+async fn list(api: State<Arc<Api>>) -> AifwResult<Data<Vec<User>>> {
     let Enveloped(list, _) = users::list_users(api, read(NoQuery {})).await?;
     Ok(Data(list.users.into_iter().map(Into::into).collect()))
 }
 
-async fn show(api: State<Arc<Api>>, id: PathArg<String>) -> Answer<Data<User>> {
+async fn show(api: State<Arc<Api>>, id: PathArg<String>) -> AifwResult<Data<User>> {
     let Enveloped(user, _) = users::show_user(api, id, read(NoQuery {})).await?;
     Ok(Data(user.into()))
 }
@@ -79,20 +79,20 @@ async fn add(
     caller: Caller,
     api: State<Arc<Api>>,
     Json(NewUser { username, password, role }): Json<NewUser>,
-) -> Result<Created<User>, Refusal> {
+) -> Result<Created<User>, MessageError> {
     let request = UserCreate { username, password: Some(password), password_hash: None, role };
     let (_, Enveloped(user, _)) = users::create_user(caller, api, Body(request)).await?;
     Ok(Created(user.into()))
 }
 
-/// Changes a user. Whoever gives itself another password stays logged in.
+/// Updates a user. Users who change their own password stay logged in.
 async fn change(
     caller: Caller,
     TokenOf(claims): TokenOf,
     State(api): State<Arc<Api>>,
     PathArg(id): PathArg<String>,
     Json(ChangedUser { username, password, role, enabled }): Json<ChangedUser>,
-) -> Result<Data<User>, Refusal> {
+) -> Result<Data<User>, MessageError> {
     let request = UserUpdate { username, password, role, enabled, ..UserUpdate::default() };
     let own = claims.filter(|_| caller.username == id).and_then(|claims| claims.fam);
     let changed = users::change_account(&caller, &api, &id, request, own.as_deref());
@@ -100,12 +100,12 @@ async fn change(
     Ok(Data(user.into()))
 }
 
-async fn remove(caller: Caller, api: State<Arc<Api>>, id: PathArg<String>) -> Answer<Done> {
+async fn remove(caller: Caller, api: State<Arc<Api>>, id: PathArg<String>) -> AifwResult<Done> {
     if caller.username == id.0 {
-        return Err(refused("Nobody can remove themselves"));
+        return Err(bad_request("You cannot delete your own account"));
     }
-    let Enveloped(gone, _) = users::delete_user(caller, api, id).await?;
-    Ok(Done(format!("User {} is removed", gone.id)))
+    let Enveloped(deleted, _) = users::delete_user(caller, api, id).await?;
+    Ok(Done(format!("User {} deleted", deleted.id)))
 }
 
 #[derive(Serialize)]
@@ -133,7 +133,7 @@ impl From<AuditEntry> for Entry {
     }
 }
 
-async fn trail(api: State<Arc<Api>>) -> Answer<Data<Vec<Entry>>> {
+async fn audit_log(api: State<Arc<Api>>) -> AifwResult<Data<Vec<Entry>>> {
     let query = AuditQuery { limit: Some(AUDIT_MAX), before: None };
     let Enveloped(page, _) = audit::list_audit(api, read(query)).await?;
     Ok(Data(page.audit.into_iter().map(Into::into).collect()))
@@ -157,7 +157,7 @@ struct Role {
     permission_bits: u64,
     builtin: bool,
     description: String,
-    /// Nobody keeps it.
+    /// Not stored; always empty.
     created_at: &'static str,
 }
 
@@ -181,7 +181,7 @@ struct Roles {
 }
 
 #[derive(Serialize)]
-struct MadeRole {
+struct CreatedRole {
     id: String,
     name: String,
     permissions: PermissionSet,
@@ -202,7 +202,7 @@ struct ChangedRole {
     description: Option<String>,
 }
 
-async fn list_roles(api: State<Arc<Api>>) -> Answer<Bare<Roles>> {
+async fn list_roles(api: State<Arc<Api>>) -> AifwResult<Bare<Roles>> {
     let Enveloped(list, _) = roles::list_roles(api, read(NoQuery {})).await?;
     Ok(Bare(Roles { roles: list.roles.into_iter().map(Into::into).collect() }))
 }
@@ -211,19 +211,19 @@ async fn add_role(
     caller: Caller,
     api: State<Arc<Api>>,
     Json(NewRole { name, permissions, description }): Json<NewRole>,
-) -> Answer<(StatusCode, Bare<MadeRole>)> {
+) -> AifwResult<(StatusCode, Bare<CreatedRole>)> {
     let description = description.unwrap_or_default();
     let request = RoleCreate { name: name.trim().to_owned(), permissions, description };
     let (status, Enveloped(role, _)) = roles::create_role(caller, api, Body(request)).await?;
     let RoleInfo { id, name, permissions, builtin, .. } = role;
-    Ok((status, Bare(MadeRole { id, name, permissions, builtin })))
+    Ok((status, Bare(CreatedRole { id, name, permissions, builtin })))
 }
 
-/// Why a role stays as it is: a built-in one is forbidden ground there.
-fn role_stays(id: &str, error: ApiError) -> Wrong {
-    let wrong = Wrong::from(error);
-    let status = if builtin_role(id).is_some() { StatusCode::FORBIDDEN } else { wrong.status };
-    Wrong { status, ..wrong }
+/// Converts the error of a role change. AiFw returns 403 for built-in roles.
+fn role_error(id: &str, error: ApiError) -> AifwError {
+    let error = AifwError::from(error);
+    let status = if builtin_role(id).is_some() { StatusCode::FORBIDDEN } else { error.status };
+    AifwError { status, ..error }
 }
 
 async fn change_role(
@@ -231,22 +231,22 @@ async fn change_role(
     api: State<Arc<Api>>,
     PathArg(id): PathArg<String>,
     Json(ChangedRole { name, permissions, description }): Json<ChangedRole>,
-) -> Result<Done, Refusal> {
+) -> Result<Done, MessageError> {
     let name = name.map(|name| name.trim().to_owned());
     let request = RoleUpdate { name, permissions, description };
     let done = roles::update_role(caller, api, PathArg(id.clone()), Body(request)).await;
-    done.map_err(|error| role_stays(&id, error))?;
-    Ok(Done(format!("Role {id} is changed")))
+    done.map_err(|error| role_error(&id, error))?;
+    Ok(Done(format!("Role {id} updated")))
 }
 
 async fn remove_role(
     caller: Caller,
     api: State<Arc<Api>>,
     PathArg(id): PathArg<String>,
-) -> Result<Done, Refusal> {
+) -> Result<Done, MessageError> {
     let done = roles::delete_role(caller, api, PathArg(id.clone())).await;
-    done.map_err(|error| role_stays(&id, error))?;
-    Ok(Done(format!("Role {id} is removed")))
+    done.map_err(|error| role_error(&id, error))?;
+    Ok(Done(format!("Role {id} deleted")))
 }
 
 #[derive(Deserialize)]
@@ -254,7 +254,7 @@ struct NewKey {
     name: String,
 }
 
-/// A new key, the only time that its text is shown.
+/// A new API key. This is the only response that contains its secret.
 #[derive(Serialize)]
 struct Key {
     id: String,
@@ -264,13 +264,13 @@ struct Key {
 }
 
 async fn add_key(
-    caller: Personal,
+    caller: LoginCaller,
     api: State<Arc<Api>>,
     Json(NewKey { name }): Json<NewKey>,
-) -> Answer<(StatusCode, Bare<Key>)> {
+) -> AifwResult<(StatusCode, Bare<Key>)> {
     let request = ApiKeyRequest { name, permissions: None, expires_at: None };
-    let (status, Enveloped(made, _)) = keys::create_api_key(caller, api, Body(request)).await?;
-    let key = Key { id: made.id, name: made.name, key: made.key, prefix: made.prefix };
+    let (status, Enveloped(created, _)) = keys::create_api_key(caller, api, Body(request)).await?;
+    let key = Key { id: created.id, name: created.name, key: created.key, prefix: created.prefix };
     Ok((status, Bare(key)))
 }
 
@@ -278,7 +278,7 @@ pub(super) fn routes() -> Router<App> {
     Router::new()
         .route("/api/v1/auth/users", get(list).post(add))
         .route("/api/v1/auth/users/{id}", get(show).put(change).delete(remove))
-        .route("/api/v1/auth/audit", get(trail))
+        .route("/api/v1/auth/audit", get(audit_log))
         .route("/api/v1/auth/permissions", get(list_permissions))
         .route("/api/v1/auth/roles", get(list_roles).post(add_role))
         .route("/api/v1/auth/roles/{id}", put(change_role).delete(remove_role))

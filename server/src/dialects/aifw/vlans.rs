@@ -1,7 +1,7 @@
-//! VLAN devices of the node that answers.
+//! VLAN interfaces of this node.
 
-use super::interfaces::{Refusal, mtus, with_prefix_len};
-use super::rules::given;
+use super::interfaces::{MessageError, mtus, with_prefix_len};
+use super::rules::non_empty;
 use super::{Created, Data, Done, Json, read};
 use crate::http::extract::{Body, Enveloped, PathArg};
 use crate::http::router::App;
@@ -16,7 +16,7 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// The largest packet where neither the device nor the interface below is there yet.
+/// MTU to report if neither the VLAN interface nor its parent exists yet.
 const MTU: u32 = 1500;
 
 #[derive(Serialize)]
@@ -30,14 +30,14 @@ struct Record {
     mtu: u32,
     enabled: bool,
     description: Option<String>,
-    /// Nobody keeps it.
+    /// Not stored; always empty.
     created_at: &'static str,
 }
 
 impl Record {
-    /// `mtus` are those of the kernel.
+    /// Converts a VLAN interface. `mtus` has the kernel's MTU of each interface.
     fn new(device: VlanDevice, mtus: &BTreeMap<String, u32>) -> Self {
-        let there = mtus.get(&device.id).or_else(|| mtus.get(&device.parent));
+        let kernel_mtu = mtus.get(&device.id).or_else(|| mtus.get(&device.parent));
         Self {
             id: device.id,
             vlan_id: device.vlan_id,
@@ -45,9 +45,9 @@ impl Record {
             ipv4_mode: device.ipv4_mode,
             ipv4_address: device.ipv4_address,
             ipv6_address: device.ipv6_address,
-            mtu: device.mtu.or(there.copied()).unwrap_or(MTU),
+            mtu: device.mtu.or(kernel_mtu.copied()).unwrap_or(MTU),
             enabled: device.enabled,
-            description: given(device.description),
+            description: non_empty(device.description),
             created_at: "",
         }
     }
@@ -66,7 +66,7 @@ struct Form {
 }
 
 impl From<Form> for VlanRequest {
-    /// An address or words that are left off are taken away.
+    /// Omitted addresses and descriptions are cleared.
     fn from(form: Form) -> Self {
         let mode = form.ipv4_mode.unwrap_or_else(|| "none".to_owned());
         let ipv6 = form.ipv6_address.filter(|address| !address.is_empty());
@@ -83,8 +83,8 @@ impl From<Form> for VlanRequest {
     }
 }
 
-/// Only devices: AiFw knows no tags without one.
-async fn list(api: State<Arc<Api>>) -> Result<Data<Vec<Record>>, Refusal> {
+/// Lists VLAN interfaces only; AiFw has no concept of tags without an interface.
+async fn list(api: State<Arc<Api>>) -> Result<Data<Vec<Record>>, MessageError> {
     let table = vlans::list_vlan_table(api.clone(), read(NodeQuery::default())).await?;
     let mtus = mtus(api).await?;
     let device = |vlan| match vlan {
@@ -100,10 +100,11 @@ async fn add(
     caller: Caller,
     api: State<Arc<Api>>,
     Json(form): Json<Form>,
-) -> Result<Created<Record>, Refusal> {
+) -> Result<Created<Record>, MessageError> {
     let (query, request) = (read(NodeQuery::default()), Body(form.into()));
-    let (_, Enveloped(made, _)) = vlans::create_vlan(caller, api.clone(), query, request).await?;
-    Ok(Created(Record::new(made, &mtus(api).await?)))
+    let (_, Enveloped(created, _)) =
+        vlans::create_vlan(caller, api.clone(), query, request).await?;
+    Ok(Created(Record::new(created, &mtus(api).await?)))
 }
 
 async fn change(
@@ -111,20 +112,20 @@ async fn change(
     api: State<Arc<Api>>,
     id: PathArg<String>,
     Json(form): Json<Form>,
-) -> Result<Data<Record>, Refusal> {
+) -> Result<Data<Record>, MessageError> {
     let (query, request) = (read(NodeQuery::default()), Body(form.into()));
-    let Enveloped(now, _) = vlans::update_vlan(caller, api.clone(), id, query, request).await?;
-    Ok(Data(Record::new(now, &mtus(api).await?)))
+    let Enveloped(current, _) = vlans::update_vlan(caller, api.clone(), id, query, request).await?;
+    Ok(Data(Record::new(current, &mtus(api).await?)))
 }
 
 async fn remove(
     caller: Caller,
     api: State<Arc<Api>>,
     id: PathArg<String>,
-) -> Result<Done, Refusal> {
+) -> Result<Done, MessageError> {
     let query = read(NodeQuery::default());
-    let Enveloped(gone, _) = vlans::delete_vlan(caller, api, id, query).await?;
-    Ok(Done(format!("VLAN device {} is removed", gone.id)))
+    let Enveloped(deleted, _) = vlans::delete_vlan(caller, api, id, query).await?;
+    Ok(Done(format!("VLAN device {} deleted", deleted.id)))
 }
 
 pub(super) fn routes() -> Router<App> {

@@ -1,7 +1,7 @@
-//! Tunnels of WireGuard. Secrets are in a peer's files alone, and nobody keeps when something was made.
+//! WireGuard tunnels. Secrets appear only in a peer's configuration files, and creation times are not stored.
 
-use super::forms::{Form, fields, taken};
-use super::{Answer, Bare, Created, Data, Done, Json, read, refused, time};
+use super::forms::{Form, extract, fields};
+use super::{AifwResult, Bare, Created, Data, Done, Json, bad_request, read, time};
 use crate::http::extract::{Body, NoQuery, PathArg};
 use crate::http::router::App;
 use crate::operations::vpn::{self, peers};
@@ -17,15 +17,15 @@ use serde_json::{Value, json};
 use std::sync::Arc;
 
 type Node = State<Arc<Api>>;
-type Both = PathArg<(String, String)>;
+type IdPair = PathArg<(String, String)>;
 
 const TUNNEL: [&str; 7] =
     ["name", "listen_port", "address", "private_key", "dns", "mtu", "split_routes"];
 const PEER: [&str; 6] =
     ["name", "public_key", "preshared_key", "endpoint", "allowed_ips", "keepalive"];
 
-/// A form with its lists as lists, and without what is left empty.
-fn tidied(mut form: Form) -> Form {
+/// Splits a form's comma-separated lists and drops its empty fields.
+fn normalized(mut form: Form) -> Form {
     for name in ["dns", "split_routes", "allowed_ips"] {
         if let Some(text) = form.get(name).and_then(Value::as_str) {
             let items = text.split([',', ' ']).filter(|item| !matches!(*item, "" | "auto"));
@@ -66,23 +66,23 @@ fn state(peer: &PeerState) -> Value {
     })
 }
 
-async fn list(api: Node) -> Answer<Data<Vec<Value>>> {
+async fn list(api: Node) -> AifwResult<Data<Vec<Value>>> {
     Ok(Data(
         vpn::list_tunnels(api, read(NoQuery {})).await?.0.tunnels.into_iter().map(tunnel).collect(),
     ))
 }
 
-async fn one(api: &Node, id: &str) -> Answer<Tunnel> {
+async fn one(api: &Node, id: &str) -> AifwResult<Tunnel> {
     Ok(vpn::show_tunnel(api.clone(), PathArg(id.to_owned()), read(NoQuery {})).await?.0)
 }
 
-async fn show(api: Node, PathArg(id): PathArg<String>) -> Answer<Data<Value>> {
+async fn show(api: Node, PathArg(id): PathArg<String>) -> AifwResult<Data<Value>> {
     Ok(Data(tunnel(one(&api, &id).await?)))
 }
 
-/// It waits for its start.
-async fn add(caller: Caller, api: Node, Json(form): Json<Form>) -> Answer<Created<Value>> {
-    let new = TunnelConfig { enabled: false, ..taken(tidied(form), &TUNNEL)? };
+/// Creates a tunnel, which stays down until it is started.
+async fn add(caller: Caller, api: Node, Json(form): Json<Form>) -> AifwResult<Created<Value>> {
+    let new = TunnelConfig { enabled: false, ..extract(normalized(form), &TUNNEL)? };
     Ok(Created(tunnel(vpn::create_tunnel(caller, api, Body(new)).await?.1.0)))
 }
 
@@ -91,51 +91,52 @@ async fn change(
     api: Node,
     id: PathArg<String>,
     Json(form): Json<Form>,
-) -> Answer<Data<Value>> {
+) -> AifwResult<Data<Value>> {
     let enabled = one(&api, &id.0).await?.tunnel.enabled;
-    let new = TunnelConfig { enabled, private_key: None, ..taken(tidied(form), &TUNNEL)? };
+    let new = TunnelConfig { enabled, private_key: None, ..extract(normalized(form), &TUNNEL)? };
     Ok(Data(tunnel(vpn::update_tunnel(caller, api, id, Body(new)).await?.0)))
 }
 
-async fn remove(caller: Caller, api: Node, id: PathArg<String>) -> Answer<Done> {
-    Ok(Done(format!("{} is removed", vpn::delete_tunnel(caller, api, id).await?.0.id)))
+async fn remove(caller: Caller, api: Node, id: PathArg<String>) -> AifwResult<Done> {
+    Ok(Done(format!("{} deleted", vpn::delete_tunnel(caller, api, id).await?.0.id)))
 }
 
-async fn start(caller: Caller, api: Node, id: PathArg<String>) -> Answer<Done> {
-    Ok(Done(format!("{} is on", vpn::start_tunnel(caller, api, id).await?.0.id)))
+async fn start(caller: Caller, api: Node, id: PathArg<String>) -> AifwResult<Done> {
+    Ok(Done(format!("{} started", vpn::start_tunnel(caller, api, id).await?.0.id)))
 }
 
-async fn stop(caller: Caller, api: Node, id: PathArg<String>) -> Answer<Done> {
-    Ok(Done(format!("{} is off", vpn::stop_tunnel(caller, api, id).await?.0.id)))
+async fn stop(caller: Caller, api: Node, id: PathArg<String>) -> AifwResult<Done> {
+    Ok(Done(format!("{} stopped", vpn::stop_tunnel(caller, api, id).await?.0.id)))
 }
 
-async fn running(api: &Node, of: &Tunnel) -> Answer<Form> {
-    let now = vpn::tunnel_status(api.clone(), PathArg(of.id.clone()), read(NoQuery {})).await?.0;
+async fn running(api: &Node, of: &Tunnel) -> AifwResult<Form> {
+    let current =
+        vpn::tunnel_status(api.clone(), PathArg(of.id.clone()), read(NoQuery {})).await?.0;
     Ok(fields(json!({
-        "running": now.node.is_some(), "interface": of.id, "listen_port": of.tunnel.listen_port,
-        "public_key": of.public_key, "peer_count": now.peers.len(),
-        "peers": now.peers.iter().map(state).collect::<Vec<_>>(),
+        "running": current.node.is_some(), "interface": of.id, "listen_port": of.tunnel.listen_port,
+        "public_key": of.public_key, "peer_count": current.peers.len(),
+        "peers": current.peers.iter().map(state).collect::<Vec<_>>(),
     })))
 }
 
-async fn status(api: Node, PathArg(id): PathArg<String>) -> Answer<Bare<Form>> {
+async fn status(api: Node, PathArg(id): PathArg<String>) -> AifwResult<Bare<Form>> {
     running(&api, &one(&api, &id).await?).await.map(Bare)
 }
 
-/// All tunnels as the live socket has them.
-pub(super) async fn live(api: Node) -> Answer<Vec<Value>> {
+/// Returns all tunnels in the format of the dashboard's WebSocket.
+pub(super) async fn live(api: Node) -> AifwResult<Vec<Value>> {
     let mut all = Vec::new();
     for one in vpn::list_tunnels(api.clone(), read(NoQuery {})).await?.0.tunnels {
-        let now = running(&api, &one).await?;
+        let current = running(&api, &one).await?;
         all.push(json!({
             "id": one.id, "name": one.tunnel.name, "interface_name": one.id,
-            "running": now["running"], "peers": now["peers"],
+            "running": current["running"], "peers": current["peers"],
         }));
     }
     Ok(all)
 }
 
-async fn list_peers(api: Node, PathArg(id): PathArg<String>) -> Answer<Data<Vec<Value>>> {
+async fn list_peers(api: Node, PathArg(id): PathArg<String>) -> AifwResult<Data<Vec<Value>>> {
     let all = peers::list_peers(api, PathArg(id.clone()), read(NoQuery {})).await?.0.peers;
     Ok(Data(all.into_iter().map(|one| peer(&id, one)).collect()))
 }
@@ -145,48 +146,50 @@ async fn add_peer(
     api: Node,
     PathArg(id): PathArg<String>,
     Json(form): Json<Form>,
-) -> Answer<Created<Value>> {
-    let is_made = form.get("auto_generate_key") == Some(&Value::Bool(true));
-    let mut new: PeerConfig = taken(tidied(form), &PEER)?;
-    if is_made {
+) -> AifwResult<Created<Value>> {
+    let generate_key = form.get("auto_generate_key") == Some(&Value::Bool(true));
+    let mut new: PeerConfig = extract(normalized(form), &PEER)?;
+    if generate_key {
         new.public_key.clear();
     } else if new.public_key.is_empty() {
-        return Err(refused("A peer needs public_key, or auto_generate_key"));
+        return Err(bad_request("A peer needs public_key, or auto_generate_key"));
     }
-    let (_, made) = peers::create_peer(caller, api, PathArg(id.clone()), Body(new)).await?;
-    Ok(Created(peer(&id, made.0)))
+    let (_, created) = peers::create_peer(caller, api, PathArg(id.clone()), Body(new)).await?;
+    Ok(Created(peer(&id, created.0)))
 }
 
-async fn next_address(api: Node, id: PathArg<String>) -> Answer<Bare<Value>> {
+async fn next_address(api: Node, id: PathArg<String>) -> AifwResult<Bare<Value>> {
     let free = peers::free_peer_address(api, id, read(NoQuery {})).await?.0.address;
     Ok(Bare(json!({ "next_ip": IpNet::from(free) })))
 }
 
-async fn show_peer(api: Node, PathArg(ids): Both) -> Answer<Data<Value>> {
+async fn show_peer(api: Node, PathArg(ids): IdPair) -> AifwResult<Data<Value>> {
     Ok(Data(peer(&ids.0, peers::show_peer(api, PathArg(ids.clone()), read(NoQuery {})).await?.0)))
 }
 
-/// What is absent stays, and what is empty goes; but for the preshared key, which the form never had.
+/// Updates a peer. Omitted fields keep their values and empty ones are cleared, except the preshared key, which the
+/// form never receives.
 async fn change_peer(
     caller: Caller,
     api: Node,
-    PathArg(ids): Both,
+    PathArg(ids): IdPair,
     Json(mut form): Json<Form>,
-) -> Answer<Data<Value>> {
-    let now = peers::show_peer(api.clone(), PathArg(ids.clone()), read(NoQuery {})).await?.0.peer;
+) -> AifwResult<Data<Value>> {
+    let current =
+        peers::show_peer(api.clone(), PathArg(ids.clone()), read(NoQuery {})).await?.0.peer;
     form.retain(|_, value| !value.is_null());
-    let mut all = fields(json!(now));
+    let mut all = fields(json!(current));
     all.extend(form);
-    let new = Body(taken(tidied(all), &PEER)?);
+    let new = Body(extract(normalized(all), &PEER)?);
     Ok(Data(peer(&ids.0, peers::update_peer(caller, api, PathArg(ids.clone()), new).await?.0)))
 }
 
-async fn remove_peer(caller: Caller, api: Node, ids: Both) -> Answer<Done> {
+async fn remove_peer(caller: Caller, api: Node, ids: IdPair) -> AifwResult<Done> {
     peers::delete_peer(caller, api, ids).await?;
-    Ok(Done("The peer is removed".to_owned()))
+    Ok(Done("Peer deleted".to_owned()))
 }
 
-async fn files(api: Node, ids: Both) -> Answer<Bare<PeerFiles>> {
+async fn files(api: Node, ids: IdPair) -> AifwResult<Bare<PeerFiles>> {
     Ok(Bare(peers::peer_files(api, ids, read(NoQuery {})).await?.0))
 }
 

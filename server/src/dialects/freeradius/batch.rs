@@ -1,40 +1,40 @@
-//! What a batch of users is made of.
+//! Parsing of batch requests and their CSV files.
 
-use super::Refusal;
-use super::fields::{Checked, Fields};
+use super::DialectError;
+use super::fields::{Fields, Validator};
 use api::table::{Row, Table, TableError, title_key};
 use api::types::radius::{BatchRequest, BatchUsers, NewRadiusUser};
 use model::Secret;
 use utoipa::ToSchema;
 
-/// The most users of one batch.
+/// Maximum number of users in a batch.
 const USERS_MAX: usize = 10_000;
-/// Stands before a password in a file. Without it the original takes the text for a hash.
+/// Required prefix of passwords in a CSV file. django-freeradius treats other values as hashes.
 const CLEARTEXT: &str = "cleartext$";
-/// The longest password, in octets; it is also the longest that RADIUS carries (RFC 2865 §5.2).
+/// Maximum password length, which is RADIUS's limit (RFC 2865 §5.2).
 const PASSWORD_OCTETS_MAX: usize = 128;
 
-/// The fields of a batch.
+/// Fields of a batch request.
 #[derive(ToSchema)]
 #[expect(dead_code, reason = "only describes the body")]
 pub(crate) struct BatchForm {
-    /// Unique.
+    /// Unique name of the batch.
     name: String,
     /// `csv` or `prefix`.
     strategy: String,
-    /// Rows of `username,password,email,firstname,lastname`. The password stands behind `cleartext$`; an empty one is
-    /// made up, and an empty username is made of the email address.
+    /// Rows of `username,password,email,firstname,lastname`. A password needs the prefix `cleartext$`; an empty one is
+    /// generated. An empty username is derived from the email address.
     #[schema(format = Binary)]
     csvfile: Option<String>,
-    /// What stands before the numbers.
+    /// Username prefix, to which a number is appended.
     prefix: Option<String>,
     /// 1 to 10,000.
     number_of_users: Option<u32>,
-    /// The last day of the users, `YYYY-MM-DD` in UTC.
+    /// Last day on which the users can log in, as `YYYY-MM-DD` in UTC.
     expiration_date: Option<String>,
 }
 
-/// A day, so that also a leap day is one only when the calendar has it.
+/// Returns whether `text` is a valid calendar date.
 fn is_day(text: &str) -> bool {
     text.len() == 10 && api::types::parse_timestamp(text).is_some()
 }
@@ -43,30 +43,30 @@ fn password(cell: &str) -> Result<Option<Secret>, String> {
     match cell.strip_prefix(CLEARTEXT) {
         None if cell.is_empty() => Ok(None),
         None => Err(format!(
-            "a password stands behind {CLEARTEXT}; hashes cannot be taken over, because CHAP needs the password"
+            "a password must start with {CLEARTEXT}; hashes cannot be imported, because CHAP needs the password"
         )),
         Some(text) if text.is_empty() || text.len() > PASSWORD_OCTETS_MAX => {
-            Err(format!("a password has 1 to {PASSWORD_OCTETS_MAX} octets"))
+            Err(format!("a password must be 1 to {PASSWORD_OCTETS_MAX} bytes"))
         }
         Some(text) => Ok(Some(Secret::new(text))),
     }
 }
 
-/// The columns of a file, in the order in which they are expected without titles.
+/// CSV columns, in the order expected in a file without a header row.
 const COLUMNS: [&str; 5] = ["username", "password", "email", "firstname", "lastname"];
 
-/// Reads a row; `places` are those of its columns, if titles have told them.
-fn user(row: &Row, places: Option<[Option<usize>; 5]>) -> Result<NewRadiusUser, String> {
+/// Parses a row. `columns` has the column positions from the header row, if there is one.
+fn user(row: &Row, columns: Option<[Option<usize>; 5]>) -> Result<NewRadiusUser, String> {
     let cell = |at: usize| row.cells.get(at).map_or("", String::as_str);
-    let cells = match places {
-        Some(places) => places.map(|at| at.map_or("", cell)),
+    let cells = match columns {
+        Some(columns) => columns.map(|at| at.map_or("", cell)),
         None if row.cells.len() == COLUMNS.len() => std::array::from_fn(cell),
         None => return Err("Improper CSV format.".to_owned()),
     };
     let [username, secret, email, first_name, last_name] = cells;
     let short = |text: &str| text.len() <= 150 && !text.contains(char::is_control);
     if ![username, email, first_name, last_name].into_iter().all(short) {
-        return Err("a text has at most 150 octets and no control characters".to_owned());
+        return Err("a field must be at most 150 bytes, without control characters".to_owned());
     }
     let local = email.split_once('@').map(|(local, _)| local);
     if !email.is_empty() && local.is_none() {
@@ -85,16 +85,16 @@ fn user(row: &Row, places: Option<[Option<usize>; 5]>) -> Result<NewRadiusUser, 
     })
 }
 
-/// Reads the rows of a file; the error names the line.
-fn rows(octets: &[u8]) -> Result<Vec<NewRadiusUser>, String> {
-    let mut table = match Table::read(octets) {
+/// Parses a CSV file. Errors include the line number.
+fn rows(bytes: &[u8]) -> Result<Vec<NewRadiusUser>, String> {
+    let mut table = match Table::read(bytes) {
         Ok(table) => table,
         Err(TableError::Empty) => return Err("The submitted file is empty.".to_owned()),
         Err(error) => return Err(error.to_string()),
     };
     let titles = table
         .take_titles(|keys| COLUMNS[..2].iter().all(|title| keys.iter().any(|key| key == title)));
-    let places = titles.map(|titles| {
+    let columns = titles.map(|titles| {
         let keys: Vec<String> = titles.cells.iter().map(|title| title_key(title)).collect();
         COLUMNS.map(|column| keys.iter().position(|key| key == column))
     });
@@ -105,7 +105,7 @@ fn rows(octets: &[u8]) -> Result<Vec<NewRadiusUser>, String> {
         return Err("The submitted file is empty.".to_owned());
     }
     let read = |row: &Row| {
-        user(row, places).map_err(|why| {
+        user(row, columns).map_err(|why| {
             format!(
                 "The CSV contains a line with invalid data, line number {} triggered the following error: {why}",
                 row.line
@@ -115,51 +115,51 @@ fn rows(octets: &[u8]) -> Result<Vec<NewRadiusUser>, String> {
     table.rows.iter().map(read).collect()
 }
 
-/// Reads a batch.
+/// Parses a batch request.
 ///
 /// # Errors
-/// Everything that is wrong, by field.
-pub(super) fn request(fields: &Fields) -> Result<BatchRequest, Refusal> {
-    let mut checked = Checked::new(fields);
-    let name = checked.required("name");
-    let expiration_date = checked.text("expiration_date");
+/// All validation errors, by field.
+pub(super) fn request(fields: &Fields) -> Result<BatchRequest, DialectError> {
+    let mut validator = Validator::new(fields);
+    let name = validator.required("name");
+    let expiration_date = validator.text("expiration_date");
     if expiration_date.as_deref().is_some_and(|day| !is_day(day)) {
         let format = "Date has wrong format. Use one of these formats instead: YYYY-MM-DD.";
-        checked.wrong("expiration_date", format);
+        validator.reject("expiration_date", format);
     }
-    let users = match checked.required("strategy").as_str() {
+    let users = match validator.required("strategy").as_str() {
         "csv" => {
             let text = fields.get("csvfile").unwrap_or_default().as_bytes();
-            let octets = fields.file.as_ref().map_or(text, |(_, octets)| octets);
-            let rows = rows(octets).unwrap_or_else(|why| {
-                checked.wrong("csvfile", why);
+            let bytes = fields.file.as_ref().map_or(text, |(_, bytes)| bytes);
+            let rows = rows(bytes).unwrap_or_else(|why| {
+                validator.reject("csvfile", why);
                 Vec::new()
             });
             let file = fields.file.as_ref().map_or("users.csv", |(file, _)| file);
             BatchUsers::Csv { file: file.chars().take(100).collect(), rows }
         }
         "prefix" => {
-            let prefix = checked.required("prefix");
+            let prefix = validator.required("prefix");
             if prefix.len() > 140 {
-                checked.wrong("prefix", "Ensure this field has no more than 140 characters.");
+                validator.reject("prefix", "Ensure this field has no more than 140 characters.");
             }
             if fields.get("number_of_users").is_none() {
-                checked.wrong("number_of_users", "The field number_of_users cannot be empty");
+                validator.reject("number_of_users", "The field number_of_users cannot be empty");
             }
-            let count = checked.number("number_of_users").unwrap_or(1);
+            let count = validator.number("number_of_users").unwrap_or(1);
             let count = usize::try_from(count).ok().filter(|n| (1..=USERS_MAX).contains(n));
             if count.is_none() {
                 let range = format!("Ensure this value is between 1 and {USERS_MAX}.");
-                checked.wrong("number_of_users", range);
+                validator.reject("number_of_users", range);
             }
             BatchUsers::Prefix { prefix, count: count.unwrap_or(1) }
         }
         other => {
             if !other.is_empty() {
-                checked.wrong("strategy", format!("\"{other:.40}\" is not a valid choice."));
+                validator.reject("strategy", format!("\"{other:.40}\" is not a valid choice."));
             }
             BatchUsers::Prefix { prefix: String::new(), count: 0 }
         }
     };
-    checked.done(BatchRequest { name, expiration_date, users })
+    validator.done(BatchRequest { name, expiration_date, users })
 }

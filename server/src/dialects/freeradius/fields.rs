@@ -1,6 +1,6 @@
-//! Bodies as names and texts, whichever way they were written, and what may be wrong with them.
+//! Parsing and validation of request fields from JSON, URL-encoded and multipart bodies.
 
-use super::Refusal;
+use super::DialectError;
 use api::ApiError;
 use api::types::{FieldError, parse_timestamp};
 use axum::body::Bytes;
@@ -12,36 +12,36 @@ use serde_json::Value;
 use std::collections::BTreeMap;
 use std::convert::Infallible;
 
-/// The longest text, in octets: more than any attribute of RADIUS holds (RFC 2865 §5).
+/// Maximum length of a text field, which is the limit of a RADIUS attribute (RFC 2865 §5).
 const TEXT_OCTETS_MAX: usize = 253;
 
 /// The fields of a body, or of a query.
 #[derive(Debug, Default)]
 pub(crate) struct Fields {
     texts: BTreeMap<String, String>,
-    /// Name and octets of the file that one of them was sent as.
+    /// Name and content of the uploaded file, if any.
     pub(super) file: Option<(String, Bytes)>,
 }
 
-fn bad(detail: impl std::fmt::Display) -> Refusal {
-    Refusal::Detail(StatusCode::BAD_REQUEST, detail.to_string())
+fn bad(detail: impl std::fmt::Display) -> DialectError {
+    DialectError::Detail(StatusCode::BAD_REQUEST, detail.to_string())
 }
 
 impl Fields {
-    /// Those of a query.
+    /// Returns the fields of a URI's query.
     pub(super) fn of_query(uri: &Uri) -> Self {
         let pairs = Query::<Vec<(String, String)>>::try_from_uri(uri);
         let texts = pairs.map_or_else(|_| BTreeMap::new(), |Query(all)| all.into_iter().collect());
         Self { texts, file: None }
     }
 
-    /// What a field says; what is empty says nothing, because FreeRADIUS sends an attribute that it does
-    /// not have as an empty text.
+    /// Returns a field's value. An empty value counts as absent, because FreeRADIUS sends missing attributes as empty
+    /// strings.
     pub(super) fn get(&self, name: &str) -> Option<&str> {
         self.texts.get(name).map(String::as_str).filter(|text| !text.is_empty())
     }
 
-    fn of_json(body: &[u8]) -> Result<Self, Refusal> {
+    fn of_json(body: &[u8]) -> Result<Self, DialectError> {
         let object: BTreeMap<String, Value> =
             serde_json::from_slice(body).map_err(|e| bad(format!("JSON parse error - {e}")))?;
         let mut texts = BTreeMap::new();
@@ -62,39 +62,39 @@ impl Fields {
         if errors.is_empty() {
             Ok(Self { texts, file: None })
         } else {
-            Err(Refusal::Fields(errors))
+            Err(DialectError::Fields(errors))
         }
     }
 
-    async fn of_multipart(kind: &str, body: Bytes) -> Result<Self, Refusal> {
-        let wrong = |e: multer::Error| bad(format!("Multipart form parse error - {e}"));
-        let boundary = multer::parse_boundary(kind).map_err(wrong)?;
+    async fn of_multipart(kind: &str, body: Bytes) -> Result<Self, DialectError> {
+        let parse_error = |e: multer::Error| bad(format!("Multipart form parse error - {e}"));
+        let boundary = multer::parse_boundary(kind).map_err(parse_error)?;
         let whole = futures::stream::iter([Ok::<_, Infallible>(body)]);
         let mut parts = multer::Multipart::new(whole, boundary);
         let mut fields = Self::default();
-        while let Some(part) = parts.next_field().await.map_err(wrong)? {
+        while let Some(part) = parts.next_field().await.map_err(parse_error)? {
             let Some(name) = part.name().map(str::to_owned) else { continue };
             let file = part.file_name().map(str::to_owned);
-            let octets = part.bytes().await.map_err(wrong)?;
-            fields.texts.insert(name, String::from_utf8_lossy(&octets).into_owned());
-            // Its encoding is for who reads it to find out.
-            fields.file = file.map(|file| (file, octets)).or(fields.file);
+            let bytes = part.bytes().await.map_err(parse_error)?;
+            fields.texts.insert(name, String::from_utf8_lossy(&bytes).into_owned());
+            // Keep the raw bytes; the CSV reader detects the encoding.
+            fields.file = file.map(|file| (file, bytes)).or(fields.file);
         }
         Ok(fields)
     }
 }
 
 impl<S: Send + Sync> FromRequest<S> for Fields {
-    type Rejection = Refusal;
+    type Rejection = DialectError;
 
-    async fn from_request(request: Request, state: &S) -> Result<Self, Refusal> {
+    async fn from_request(request: Request, state: &S) -> Result<Self, DialectError> {
         let kind = request.headers().get(header::CONTENT_TYPE).and_then(|v| v.to_str().ok());
         let kind = kind.unwrap_or_default().to_owned();
         let essence = kind.split(';').next().unwrap_or_default().trim().to_ascii_lowercase();
         let refuse = |response: axum::response::Response| {
             let status = response.status();
             let reason = status.canonical_reason().unwrap_or("The body cannot be read");
-            Refusal::Detail(status, reason.to_owned())
+            DialectError::Detail(status, reason.to_owned())
         };
         if essence == "application/x-www-form-urlencoded" {
             let form = Form::<Vec<(String, String)>>::from_request(request, state).await;
@@ -109,73 +109,73 @@ impl<S: Send + Sync> FromRequest<S> for Fields {
             "multipart/form-data" => Self::of_multipart(&kind, body).await,
             _ => {
                 let detail = format!("Unsupported media type \"{essence:.80}\" in request.");
-                Err(Refusal::Detail(StatusCode::UNSUPPORTED_MEDIA_TYPE, detail))
+                Err(DialectError::Detail(StatusCode::UNSUPPORTED_MEDIA_TYPE, detail))
             }
         }
     }
 }
 
-/// Reads fields and notes everything that is wrong with them.
-pub(super) struct Checked<'a> {
+/// Reads fields and collects their validation errors.
+pub(super) struct Validator<'a> {
     fields: &'a Fields,
     errors: Vec<FieldError>,
 }
 
-impl<'a> Checked<'a> {
+impl<'a> Validator<'a> {
     pub(super) fn new(fields: &'a Fields) -> Self {
         Self { fields, errors: Vec::new() }
     }
 
-    /// Notes what is wrong with a field.
-    pub(super) fn wrong(&mut self, name: &str, message: impl Into<String>) {
+    /// Adds a validation error.
+    pub(super) fn reject(&mut self, name: &str, message: impl Into<String>) {
         self.errors.push(FieldError::new(name, message));
     }
 
-    /// A short text.
+    /// Reads an optional text field.
     pub(super) fn text(&mut self, name: &str) -> Option<String> {
         let text = self.fields.get(name)?;
         if text.len() > TEXT_OCTETS_MAX {
             let max = format!("Ensure this field has no more than {TEXT_OCTETS_MAX} characters.");
-            self.wrong(name, max);
+            self.reject(name, max);
             return None;
         }
         if text.contains(char::is_control) {
-            self.wrong(name, "Control characters are not allowed.");
+            self.reject(name, "Control characters are not allowed.");
             return None;
         }
         Some(text.to_owned())
     }
 
-    /// A short text that must be there; empty when it is not.
+    /// Reads a required text field; returns an empty string if it is missing.
     pub(super) fn required(&mut self, name: &str) -> String {
         if self.fields.get(name).is_none() {
-            let is_there = self.fields.texts.contains_key(name);
-            let what = if is_there { "may not be blank" } else { "is required" };
-            self.wrong(name, format!("This field {what}."));
+            let is_present = self.fields.texts.contains_key(name);
+            let what = if is_present { "may not be blank" } else { "is required" };
+            self.reject(name, format!("This field {what}."));
         }
         self.text(name).unwrap_or_default()
     }
 
-    /// A number that is not negative.
+    /// Reads a non-negative integer.
     pub(super) fn number(&mut self, name: &str) -> Option<u64> {
         let number = self.fields.get(name)?.trim().parse().ok();
         if number.is_none() {
-            self.wrong(name, "A valid integer is required.");
+            self.reject(name, "A valid integer is required.");
         }
         number
     }
 
-    /// An instant.
+    /// Reads a timestamp.
     pub(super) fn time(&mut self, name: &str) -> Option<UnixMs> {
         let at = parse_timestamp(self.fields.get(name)?);
         if at.is_none() {
-            self.wrong(name, "Datetime has wrong format: use ISO 8601.");
+            self.reject(name, "Datetime has wrong format: use ISO 8601.");
         }
         at
     }
 
-    /// The value, if nothing was wrong.
-    pub(super) fn done<T>(self, value: T) -> Result<T, Refusal> {
+    /// Returns `value` if there were no errors.
+    pub(super) fn done<T>(self, value: T) -> Result<T, DialectError> {
         if self.errors.is_empty() {
             Ok(value)
         } else {

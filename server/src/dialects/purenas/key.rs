@@ -1,6 +1,6 @@
-//! Who may use the dialect: whoever has the configured key, at an address that may ask.
+//! PureNAS authentication: the configured key, from an allowed source address.
 
-use super::Refusal;
+use super::DialectError;
 use crate::http::extract::{dialect_caller, peer};
 use crate::http::router::{App, QueryCredential};
 use api::types::config::PurenasConfig;
@@ -16,43 +16,43 @@ use std::net::IpAddr;
 
 const UNAUTHORIZED: &str = "Unauthorized access";
 const WRONG_KEY: &str = "Invalid API key";
-/// A HEAD request must not change anything (RFC 9110 §9.3.2), and here a GET does.
-const ONLY_GET: &str = "Only GET is answered";
-/// Who a request with the configured key is, in logs.
+/// HEAD is rejected: it must not change anything (RFC 9110 §9.3.2), but this dialect's GET does.
+const ONLY_GET: &str = "Only GET is supported";
+/// Username in logs for requests with the configured key.
 const CALLER: &str = "purenas";
 
-/// A request by GET with the right key.
+/// Extractor that requires a GET request with the configured key.
 pub(super) struct Keyed(pub(super) Caller);
 
 impl FromRequestParts<App> for Keyed {
-    type Rejection = Refusal;
+    type Rejection = DialectError;
 
-    async fn from_request_parts(parts: &mut Parts, app: &App) -> Result<Self, Refusal> {
+    async fn from_request_parts(parts: &mut Parts, app: &App) -> Result<Self, DialectError> {
         if parts.method != Method::GET {
-            return Err(Refusal::Request(ONLY_GET));
+            return Err(DialectError::Request(ONLY_GET));
         }
-        let member = app.api.process.member.get().ok_or(Refusal::Request(UNAUTHORIZED))?;
+        let member = app.api.process.member.get().ok_or(DialectError::Request(UNAUTHORIZED))?;
         let running = running(&member.local.store.state());
-        let nothing = Secret::new("");
-        let given = parts.extensions.get::<QueryCredential>().map_or(&nothing, |given| &given.0);
-        check(&running.config.api.purenas, given, peer(parts)).map_err(Refusal::Request)?;
+        let empty = Secret::new("");
+        let given = parts.extensions.get::<QueryCredential>().map_or(&empty, |given| &given.0);
+        check(&running.config.api.purenas, given, peer(parts)).map_err(DialectError::Request)?;
         Ok(Self(dialect_caller(parts, CALLER.to_owned())))
     }
 }
 
-/// Checks a key, and the address that it comes from. The dialect is shut while no key is configured, and to all but the configured
-/// networks, if there are any.
+/// Checks the key and the source address. The dialect is disabled without a configured key. If `allowed` lists
+/// networks, only they have access.
 fn check(config: &PurenasConfig, given: &Secret, from: Option<IpAddr>) -> Result<(), &'static str> {
     let PurenasConfig { key, allowed } = config;
     let key = key.as_ref().ok_or(UNAUTHORIZED)?;
     if !same_secret(given.expose(), key.expose()) {
         return Err(WRONG_KEY);
     }
-    let holds = |network: &String| {
+    let matches_source = |network: &String| {
         let address = network.parse::<IpAddr>().is_ok_and(|one| Some(one) == from);
         address || network.parse::<IpNet>().is_ok_and(|net| from.is_some_and(|f| net.contains(&f)))
     };
-    let open = allowed.is_empty() || allowed.iter().any(holds);
+    let open = allowed.is_empty() || allowed.iter().any(matches_source);
     if open { Ok(()) } else { Err(UNAUTHORIZED) }
 }
 
@@ -61,22 +61,22 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_the_configured_key_opens_and_none_opens_nothing() {
+    fn only_the_configured_key_is_accepted() {
         let key = "0123456789abcdef";
-        let shut = PurenasConfig::default();
+        let disabled = PurenasConfig::default();
         let open = PurenasConfig { key: Some(Secret::new(key)), ..PurenasConfig::default() };
-        let ask = |config: &PurenasConfig, key: &str| check(config, &Secret::new(key), None);
-        assert_eq!(ask(&open, key), Ok(()));
+        let try_key = |config: &PurenasConfig, key: &str| check(config, &Secret::new(key), None);
+        assert_eq!(try_key(&open, key), Ok(()));
         for wrong in ["", "0123456789abcde", "0123456789abcdef0", "0123456789ABCDEF"] {
-            assert_eq!(ask(&open, wrong), Err(WRONG_KEY));
+            assert_eq!(try_key(&open, wrong), Err(WRONG_KEY));
         }
         for any in ["", key] {
-            assert_eq!(ask(&shut, any), Err(UNAUTHORIZED));
+            assert_eq!(try_key(&disabled, any), Err(UNAUTHORIZED));
         }
     }
 
     #[test]
-    fn only_the_listed_networks_may_ask() {
+    fn only_the_listed_networks_have_access() {
         let key = Secret::new("0123456789abcdef");
         let anywhere = PurenasConfig { key: Some(key.clone()), allowed: Vec::new() };
         let allowed = vec!["10.0.0.0/8".to_owned(), "192.0.2.7".to_owned()];

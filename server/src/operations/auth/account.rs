@@ -1,11 +1,11 @@
-//! The caller's own account: who it is, tickets, the second factor.
+//! The caller's own account: identity, stream tickets and 2FA.
 
-use super::RACES_MAX;
+use super::ATTEMPTS_MAX;
 use super::attempt::Attempt;
 use super::records::{self, TicketDoc, sha256};
 use super::totp;
 use super::users::{change_user, user_json};
-use crate::http::extract::{Answer, Body, Enveloped, Flat, Message, NoQuery, Personal, Read};
+use crate::http::extract::{ApiResult, Body, Enveloped, Flat, LoginCaller, Message, NoQuery, Read};
 use crate::http::router::App;
 use crate::http::routes::{Routes, routes};
 use api::types::{
@@ -13,33 +13,33 @@ use api::types::{
 };
 use api::{ApiError, ReadLevel};
 use axum::extract::{Extension, State};
-use management::audit::{self, Act, Write};
-use management::caller::{Caller, Hold, Meta, Origin, Reply};
+use management::audit::{self, AuditEvent, Write};
+use management::caller::{Caller, CredentialRef, Meta, Origin, Reply};
 use management::service::Api;
 use model::{ApiUser, Collection, Secret};
 use raft_store::{Command, DocumentBatch, Expect};
 use std::sync::Arc;
 
-/// How long a ticket is good, in seconds.
+/// Lifetime of a stream ticket.
 const TICKET_LIFETIME_S: u64 = 30;
 
-/// Changes the caller's own record; tried anew when somebody else was faster.
+/// Updates the caller's own user record, retrying after a concurrent change.
 async fn change_own<T: Send>(
     api: &Api,
     caller: &Caller,
     action: &'static str,
     change: impl Fn(&ApiUser) -> Result<(ApiUser, T), ApiError> + Send + Sync,
 ) -> Reply<T> {
-    for attempt in 0..RACES_MAX {
+    for attempt in 0..ATTEMPTS_MAX {
         let state = api.read(ReadLevel::Linearizable).await?;
         let user = state.api_user(&caller.username).ok_or(ApiError::Unauthorized)?;
         let (changed, value) = change(user)?;
         let expect = Expect::Revision(user.modified);
-        let act = Act::new(action, format!("user/{}", user.username))
+        let audit = AuditEvent::new(action, format!("user/{}", user.username))
             .before(user_json(user))
             .after(user_json(&changed));
         let write = Write::from(change_user(changed, expect)).attempt(attempt);
-        match api.commit(&caller.into(), write, act).await {
+        match api.commit(&caller.into(), write, audit).await {
             Ok(committed) => return Ok((value, Meta::at(committed.revision))),
             Err(error) if error.is_conflict() => {}
             Err(error) => return Err(error.into()),
@@ -48,13 +48,13 @@ async fn change_own<T: Send>(
     Err(ApiError::Overloaded { retry_after_s: 1 })
 }
 
-/// Show the caller
+/// Show the current user
 #[utoipa::path(
     get, path = "/api/v1/auth/me", tag = "auth",
-    responses((status = 200, description = "Who asks", body = Envelope<Me>)),
+    responses((status = 200, description = "The caller's identity and permissions", body = Envelope<Me>)),
     security(("jwt" = [])),
 )]
-pub async fn me(caller: Caller, State(api): State<Arc<Api>>, _: Read<NoQuery>) -> Answer<Me> {
+pub async fn me(caller: Caller, State(api): State<Arc<Api>>, _: Read<NoQuery>) -> ApiResult<Me> {
     let state = api.member()?.local.store.state();
     let user = state.api_user(&caller.username).ok_or(ApiError::Unauthorized)?;
     let me = Me {
@@ -70,10 +70,10 @@ pub async fn me(caller: Caller, State(api): State<Arc<Api>>, _: Read<NoQuery>) -
     Ok(Enveloped(me, Meta::default()))
 }
 
-/// Make a ticket for a stream
+/// Create a stream ticket
 ///
-/// For clients that cannot set headers. Good once, on any node, for 30 seconds. The stream ends with
-/// the login or the key that made the ticket.
+/// For clients that cannot set headers. The ticket is valid once, on any node, for 30 seconds. The stream ends when the
+/// login or API key that created the ticket does.
 #[utoipa::path(
     post, path = "/api/v1/auth/ws-ticket", tag = "auth",
     responses((status = 200, description = "The ticket", body = StreamTicket)),
@@ -81,11 +81,11 @@ pub async fn me(caller: Caller, State(api): State<Arc<Api>>, _: Read<NoQuery>) -
 )]
 pub async fn stream_ticket(
     caller: Caller,
-    Extension(hold): Extension<Hold>,
+    Extension(credential_ref): Extension<CredentialRef>,
     State(api): State<Arc<Api>>,
 ) -> Result<Flat<StreamTicket>, ApiError> {
     if caller.credential == CredentialKind::Ticket {
-        return Err(ApiError::denied("A ticket makes no tickets"));
+        return Err(ApiError::denied("A ticket cannot be used to create tickets"));
     }
     let state = api.member()?.local.store.state();
     let user = state.api_user(&caller.username).ok_or(ApiError::Unauthorized)?;
@@ -95,7 +95,7 @@ pub async fn stream_ticket(
         generation: user.generation,
         permissions: caller.permissions.names(),
         expires_at: api.now().plus_secs(TICKET_LIFETIME_S),
-        hold: Some(hold),
+        credential_ref: Some(credential_ref),
     };
     let op = records::put(Collection::Ticket, &sha256(&ticket), &document, Expect::Any);
     let command = Command::Documents(DocumentBatch::from(vec![op]));
@@ -107,31 +107,31 @@ pub async fn stream_ticket(
     Ok(Flat(ticket, Meta::at(committed.revision)))
 }
 
-/// Begin with a second factor
+/// Start 2FA setup
 ///
-/// Gives a key for an authenticator and eight recovery codes. It is asked for once a first code
-/// was verified; another call before that replaces the key.
+/// Returns a TOTP secret for an authenticator app and eight recovery codes. 2FA is enforced once a first code has been
+/// verified; until then, another call replaces the secret.
 #[utoipa::path(
     post, path = "/api/v1/auth/totp/setup", tag = "auth",
     responses(
-        (status = 200, description = "The key", body = Envelope<TotpSetup>),
-        (status = 409, description = "The user has a second factor", body = ErrorBody),
+        (status = 200, description = "The TOTP secret and the recovery codes", body = Envelope<TotpSetup>),
+        (status = 409, description = "2FA is already enabled", body = ErrorBody),
     ),
     security(("jwt" = [])),
 )]
 pub async fn totp_setup(
-    Personal(caller): Personal,
+    LoginCaller(caller): LoginCaller,
     State(api): State<Arc<Api>>,
-) -> Answer<TotpSetup> {
+) -> ApiResult<TotpSetup> {
     let issuer = api.member()?.identity.cluster_id.to_string();
     let seed = api.secret_for(&caller, "totp")?;
     let mut codes = [0; 64];
     codes[..32].copy_from_slice(&api.secret_for(&caller, "recovery-1")?);
     codes[32..].copy_from_slice(&api.secret_for(&caller, "recovery-2")?);
     let key = *seed.first_chunk::<20>().unwrap_or(&[0; 20]);
-    let begun = change_own(&api, &caller, "totp.setup", |user| {
+    let started = change_own(&api, &caller, "totp.setup", |user| {
         if user.has_totp() {
-            return Err(ApiError::conflict("The second factor is on; switch it off first"));
+            return Err(ApiError::conflict("2FA is already enabled; disable it first"));
         }
         let new = totp::new(&user.username, &issuer, key, codes);
         let setup = TotpSetup {
@@ -141,22 +141,22 @@ pub async fn totp_setup(
         };
         Ok((ApiUser { totp: Some(new.totp), ..user.clone() }, setup))
     });
-    let (setup, meta) = begun.await?;
+    let (setup, meta) = started.await?;
     Ok(Enveloped(setup, meta))
 }
 
-/// Switch the second factor on
+/// Verify the first code and enable 2FA
 #[utoipa::path(
     post, path = "/api/v1/auth/totp/verify", tag = "auth",
     request_body = CodeRequest,
     responses(
-        (status = 200, description = "It is asked for from now on", body = MessageAnswer),
-        (status = 409, description = "It is on, or was not begun", body = ErrorBody),
+        (status = 200, description = "2FA is enabled", body = MessageAnswer),
+        (status = 409, description = "2FA is already enabled, or its setup was not started", body = ErrorBody),
     ),
     security(("jwt" = [])),
 )]
 pub(crate) async fn totp_verify(
-    Personal(caller): Personal,
+    LoginCaller(caller): LoginCaller,
     origin: Origin,
     State(app): State<App>,
     Body(request): Body<CodeRequest>,
@@ -164,29 +164,27 @@ pub(crate) async fn totp_verify(
     let attempt = Attempt::begin(&app, &caller.username, &origin).await?;
     let verified = change_own(&app.api, &caller, "totp.enable", |user| {
         let pending = user.totp.as_ref().filter(|totp| !totp.active);
-        let pending = pending.ok_or_else(|| {
-            ApiError::conflict("There is no second factor that waits for its first code")
-        })?;
+        let pending = pending.ok_or_else(|| ApiError::conflict("No 2FA setup is pending"))?;
         let mut totp = totp::accept(pending, request.code.expose(), &totp::clocks(&app.api))?;
         totp.active = true;
         Ok((ApiUser { totp: Some(totp), ..user.clone() }, ()))
     });
     let ((), meta) = attempt.settle(verified.await)?;
-    Ok(Message("The second factor is on", meta))
+    Ok(Message("2FA enabled", meta))
 }
 
-/// Switch the second factor off
+/// Disable 2FA
 #[utoipa::path(
     post, path = "/api/v1/auth/totp/disable", tag = "auth",
     request_body = CodeRequest,
     responses(
-        (status = 200, description = "It is gone", body = MessageAnswer),
-        (status = 409, description = "There is none", body = ErrorBody),
+        (status = 200, description = "2FA is disabled", body = MessageAnswer),
+        (status = 409, description = "2FA is not enabled", body = ErrorBody),
     ),
     security(("jwt" = [])),
 )]
 pub(crate) async fn totp_disable(
-    Personal(caller): Personal,
+    LoginCaller(caller): LoginCaller,
     origin: Origin,
     State(app): State<App>,
     Body(request): Body<CodeRequest>,
@@ -194,12 +192,12 @@ pub(crate) async fn totp_disable(
     let attempt = Attempt::begin(&app, &caller.username, &origin).await?;
     let disabled = change_own(&app.api, &caller, "totp.disable", |user| {
         let active = user.totp.as_ref().filter(|totp| totp.active);
-        let active = active.ok_or_else(|| ApiError::conflict("There is no second factor"))?;
+        let active = active.ok_or_else(|| ApiError::conflict("2FA is not enabled"))?;
         totp::accept(active, request.code.expose(), &totp::clocks(&app.api))?;
         Ok((ApiUser { totp: None, ..user.clone() }, ()))
     });
     let ((), meta) = attempt.settle(disabled.await)?;
-    Ok(Message("The second factor is off", meta))
+    Ok(Message("2FA disabled", meta))
 }
 
 pub(crate) fn routes() -> Routes {

@@ -1,4 +1,4 @@
-//! Attempts to log in: each is counted, so that nobody can guess passwords and codes at leisure.
+//! Guard that counts each login attempt towards the lockout.
 
 use super::records;
 use crate::http::lockout::{Limits, Outcome, Verdict, brief};
@@ -11,10 +11,10 @@ use management::service::Api;
 use std::sync::PoisonError;
 use std::time::Duration;
 
-/// How long an attempt waits while there are too many at one time.
-const PLACE_WITHIN: Duration = Duration::from_secs(20);
+/// Maximum time that an attempt waits while too many others are pending.
+const WAIT_MAX: Duration = Duration::from_secs(20);
 
-/// The limits that this node knows of.
+/// Returns the lockout settings from this node's state.
 fn limits(api: &Api) -> Limits {
     let settings = api.member().map_or_else(
         |_| AuthSettings::default(),
@@ -26,7 +26,7 @@ fn limits(api: &Api) -> Limits {
     }
 }
 
-/// An attempt that counts as failed unless its outcome is told: also when its caller goes away.
+/// A login attempt in progress. It counts as failed unless it is settled, for example if the client disconnects.
 pub(super) struct Attempt<'a> {
     shared: &'a Shared,
     name: String,
@@ -35,32 +35,32 @@ pub(super) struct Attempt<'a> {
 }
 
 impl<'a> Attempt<'a> {
-    /// Notes an attempt, unless the name or the address is locked. One too many at one time waits for the others.
+    /// Registers an attempt unless the name or address is locked out. Waits while too many attempts are pending.
     pub(super) async fn begin(
         shared: &'a Shared,
         name: &str,
         origin: &Origin,
     ) -> Result<Self, ApiError> {
-        let crowded = ApiError::Overloaded { retry_after_s: 1 };
+        let overloaded = ApiError::Overloaded { retry_after_s: 1 };
         let settled = shared.lockout.lock().unwrap_or_else(PoisonError::into_inner).settled();
-        let mut place = None;
+        let mut slot = None;
         let wait = async {
             loop {
-                // Whoever is settled from here on is heard of.
+                // Subscribe before checking, so that no completion is missed.
                 let one_settled = settled.notified();
                 if let Some(attempt) = Self::try_begin(shared, name, origin)? {
                     return Ok(attempt);
                 }
-                if place.is_none() {
-                    place = Some(shared.waiting.try_acquire().map_err(|_| crowded.clone())?);
+                if slot.is_none() {
+                    slot = Some(shared.waiting.try_acquire().map_err(|_| overloaded.clone())?);
                 }
                 one_settled.await;
             }
         };
-        tokio::time::timeout(PLACE_WITHIN, wait).await.unwrap_or(Err(crowded.clone()))
+        tokio::time::timeout(WAIT_MAX, wait).await.unwrap_or(Err(overloaded.clone()))
     }
 
-    /// The same without waiting: `None` when there are too many at one time.
+    /// Like [`Attempt::begin`], but returns `None` instead of waiting.
     fn try_begin(
         shared: &'a Shared,
         name: &str,
@@ -71,12 +71,12 @@ impl<'a> Attempt<'a> {
         let mut lockout = shared.lockout.lock().unwrap_or_else(PoisonError::into_inner);
         match lockout.look(name, origin.address, now, limits) {
             Verdict::Free => {}
-            Verdict::Crowded => return Ok(None),
+            Verdict::Busy => return Ok(None),
             Verdict::Locked(wait) => {
                 let retry_after_s =
                     u64::try_from(wait.as_millis().div_ceil(1000)).unwrap_or(u64::MAX);
                 shared.counters.logins_locked.add();
-                if lockout.tell_lock(name, origin.address, limits) {
+                if lockout.mark_logged(name, origin.address, limits) {
                     let address = origin.address.map(tracing::field::display);
                     tracing::warn!(
                         event = "TANDEM-LOGIN-LOCKED",
@@ -94,9 +94,9 @@ impl<'a> Attempt<'a> {
         Ok(Some(Self { shared, name, origin, outcome: Outcome::Failed }))
     }
 
-    /// Notes what the answer says of the attempt.
-    pub(super) fn settle<T>(mut self, answer: Result<T, ApiError>) -> Result<T, ApiError> {
-        self.outcome = match &answer {
+    /// Records the outcome according to `result`, and passes it through.
+    pub(super) fn settle<T>(mut self, result: Result<T, ApiError>) -> Result<T, ApiError> {
+        self.outcome = match &result {
             Ok(_) => {
                 self.shared.counters.logins_succeeded.add();
                 Outcome::Succeeded
@@ -112,14 +112,14 @@ impl<'a> Attempt<'a> {
                 );
                 Outcome::Failed
             }
-            Err(_) => Outcome::Excused,
+            Err(_) => Outcome::NotChecked,
         };
-        answer
+        result
     }
 
-    /// The first of two steps was right: the attempt neither counts nor clears what counts.
-    pub(super) fn half_way(mut self) {
-        self.outcome = Outcome::Excused;
+    /// Ends the attempt after a correct first step of a 2FA login. It neither counts as a failure nor resets the count.
+    pub(super) fn await_second_factor(mut self) {
+        self.outcome = Outcome::NotChecked;
     }
 }
 

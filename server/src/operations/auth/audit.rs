@@ -1,6 +1,6 @@
-//! The audit trail.
+//! The audit log.
 
-use crate::http::extract::{Answer, Enveloped, Read, check_limit};
+use crate::http::extract::{ApiResult, Enveloped, Read, check_limit};
 use crate::http::routes::{Routes, routes};
 use api::types::{AuditList, AuditQuery, Envelope};
 use axum::extract::State;
@@ -9,9 +9,9 @@ use management::caller::Meta;
 use management::service::Api;
 use std::sync::Arc;
 
-/// Show the audit trail
+/// List audit records
 ///
-/// The newest first. The last 10,000 records are kept.
+/// Newest first. The last 10,000 records are kept.
 #[utoipa::path(
     get, path = "/api/v1/auth/audit", tag = "auth", params(AuditQuery),
     responses((status = 200, description = "A page of records", body = Envelope<AuditList>)),
@@ -20,7 +20,7 @@ use std::sync::Arc;
 pub async fn list_audit(
     State(api): State<Arc<Api>>,
     Read { level, query }: Read<AuditQuery>,
-) -> Answer<AuditList> {
+) -> ApiResult<AuditList> {
     check_limit(query.limit, AuditQuery::LIMIT_MAX)?;
     let state = api.read(level).await?;
     let audit = audit::page(&state, &query);

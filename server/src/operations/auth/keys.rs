@@ -2,7 +2,7 @@
 
 use super::records::{self, KeyDoc, sha256};
 use super::roles;
-use crate::http::extract::{Answer, Body, Enveloped, NoQuery, PathArg, Personal, Read};
+use crate::http::extract::{ApiResult, Body, Enveloped, LoginCaller, NoQuery, PathArg, Read};
 use crate::http::routes::{Routes, routes};
 use api::types::{
     ApiKeyCreated, ApiKeyInfo, ApiKeyList, ApiKeyRequest, Deleted, Envelope, ErrorBody,
@@ -10,7 +10,7 @@ use api::types::{
 use api::{API_KEY_ID_DIGITS, API_KEY_MARK, ApiError, PermissionSet, ReadLevel};
 use axum::extract::State;
 use axum::http::StatusCode;
-use management::audit::{Act, Write};
+use management::audit::{AuditEvent, Write};
 use management::caller::{Caller, Meta};
 use management::service::Api;
 use management::version::Subject;
@@ -19,9 +19,9 @@ use raft_store::Expect;
 use serde_json::json;
 use std::sync::{Arc, PoisonError};
 
-/// Keys of one user.
+/// Maximum number of API keys per user.
 const KEYS_PER_USER_MAX: usize = 64;
-/// Characters of a key's name.
+/// Maximum length of a key's name.
 const NAME_CHARS_MAX: usize = 64;
 
 fn not_found(id: &str) -> ApiError {
@@ -30,7 +30,7 @@ fn not_found(id: &str) -> ApiError {
 
 /// List API keys
 ///
-/// Of all users, without their text.
+/// Returns the keys of all users, without their secrets.
 #[utoipa::path(
     get, path = "/api/v1/auth/api-keys", tag = "auth",
     responses((status = 200, description = "All keys", body = Envelope<ApiKeyList>)),
@@ -39,7 +39,7 @@ fn not_found(id: &str) -> ApiError {
 pub async fn list_api_keys(
     State(api): State<Arc<Api>>,
     Read { level, .. }: Read<NoQuery>,
-) -> Answer<ApiKeyList> {
+) -> ApiResult<ApiKeyList> {
     let state = api.read(level).await?;
     let used = api.keys_used.lock().unwrap_or_else(PoisonError::into_inner);
     let all = state.documents(Collection::ApiKey).filter_map(|(id, document)| {
@@ -60,21 +60,21 @@ pub async fn list_api_keys(
     Ok(Enveloped(ApiKeyList { count: api_keys.len(), api_keys }, Meta::at(state.applied())))
 }
 
-/// Make an API key
+/// Create an API key
 ///
-/// Its text is shown in this answer and never again: only a digest is kept. It belongs to the
-/// caller and never allows more than its owner may do.
+/// The key appears only in this response; only its digest is stored. It belongs to the caller and never has more
+/// permissions than its owner.
 #[utoipa::path(
     post, path = "/api/v1/auth/api-keys", tag = "auth",
     request_body = ApiKeyRequest,
     responses(
         (status = 201, description = "The key", body = Envelope<ApiKeyCreated>),
-        (status = 422, description = "The body was refused", body = ErrorBody),
+        (status = 422, description = "The body is invalid", body = ErrorBody),
     ),
     security(("jwt" = ["users:write"])),
 )]
 pub async fn create_api_key(
-    Personal(caller): Personal,
+    LoginCaller(caller): LoginCaller,
     State(api): State<Arc<Api>>,
     Body(request): Body<ApiKeyRequest>,
 ) -> Result<(StatusCode, Enveloped<ApiKeyCreated>), ApiError> {
@@ -83,18 +83,18 @@ pub async fn create_api_key(
     let fits =
         (1..=NAME_CHARS_MAX).contains(&name.chars().count()) && !name.chars().any(char::is_control);
     if !fits {
-        return Err(ApiError::invalid("name", format!("has 1 to {NAME_CHARS_MAX} characters")));
+        return Err(ApiError::invalid("name", format!("must be 1 to {NAME_CHARS_MAX} characters")));
     }
     let now_s = api.now().as_secs();
     if expires_at.is_some_and(|expires| expires <= now_s) {
-        return Err(ApiError::invalid("expires_at", "has passed"));
+        return Err(ApiError::invalid("expires_at", "is in the past"));
     }
-    if permissions.is_some_and(|wish| !wish.is_subset(caller.permissions)) {
-        return Err(ApiError::denied("A key cannot allow more than you may do"));
+    if permissions.is_some_and(|requested| !requested.is_subset(caller.permissions)) {
+        return Err(ApiError::denied("A key cannot have permissions that you lack"));
     }
     let state = api.read(ReadLevel::Linearizable).await?;
     if records::keys_of(&state, &caller.username).len() >= KEYS_PER_USER_MAX {
-        return Err(ApiError::conflict(format!("you have {KEYS_PER_USER_MAX} keys already")));
+        return Err(ApiError::conflict(format!("you already have {KEYS_PER_USER_MAX} keys")));
     }
     let id = hex::encode(api.secret_for(&caller, "api-key-id")?);
     let id = id.chars().take(API_KEY_ID_DIGITS).collect::<String>();
@@ -111,10 +111,10 @@ pub async fn create_api_key(
         expires_at_s: expires_at,
     };
     let op = records::put(Collection::ApiKey, &id, &document, Expect::Absent);
-    let act = Act::new("api_key.create", format!("api_key/{id}")).after(json!({
+    let audit = AuditEvent::new("api_key.create", format!("api_key/{id}")).after(json!({
         "name": name, "permissions": document.permissions, "expires_at": expires_at,
     }));
-    let committed = api.commit(&(&caller).into(), vec![op], act).await?;
+    let committed = api.commit(&(&caller).into(), vec![op], audit).await?;
     let created =
         ApiKeyCreated { id, name, key: Secret::new(key), prefix, permissions, expires_at };
     Ok((StatusCode::CREATED, Enveloped(created, Meta::at(committed.revision))))
@@ -123,11 +123,11 @@ pub async fn create_api_key(
 /// Revoke an API key
 #[utoipa::path(
     delete, path = "/api/v1/auth/api-keys/{id}", tag = "auth",
-    params(("id" = String, Path, description = "Id of the key")),
+    params(("id" = String, Path, description = "ID of the key")),
     responses(
         (status = 200, description = "Revoked", body = Envelope<Deleted>),
         (status = 404, description = "No such key", body = ErrorBody),
-        (status = 412, description = "It has another version", body = ErrorBody),
+        (status = 412, description = "The version does not match `If-Match`", body = ErrorBody),
     ),
     security(("jwt" = ["users:write"])),
 )]
@@ -135,21 +135,21 @@ pub async fn delete_api_key(
     caller: Caller,
     State(api): State<Arc<Api>>,
     PathArg(id): PathArg<String>,
-) -> Answer<Deleted> {
+) -> ApiResult<Deleted> {
     let state = api.read(ReadLevel::Linearizable).await?;
     let stored = state.document(Collection::ApiKey, &id);
     if stored.is_none() && caller.idempotency_key.is_none() {
         return Err(not_found(&id));
     }
-    let mut act = Act::new("api_key.delete", format!("api_key/{id}"));
+    let mut audit = AuditEvent::new("api_key.delete", format!("api_key/{id}"));
     if let Some(key) = stored.and_then(records::read::<KeyDoc>) {
         let before =
             json!({ "name": key.name, "owner": key.owner, "permissions": key.permissions });
-        act = act.before(before);
+        audit = audit.before(before);
     }
     let op = records::delete(Collection::ApiKey, &id, Expect::Present);
     let write = Write::from(vec![op]).about(Subject::document(Collection::ApiKey, &id));
-    match api.commit(&(&caller).into(), write, act).await {
+    match api.commit(&(&caller).into(), write, audit).await {
         Ok(committed) => Ok(Enveloped(Deleted { id }, Meta::at(committed.revision))),
         Err(error) if error.is_unknown() => Err(not_found(&id)),
         Err(error) => Err(error.into()),

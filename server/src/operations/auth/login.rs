@@ -1,11 +1,11 @@
-//! Logins: passwords, codes, refresh tokens.
+//! Login, 2FA login, token refresh, logout and registration.
 
 use super::attempt::Attempt;
 use super::records::{self, FamilyDoc};
 use super::sessions::{self, RefreshText, keys, tokens};
 use super::users::{add_user, user_json};
-use super::{RACES_MAX, check_name, totp};
-use crate::http::extract::{Answer, Body, Enveloped, Flat, Message, OptionalBody, TokenOf};
+use super::{ATTEMPTS_MAX, check_name, totp};
+use crate::http::extract::{ApiResult, Body, Enveloped, Flat, Message, OptionalBody, TokenOf};
 use crate::http::router::App;
 use crate::http::routes::{Routes, routes};
 use api::types::{
@@ -15,7 +15,7 @@ use api::types::{
 use api::{ApiError, ReadLevel};
 use axum::extract::State;
 use axum::http::StatusCode;
-use management::audit::{Act, Who, WriteError};
+use management::audit::{Actor, AuditEvent, WriteError};
 use management::caller::{Caller, FirstStep, Meta, Origin, Session, jwt};
 use management::password;
 use management::service::Api;
@@ -23,7 +23,8 @@ use model::{ApiRole, ApiUser, Collection, Secret};
 use raft_store::{DocumentOp, Expect, Refusal};
 use std::sync::Arc;
 
-/// The user, and a better hash of the password if the present one is old. An unknown name takes the same time.
+/// Verifies a password; returns the user, and a new hash if the stored one is outdated. An unknown name takes the same
+/// time.
 async fn check_password(
     api: &Api,
     request: &LoginRequest,
@@ -31,26 +32,26 @@ async fn check_password(
     let state = api.member()?.local.store.state();
     let user = state.api_user(&request.username).cloned();
     let hash = user.as_ref().map(|user| user.password_hash.clone());
-    let good = api.hasher.verify(hash, request.password.clone()).await?;
-    let user = user.filter(|user| good && user.enabled).ok_or(ApiError::BadCredentials)?;
-    let better = if password::is_old(&user.password_hash) {
+    let is_valid = api.hasher.verify(hash, request.password.clone()).await?;
+    let user = user.filter(|user| is_valid && user.enabled).ok_or(ApiError::BadCredentials)?;
+    let rehash = if password::needs_rehash(&user.password_hash) {
         Some(api.hasher.hash(request.password.clone()).await?)
     } else {
         None
     };
-    Ok((user, better))
+    Ok((user, rehash))
 }
 
-/// Lets in whoever had the right password, also while the log cannot be written.
-async fn let_in(
+/// Starts a session after a correct password, even if the Raft log is not writable.
+async fn start_session(
     api: &Api,
     user: &ApiUser,
-    better: Option<Secret>,
+    rehash: Option<Secret>,
     origin: &Origin,
 ) -> Result<Session, ApiError> {
-    let changed = better.map(|password_hash| ApiUser { password_hash, ..user.clone() });
+    let changed = rehash.map(|password_hash| ApiUser { password_hash, ..user.clone() });
     let session = match sessions::begin(api, user, changed.clone(), origin).await {
-        // The better hash can wait for another login.
+        // The rehash can wait for the next login.
         Err(_) if changed.is_some() => sessions::begin(api, user, None, origin).await,
         other => other,
     };
@@ -62,7 +63,7 @@ async fn let_in(
                 event = "TANDEM-LOGIN-NOT-KEPT",
                 user = user.username,
                 %error,
-                "logged in without a refresh token: the log cannot be written"
+                "logged in without a refresh token: the Raft log is not writable"
             );
             sessions::begin_short(api, user)
         }
@@ -72,14 +73,14 @@ async fn let_in(
 
 /// Log in
 ///
-/// Gives an access token that is good on every node, and a refresh token. A user with a second
-/// factor gets a challenge instead. The answer is not enveloped. After five failures for one name
-/// or from one address, further attempts are refused for five minutes; the settings change both.
+/// Returns an access token that is valid on every node, and a refresh token. A user with 2FA gets a challenge instead.
+/// The response has no envelope. By default, five failures for one name or from one address block further attempts for
+/// five minutes.
 #[utoipa::path(
     post, path = "/api/v1/auth/login", tag = "auth",
     request_body = LoginRequest,
     responses(
-        (status = 200, description = "Tokens, or the wish for a code", body = LoginAnswer),
+        (status = 200, description = "Tokens, or a 2FA challenge", body = LoginAnswer),
         (status = 401, description = "Wrong name or password", body = ErrorBody),
         (status = 429, description = "Too many failed logins", body = ErrorBody),
     ),
@@ -91,24 +92,24 @@ pub(crate) async fn login(
 ) -> Result<Flat<LoginAnswer>, ApiError> {
     let (key, iss) = keys(&app.api)?;
     let attempt = Attempt::begin(&app, &request.username, &origin).await?;
-    let (user, better) = match check_password(&app.api, &request).await {
+    let (user, rehash) = match check_password(&app.api, &request).await {
         Ok(checked) => checked,
         Err(error) => return attempt.settle(Err(error)),
     };
-    let answer = if user.has_totp() {
-        attempt.half_way();
+    let response = if user.has_totp() {
+        attempt.await_second_factor();
         let now = app.api.now();
         let challenge = jwt::sign_challenge(&user.username, user.generation, &iss, now, &key)?;
         LoginAnswer::Challenge(ChallengeAnswer { totp_required: true, tokens: None, challenge })
     } else {
-        let session = attempt.settle(let_in(&app.api, &user, better, &origin).await)?;
+        let session = attempt.settle(start_session(&app.api, &user, rehash, &origin).await)?;
         LoginAnswer::Tokens(Box::new(tokens(&app.api, &session)?))
     };
-    Ok(Flat(answer, Meta::default()))
+    Ok(Flat(response, Meta::default()))
 }
 
-/// Lets in whoever has a right code after the first step.
-async fn let_in_with_code(
+/// Verifies the TOTP or recovery code of the second step, and starts a session.
+async fn start_session_with_code(
     api: &Api,
     first: &FirstStep,
     code: &Secret,
@@ -122,21 +123,21 @@ async fn let_in_with_code(
             user.cloned().ok_or(ApiError::Unauthorized)?
         }
     };
-    let Some(factor) = user.totp.as_ref().filter(|totp| totp.active) else {
+    let Some(totp_state) = user.totp.as_ref().filter(|totp| totp.active) else {
         return Err(ApiError::BadCode);
     };
-    let left = totp::accept(factor, code.expose(), &totp::clocks(api))?;
-    let changed = ApiUser { totp: Some(left), ..user.clone() };
-    // That the code is spent must be in the log before anybody is let in.
+    let updated = totp::accept(totp_state, code.expose(), &totp::clocks(api))?;
+    let changed = ApiUser { totp: Some(updated), ..user.clone() };
+    // The code must be recorded as used before the session starts.
     sessions::begin(api, &user, Some(changed), origin)
         .await
         .map_err(|error| if error.is_conflict() { ApiError::BadCode } else { error.into() })
 }
 
-/// Log in with a code
+/// Log in with a 2FA code
 ///
-/// The second step for users with a second factor: challenge and code, or name, password and code
-/// at once. A recovery code is accepted too. Each code is good once.
+/// The second step for users with 2FA. Send the challenge and the code, or username, password and code together. A
+/// recovery code is also accepted. Each code is valid once.
 #[utoipa::path(
     post, path = "/api/v1/auth/totp/login", tag = "auth",
     request_body = TotpLoginRequest,
@@ -169,21 +170,22 @@ pub(crate) async fn totp_login(
         }
     };
     let attempt = Attempt::begin(&app, first.username(), &origin).await?;
-    let session = attempt.settle(let_in_with_code(&app.api, &first, &code, &origin).await)?;
+    let session =
+        attempt.settle(start_session_with_code(&app.api, &first, &code, &origin).await)?;
     Ok(Flat(tokens(&app.api, &session)?, Meta::default()))
 }
 
-/// Exchange a refresh token
+/// Refresh the tokens
 ///
-/// Gives a new pair; the old refresh token is spent. One that is used a second time ends all tokens
-/// that came from the same login, because one of its two users is a thief. A repetition within ten
-/// seconds, as after a lost answer, gets the same refresh token again.
+/// Returns a new token pair and invalidates the old refresh token. Reusing a refresh token indicates theft, and revokes
+/// all tokens of that login. A retry within ten seconds, for example after a lost response, returns the same refresh
+/// token again.
 #[utoipa::path(
     post, path = "/api/v1/auth/refresh", tag = "auth",
     request_body = RefreshRequest,
     responses(
         (status = 200, description = "Tokens", body = TokenAnswer),
-        (status = 401, description = "Unknown, spent or expired", body = ErrorBody),
+        (status = 401, description = "The refresh token is unknown, used or expired", body = ErrorBody),
     ),
 )]
 pub async fn refresh(
@@ -193,7 +195,7 @@ pub async fn refresh(
 ) -> Result<Flat<TokenAnswer>, ApiError> {
     keys(&api)?;
     let token = RefreshText::parse(request.refresh_token.expose()).ok_or(ApiError::Unauthorized)?;
-    for _ in 0..RACES_MAX {
+    for _ in 0..ATTEMPTS_MAX {
         let state = api.read(ReadLevel::Linearizable).await?;
         match sessions::renew(&api, &state, &token, &origin).await {
             Ok(session) => return Ok(Flat(tokens(&api, &session)?, Meta::default())),
@@ -206,10 +208,10 @@ pub async fn refresh(
 
 /// Log out
 ///
-/// The access token that asks and all refresh tokens of its login are worth nothing from now on.
+/// Revokes the calling access token and all refresh tokens of its login.
 #[utoipa::path(
     post, path = "/api/v1/auth/logout", tag = "auth",
-    request_body(content = Option<LogoutRequest>, description = "May be left off"),
+    request_body(content = Option<LogoutRequest>, description = "Optional"),
     responses((status = 200, description = "Logged out", body = MessageAnswer)),
     security(("jwt" = [])),
 )]
@@ -230,20 +232,25 @@ pub async fn logout(
     }
     if let Some(refresh) = &request.refresh_token {
         let text = RefreshText::parse(refresh.expose());
-        let text = text.ok_or_else(|| ApiError::invalid("refresh_token", "is none"))?;
+        let text =
+            text.ok_or_else(|| ApiError::invalid("refresh_token", "is not a valid refresh token"))?;
         let stored = state.document(Collection::RefreshToken, &records::family_key(text.family));
         let stored = stored.and_then(records::read::<FamilyDoc>);
         if stored.is_some_and(|stored| stored.username == caller.username) {
             ops.push(family(text.family));
         }
     }
-    let act = Act::new("logout", format!("user/{}", caller.username));
-    let committed = api.commit(&(&caller).into(), ops, act).await?;
+    let audit = AuditEvent::new("logout", format!("user/{}", caller.username));
+    let committed = api.commit(&(&caller).into(), ops, audit).await?;
     Ok(Message("Logged out", Meta::at(committed.revision)))
 }
 
-/// Adds a user that comes by itself.
-async fn add_newcomer(api: &Api, request: RegisterRequest, origin: &Origin) -> Answer<UserInfo> {
+/// Creates a self-registered user.
+async fn register_user(
+    api: &Api,
+    request: RegisterRequest,
+    origin: &Origin,
+) -> ApiResult<UserInfo> {
     let state = api.read(ReadLevel::Linearizable).await?;
     let (settings, _) = records::settings(&state);
     let is_first = state.api_users().len() == 0;
@@ -259,22 +266,22 @@ async fn add_newcomer(api: &Api, request: RegisterRequest, origin: &Origin) -> A
     let role = if is_first { ApiRole::admin() } else { ApiRole::new(ApiRole::VIEWER) };
     let hash = api.hasher.hash(request.password).await?;
     let user = ApiUser::new(request.username, hash, role);
-    let who = Who::arriving(&user.username, "", origin);
-    let act = Act::new("user.register", format!("user/{}", user.username));
-    let act = act.after(user_json(&user));
-    add_user(api, &who, user, act, vec![]).await
+    let actor = Actor::unauthenticated(&user.username, "", origin);
+    let audit = AuditEvent::new("user.register", format!("user/{}", user.username));
+    let audit = audit.after(user_json(&user));
+    add_user(api, &actor, user, audit, vec![]).await
 }
 
-/// Register
+/// Register a user
 ///
-/// For everybody, if the settings allow it; the new user has the role `viewer`. While there is no
-/// user at all, the first one becomes an administrator.
+/// Needs no credential if the settings allow registration; the new user has the role `viewer`. If no user exists yet,
+/// the first one becomes an administrator.
 #[utoipa::path(
     post, path = "/api/v1/auth/register", tag = "auth",
     request_body = RegisterRequest,
     responses(
         (status = 201, description = "The new user", body = Envelope<UserInfo>),
-        (status = 403, description = "Registration is closed", body = ErrorBody),
+        (status = 403, description = "Permission required: registration is closed", body = ErrorBody),
         (status = 409, description = "The name is taken", body = ErrorBody),
         (status = 429, description = "Too many registrations", body = ErrorBody),
     ),
@@ -285,9 +292,9 @@ pub(crate) async fn register(
     Body(request): Body<RegisterRequest>,
 ) -> Result<(StatusCode, Enveloped<UserInfo>), ApiError> {
     keys(&app.api)?;
-    // It stays counted as a failure, so that an address registers a few users only.
+    // A success stays counted as a failure, which limits registrations per address.
     let attempt = Attempt::begin(&app, &request.username, &origin).await?;
-    match add_newcomer(&app.api, request, &origin).await {
+    match register_user(&app.api, request, &origin).await {
         Ok(user) => Ok((StatusCode::CREATED, user)),
         Err(error) => attempt.settle(Err(error)),
     }

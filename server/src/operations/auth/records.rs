@@ -1,32 +1,32 @@
-//! The documents of this module, and what is read from the replicated state.
+//! Stored documents of the auth module, and queries on them.
 
 use api::types::AuthSettings;
 use api::{BuiltinRole, PermissionSet, builtin_role, support_role};
 pub(super) use gateway::settings::document::{delete, put, read};
-use management::caller::{Hold, Identity};
+use management::caller::{CredentialRef, Identity};
 use model::{ApiUser, Collection, Revision, UnixMs};
 use raft_store::{DocumentOp, Expect, State};
 use serde::{Deserialize, Serialize};
 use sha2::{Digest as _, Sha256};
 
-/// Key of the settings of logins in [`Collection::Setting`].
+/// Key of the login settings in [`Collection::Setting`].
 pub(super) const SETTINGS: &str = "auth";
-/// What the keys of families of refresh tokens begin with.
+/// Key prefix of refresh token families.
 const FAMILY: &str = "family/";
-/// What the keys of revoked access tokens begin with.
+/// Key prefix of revoked access tokens.
 const REVOKED: &str = "revoked/";
-/// Hexadecimal digits of a family's id that name its user.
+/// Number of hex digits of a family ID that are derived from the username.
 const FAMILY_USER_DIGITS: usize = 16;
-/// Logins of one user that can be refreshed; the one that was idle longest gives way.
+/// Maximum number of refreshable logins per user. The least recently used one is evicted.
 pub(super) const FAMILIES_PER_USER_MAX: usize = 64;
-/// Expired revocations that one logout clears away.
+/// Maximum number of expired revocations that one logout deletes.
 const SWEEP_MAX: usize = 32;
 
 /// A custom role.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct RoleDoc {
     pub(super) description: String,
-    /// Names, so that a node of an older build reads what it knows.
+    /// Stored by name, so that an older build can skip those that it does not know.
     pub(super) permissions: Vec<String>,
 }
 
@@ -42,7 +42,7 @@ pub(super) struct KeyDoc {
     pub(super) name: String,
     pub(super) owner: String,
     pub(super) prefix: String,
-    /// SHA-256 of the whole text, in hexadecimal. The text has 256 random bits: no salt is needed.
+    /// Hex SHA-256 of the whole key. The key has 256 random bits, so no salt is needed.
     pub(super) digest: String,
     pub(super) permissions: Option<Vec<String>>,
     pub(super) created_at_s: u64,
@@ -56,23 +56,23 @@ impl KeyDoc {
     }
 }
 
-/// The refresh tokens that came from one login. Only the newest is good.
+/// A refresh token family: the tokens of one login. Only the newest is valid.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct FamilyDoc {
     pub(super) username: String,
     pub(super) generation: u64,
-    /// Digest of the good one.
+    /// Digest of the valid token.
     pub(super) current: String,
-    /// Digest of the one before.
+    /// Digest of the previous token.
     pub(super) previous: Option<String>,
     pub(super) rotated_at: UnixMs,
     pub(super) expires_at_s: u64,
-    /// The newest access token.
+    /// ID of the newest access token.
     pub(super) jti: String,
     pub(super) access_expires_at_s: u64,
 }
 
-/// An access token that is worth nothing any more.
+/// A revoked access token.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 struct RevokedDoc {
     expires_at_s: u64,
@@ -85,44 +85,44 @@ pub(super) struct TicketDoc {
     pub(super) generation: u64,
     pub(super) permissions: Vec<String>,
     pub(super) expires_at: UnixMs,
-    /// What the credential of its maker hangs on.
-    #[serde(default)]
-    pub(super) hold: Option<Hold>,
+    /// The credential that created the ticket.
+    #[serde(default, rename = "hold")]
+    pub(super) credential_ref: Option<CredentialRef>,
 }
 
 pub(super) fn sha256(text: &str) -> String {
     hex::encode(Sha256::digest(text))
 }
 
-/// The settings of logins with their version, 0 when nobody ever changed them.
+/// Returns the login settings and their version, which is 0 if they were never changed.
 pub(super) fn settings(state: &State) -> (AuthSettings, Revision) {
     let document = state.document(Collection::Setting, SETTINGS);
     let revision = document.map_or(Revision(0), |d| d.modified);
     (document.and_then(read).unwrap_or_default(), revision)
 }
 
-/// What a role allows; nothing when there is no such role.
+/// Returns a role's permissions; `None` if the role does not exist.
 pub(super) fn role_permissions(state: &State, name: &str) -> Option<PermissionSet> {
-    let made = || {
+    let custom = || {
         let document = state.document(Collection::Role, name)?;
         read::<RoleDoc>(document).map(|role| role.permissions())
     };
-    built_in(state, name).map(|role| role.permissions).or_else(made)
+    built_in(state, name).map(|role| role.permissions).or_else(custom)
 }
 
-/// The role of that name, if it is there without being made.
+/// Returns the built-in role `name`. A custom role overrides the built-in support role.
 pub(super) fn built_in(state: &State, name: &str) -> Option<BuiltinRole> {
-    let is_meant =
+    let applies =
         |role: &BuiltinRole| role.name == name && state.document(Collection::Role, name).is_none();
-    builtin_role(name).or_else(|| Some(support_role()).filter(is_meant))
+    builtin_role(name).or_else(|| Some(support_role()).filter(applies))
 }
 
-/// Whether the settings ask this user for a second factor that it does not have.
+/// Returns whether 2FA is required and this user has not set it up.
 pub(super) fn lacks_totp(state: &State, user: &ApiUser) -> bool {
     !user.has_totp() && settings(state).0.require_totp
 }
 
-/// What a user may do now.
+/// Returns a user's identity with its current permissions.
 pub(super) fn identity(state: &State, user: &ApiUser) -> Identity {
     let permissions = if lacks_totp(state, user) {
         PermissionSet::NONE
@@ -132,7 +132,7 @@ pub(super) fn identity(state: &State, user: &ApiUser) -> Identity {
     Identity { username: user.username.clone(), role: user.role.clone(), permissions }
 }
 
-/// A user that may log in, of that generation.
+/// Returns the user if it is enabled and has this generation.
 pub(super) fn live_user<'a>(
     state: &'a State,
     username: &str,
@@ -141,48 +141,48 @@ pub(super) fn live_user<'a>(
     state.api_user(username).filter(|user| user.enabled && user.generation == generation)
 }
 
-/// The user of an access token or stream: of the generation in which the login began, or of the one that its refresh tokens have
-/// gone over to.
+/// Returns the user of an access token or stream, if it has the login's original generation or the one that the token
+/// family was moved to.
 pub(super) fn user_of_login<'a>(
     state: &'a State,
     username: &str,
     generation: u64,
     family: Option<&str>,
 ) -> Option<&'a ApiUser> {
-    let gone_over = || {
+    let migrated = || {
         let document = state.document(Collection::RefreshToken, &family_key(family?))?;
         let family = read::<FamilyDoc>(document).filter(|family| family.username == username)?;
         live_user(state, username, family.generation)
     };
-    live_user(state, username, generation).or_else(gone_over)
+    live_user(state, username, generation).or_else(migrated)
 }
 
 pub(super) fn revoked_key(jti: &str) -> String {
     format!("{REVOKED}{jti}")
 }
 
-/// Makes an access token worth nothing until it expires anyway, and clears away what has.
+/// Revokes an access token until its expiry, and deletes expired revocations.
 pub(super) fn revoke(state: &State, jti: &str, expires_at_s: u64, now: UnixMs) -> Vec<DocumentOp> {
     let revoked = RevokedDoc { expires_at_s };
     let key = revoked_key(jti);
     let mut ops = vec![put(Collection::RefreshToken, &key, &revoked, Expect::Any)];
     let all = state.documents_from(Collection::RefreshToken, Some(REVOKED), SWEEP_MAX);
     for (key, document) in all.take_while(|(key, _)| key.starts_with(REVOKED)) {
-        let over = read::<RevokedDoc>(document).is_none_or(|r| r.expires_at_s <= now.as_secs());
-        if over && key != revoked_key(jti) {
+        let is_expired =
+            read::<RevokedDoc>(document).is_none_or(|r| r.expires_at_s <= now.as_secs());
+        if is_expired && key != revoked_key(jti) {
             ops.push(delete(Collection::RefreshToken, key, Expect::Any));
         }
     }
     ops
 }
 
-/// The beginning of the ids of a user's families.
+/// Returns the common prefix of a user's family IDs.
 fn family_user(username: &str) -> String {
     sha256(username).chars().take(FAMILY_USER_DIGITS).collect()
 }
 
-/// An id for a new family of that user: whose it is cannot be read off, but all of one user are
-/// found without looking at others.
+/// Returns a new family ID. It does not reveal the username, but allows a prefix scan for one user's families.
 pub(super) fn family_id(username: &str, random: u64) -> String {
     format!("{}{random:016x}", family_user(username))
 }
@@ -191,16 +191,16 @@ pub(super) fn family_key(id: &str) -> String {
     format!("{FAMILY}{id}")
 }
 
-/// Whether a login can still be refreshed.
+/// Returns whether a login can still be refreshed.
 pub(super) fn family_lives(state: &State, id: &str, now: UnixMs) -> bool {
     let family = state.document(Collection::RefreshToken, &family_key(id));
     family.and_then(read::<FamilyDoc>).is_some_and(|family| family.expires_at_s > now.as_secs())
 }
 
-/// The families of a user with their keys.
+/// Returns a user's token families with their keys and revisions.
 pub(super) fn families(state: &State, username: &str) -> Vec<(String, FamilyDoc, Revision)> {
     let prefix = family_key(&family_user(username));
-    // One user has few; the bound only holds off users whose digest begins alike.
+    // A user has few families; the bound only guards against users with the same digest prefix.
     state
         .documents_from(Collection::RefreshToken, Some(&prefix), 4 * FAMILIES_PER_USER_MAX)
         .take_while(|(key, _)| key.starts_with(&prefix))
@@ -211,12 +211,12 @@ pub(super) fn families(state: &State, username: &str) -> Vec<(String, FamilyDoc,
         .collect()
 }
 
-/// Ends all refresh tokens of a user.
+/// Revokes all refresh tokens of a user.
 pub(super) fn end_families(state: &State, username: &str) -> Vec<DocumentOp> {
     end_other_families(state, username, None, 0)
 }
 
-/// Ends the refresh tokens of a user but those of one login, which goes on under the user's new generation.
+/// Revokes a user's refresh tokens except the family `kept`, which moves to the new `generation`.
 pub(super) fn end_other_families(
     state: &State,
     username: &str,
@@ -236,17 +236,17 @@ pub(super) fn end_other_families(
     .collect()
 }
 
-/// Makes room for one more family of a user: what has expired goes, then what was idle longest.
+/// Makes room for one more family: deletes expired ones, then the least recently used.
 pub(super) fn trim_families(state: &State, username: &str, now: UnixMs) -> Vec<DocumentOp> {
     let mut all = families(state, username);
     all.sort_by_key(|(_, family, modified)| (family.expires_at_s > now.as_secs(), *modified));
     let expired = all.iter().filter(|(_, f, _)| f.expires_at_s <= now.as_secs()).count();
-    let over = (all.len() + 1).saturating_sub(FAMILIES_PER_USER_MAX);
-    let going = all.iter().take(expired.max(over).min(FAMILIES_PER_USER_MAX));
-    going.map(|(key, ..)| delete(Collection::RefreshToken, key, Expect::Any)).collect()
+    let excess = (all.len() + 1).saturating_sub(FAMILIES_PER_USER_MAX);
+    let evicted = all.iter().take(expired.max(excess).min(FAMILIES_PER_USER_MAX));
+    evicted.map(|(key, ..)| delete(Collection::RefreshToken, key, Expect::Any)).collect()
 }
 
-/// The keys that a user owns.
+/// Returns the IDs of a user's API keys.
 pub(super) fn keys_of<'a>(state: &'a State, owner: &str) -> Vec<&'a str> {
     let all = state.documents(Collection::ApiKey);
     all.filter(|(_, d)| read::<KeyDoc>(d).is_some_and(|key| key.owner == owner))

@@ -1,8 +1,8 @@
-//! Roles of the API.
+//! API roles.
 
 use super::records::{self, RoleDoc};
-use super::{RACES_MAX, check_name};
-use crate::http::extract::{Answer, Body, Enveloped, NoQuery, PathArg, Read};
+use super::{ATTEMPTS_MAX, check_name};
+use crate::http::extract::{ApiResult, Body, Enveloped, NoQuery, PathArg, Read};
 use crate::http::routes::{Routes, routes};
 use api::types::{
     Deleted, Envelope, ErrorBody, PermissionInfo, PermissionList, RoleCreate, RoleInfo, RoleList,
@@ -13,7 +13,7 @@ use api::{
 };
 use axum::extract::State;
 use axum::http::StatusCode;
-use management::audit::{Act, Write};
+use management::audit::{AuditEvent, Write};
 use management::caller::{Caller, Meta};
 use management::service::Api;
 use management::version::Subject;
@@ -22,10 +22,10 @@ use raft_store::Expect;
 use serde_json::{Value, json};
 use std::sync::Arc;
 
-/// Characters of a description.
+/// Maximum length of a description.
 const DESCRIPTION_CHARS_MAX: usize = 256;
 
-/// Reads the names of a request's field `permissions`.
+/// Parses the `permissions` field of a request.
 pub(super) fn permissions(names: &[String]) -> Result<PermissionSet, ApiError> {
     PermissionSet::parse(names)
         .map_err(|(at, e)| ApiError::invalid(format!("permissions[{at}]"), e.to_string()))
@@ -45,7 +45,7 @@ fn info(name: &str, role: &RoleDoc, revision: Revision) -> RoleInfo {
 fn not_found(id: &str) -> ApiError {
     if id == support_role().name {
         return ApiError::conflict(format!(
-            "role {id} is built in; a new one of this name takes its place"
+            "role {id} is built in; create a role with this name to override it"
         ));
     }
     ApiError::not_found(format!("role {id}"))
@@ -64,11 +64,11 @@ fn check(
     description: Option<&str>,
 ) -> Result<(), ApiError> {
     if description.is_some_and(|text| text.chars().count() > DESCRIPTION_CHARS_MAX) {
-        let message = format!("has at most {DESCRIPTION_CHARS_MAX} characters");
+        let message = format!("must be at most {DESCRIPTION_CHARS_MAX} characters");
         return Err(ApiError::invalid("description", message));
     }
     if !permissions.is_subset(caller.permissions) {
-        return Err(ApiError::denied("A role cannot allow more than you may do"));
+        return Err(ApiError::denied("A role cannot have permissions that you lack"));
     }
     Ok(())
 }
@@ -80,7 +80,7 @@ fn role_json(role: &RoleDoc) -> Value {
 /// List permissions
 #[utoipa::path(
     get, path = "/api/v1/auth/permissions", tag = "auth",
-    responses((status = 200, description = "All there are", body = Envelope<PermissionList>)),
+    responses((status = 200, description = "All permissions", body = Envelope<PermissionList>)),
     security(("jwt" = ["users:read"])),
 )]
 pub async fn list_permissions(_: Read<NoQuery>) -> Enveloped<PermissionList> {
@@ -102,7 +102,7 @@ pub async fn list_permissions(_: Read<NoQuery>) -> Enveloped<PermissionList> {
 pub async fn list_roles(
     State(api): State<Arc<Api>>,
     Read { level, .. }: Read<NoQuery>,
-) -> Answer<RoleList> {
+) -> ApiResult<RoleList> {
     let state = api.read(level).await?;
     let support = records::built_in(&state, support_role().name);
     let builtin = builtin_roles().into_iter().chain(support).map(|role| RoleInfo {
@@ -113,23 +113,23 @@ pub async fn list_roles(
         builtin: true,
         revision: Revision(0),
     });
-    let made = state.documents(Collection::Role).filter_map(|(name, document)| {
+    let custom = state.documents(Collection::Role).filter_map(|(name, document)| {
         Some(info(name, &records::read::<RoleDoc>(document)?, document.modified))
     });
-    let roles: Vec<_> = builtin.chain(made).collect();
+    let roles: Vec<_> = builtin.chain(custom).collect();
     Ok(Enveloped(RoleList { count: roles.len(), roles }, Meta::at(state.applied())))
 }
 
-/// Add a role
+/// Create a role
 ///
-/// It may not allow more than the caller may do.
+/// The role cannot have permissions that the caller lacks.
 #[utoipa::path(
     post, path = "/api/v1/auth/roles", tag = "auth",
     request_body = RoleCreate,
     responses(
         (status = 201, description = "The new role", body = Envelope<RoleInfo>),
         (status = 409, description = "The name is taken", body = ErrorBody),
-        (status = 422, description = "The body was refused", body = ErrorBody),
+        (status = 422, description = "The body is invalid", body = ErrorBody),
     ),
     security(("jwt" = ["users:write"])),
 )]
@@ -145,8 +145,8 @@ pub async fn create_role(
     let name = request.name;
     let role = RoleDoc { description: request.description, permissions: permissions.names() };
     let op = records::put(Collection::Role, &name, &role, Expect::Absent);
-    let act = Act::new("role.create", format!("role/{name}")).after(role_json(&role));
-    let committed = api.commit(&(&caller).into(), vec![op], act).await.map_err(|error| {
+    let audit = AuditEvent::new("role.create", format!("role/{name}")).after(role_json(&role));
+    let committed = api.commit(&(&caller).into(), vec![op], audit).await.map_err(|error| {
         if error.is_conflict() {
             ApiError::conflict(format!("role {name} exists"))
         } else {
@@ -158,19 +158,19 @@ pub async fn create_role(
     Ok((StatusCode::CREATED, Enveloped(info(&name, &role, revision), meta)))
 }
 
-/// Change a role
+/// Update a role
 ///
-/// Holds at once for all users that have it. Built-in roles do not change.
+/// Takes effect immediately for all users with the role. Built-in roles cannot be changed.
 #[utoipa::path(
     put, path = "/api/v1/auth/roles/{id}", tag = "auth",
     params(("id" = String, Path, description = "Name of the role")),
     request_body = RoleUpdate,
     responses(
-        (status = 200, description = "The role now", body = Envelope<RoleInfo>),
+        (status = 200, description = "The updated role", body = Envelope<RoleInfo>),
         (status = 404, description = "No such role", body = ErrorBody),
-        (status = 409, description = "It is built in", body = ErrorBody),
-        (status = 412, description = "It has another version", body = ErrorBody),
-        (status = 422, description = "The body was refused", body = ErrorBody),
+        (status = 409, description = "The role is built in", body = ErrorBody),
+        (status = 412, description = "The version does not match `If-Match`", body = ErrorBody),
+        (status = 422, description = "The body is invalid", body = ErrorBody),
     ),
     security(("jwt" = ["users:write"])),
 )]
@@ -179,18 +179,18 @@ pub async fn update_role(
     State(api): State<Arc<Api>>,
     PathArg(id): PathArg<String>,
     Body(request): Body<RoleUpdate>,
-) -> Answer<RoleInfo> {
+) -> ApiResult<RoleInfo> {
     let permissions = request.permissions.as_deref().map(permissions).transpose()?;
     if request.name.as_ref().is_some_and(|name| *name != id) {
-        return Err(ApiError::invalid("name", "a role keeps its name"));
+        return Err(ApiError::invalid("name", "a role cannot be renamed"));
     }
     built_in(&id)?;
     let subject = Subject::document(Collection::Role, &id);
-    for attempt in 0..RACES_MAX {
+    for attempt in 0..ATTEMPTS_MAX {
         let state = api.read(ReadLevel::Linearizable).await?;
         let stored = state.document(Collection::Role, &id).ok_or_else(|| not_found(&id))?;
         let old: RoleDoc = records::read(stored).ok_or_else(|| not_found(&id))?;
-        // Also what it allowed before: nobody takes from others what it could not give.
+        // Check the old permissions too: a caller must not revoke what it could not grant.
         check(&caller, old.permissions(), request.description.as_deref())?;
         check(&caller, permissions.unwrap_or_default(), None)?;
         let new = RoleDoc {
@@ -198,11 +198,11 @@ pub async fn update_role(
             permissions: permissions.map_or(old.permissions.clone(), PermissionSet::names),
         };
         let op = records::put(Collection::Role, &id, &new, Expect::Revision(stored.modified));
-        let act = Act::new("role.update", format!("role/{id}"))
+        let audit = AuditEvent::new("role.update", format!("role/{id}"))
             .before(role_json(&old))
             .after(role_json(&new));
         let write = Write::from(vec![op]).attempt(attempt).about(subject.clone());
-        match api.commit(&(&caller).into(), write, act).await {
+        match api.commit(&(&caller).into(), write, audit).await {
             Ok(committed) => {
                 let revision = committed.revision;
                 let meta = Meta::at(revision).of(revision);
@@ -215,15 +215,15 @@ pub async fn update_role(
     Err(ApiError::Overloaded { retry_after_s: 1 })
 }
 
-/// Remove a role
+/// Delete a role
 #[utoipa::path(
     delete, path = "/api/v1/auth/roles/{id}", tag = "auth",
     params(("id" = String, Path, description = "Name of the role")),
     responses(
         (status = 200, description = "Removed", body = Envelope<Deleted>),
         (status = 404, description = "No such role", body = ErrorBody),
-        (status = 409, description = "It is built in, or a user has it", body = ErrorBody),
-        (status = 412, description = "It has another version", body = ErrorBody),
+        (status = 409, description = "The role is built in or assigned to a user", body = ErrorBody),
+        (status = 412, description = "The version does not match `If-Match`", body = ErrorBody),
     ),
     security(("jwt" = ["users:write"])),
 )]
@@ -231,7 +231,7 @@ pub async fn delete_role(
     caller: Caller,
     State(api): State<Arc<Api>>,
     PathArg(id): PathArg<String>,
-) -> Answer<Deleted> {
+) -> ApiResult<Deleted> {
     built_in(&id)?;
     let state = api.read(ReadLevel::Linearizable).await?;
     let stored = state.document(Collection::Role, &id);
@@ -241,14 +241,14 @@ pub async fn delete_role(
     if let Some(user) = state.api_users().find(|user| user.role.as_str() == id) {
         return Err(ApiError::conflict(format!("user {} has role {id}", user.username)));
     }
-    let mut act = Act::new("role.delete", format!("role/{id}"));
+    let mut audit = AuditEvent::new("role.delete", format!("role/{id}"));
     if let Some(role) = stored.and_then(records::read::<RoleDoc>) {
         check(&caller, role.permissions(), None)?;
-        act = act.before(role_json(&role));
+        audit = audit.before(role_json(&role));
     }
     let op = records::delete(Collection::Role, &id, Expect::Present);
     let write = Write::from(vec![op]).about(Subject::document(Collection::Role, &id));
-    match api.commit(&(&caller).into(), write, act).await {
+    match api.commit(&(&caller).into(), write, audit).await {
         Ok(committed) => Ok(Enveloped(Deleted { id }, Meta::at(committed.revision))),
         Err(error) if error.is_unknown() => Err(not_found(&id)),
         Err(error) => Err(error.into()),

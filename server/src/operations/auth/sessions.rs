@@ -1,17 +1,17 @@
-//! Sessions of users: a login begins one, its refresh tokens keep it going.
+//! Login sessions and refresh token rotation.
 
 use super::records::{self, FamilyDoc, sha256};
 use super::users::change_user;
 use api::ApiError;
 use api::types::{TokenAnswer, TokenPair};
-use management::audit::{Act, Who, Write, WriteError};
+use management::audit::{Actor, AuditEvent, Write, WriteError};
 use management::caller::{Origin, Refresh, Session, jwt};
 use management::secret::derive;
 use management::service::Api;
 use model::{ApiUser, ClusterId, Collection, Secret, UnixMs};
 use raft_store::{Command, DocumentBatch, Expect, State};
 
-/// How long after its use a spent refresh token still gets the answer that may have been lost.
+/// Grace period in which a used refresh token gets the same response again, in case the first was lost.
 const GRACE_MS: u64 = 10_000;
 
 /// A refresh token: the id of its family and a secret.
@@ -28,12 +28,12 @@ impl<'a> RefreshText<'a> {
     }
 }
 
-/// The key that signs tokens, and their issuer.
+/// Returns the token signing key and the issuer.
 pub(super) fn keys(api: &Api) -> Result<(Secret, ClusterId), ApiError> {
-    api.jwt_secret().zip(api.cluster_id()).ok_or_else(|| api.keyless())
+    api.jwt_secret().zip(api.cluster_id()).ok_or_else(|| api.unavailable())
 }
 
-/// The tokens of a session, as its user gets them.
+/// Builds the token response for a session.
 pub(super) fn tokens(api: &Api, session: &Session) -> Result<TokenAnswer, ApiError> {
     let (key, iss) = keys(api)?;
     let now = api.now();
@@ -86,13 +86,13 @@ fn session_of(
     }
 }
 
-/// A session that ends with its access token: nothing of it is written.
+/// Starts a session without a refresh token, which needs no write.
 pub(super) fn begin_short(api: &Api, user: &ApiUser) -> Result<Session, ApiError> {
     let state = api.member()?.local.store.state();
     Ok(session_of(&state, user, new_jti(), api.now(), None))
 }
 
-/// Writes a new family of refresh tokens, what else the login changes, and its record.
+/// Starts a session: writes a new token family, the `changed` user if any, and the audit record.
 pub(super) async fn begin(
     api: &Api,
     user: &ApiUser,
@@ -126,13 +126,13 @@ pub(super) async fn begin(
     ops.push(records::put(Collection::RefreshToken, &key, &document, Expect::Absent));
     let expect = Expect::Revision(user.modified);
     let also = changed.into_iter().map(|changed| change_user(changed, expect)).collect();
-    let who = Who::arriving(&user.username, user.role.as_str(), origin);
-    let act = Act::new("login", format!("user/{}", user.username));
-    api.commit(&who, Write { ops, also, ..Write::default() }, act).await?;
+    let actor = Actor::unauthenticated(&user.username, user.role.as_str(), origin);
+    let audit = AuditEvent::new("login", format!("user/{}", user.username));
+    api.commit(&actor, Write { ops, also, ..Write::default() }, audit).await?;
     Ok(session)
 }
 
-/// Exchanges a refresh token, as `state` has it. One that was spent before ends its family.
+/// Rotates a refresh token. Reuse of an old token revokes its family.
 pub(super) async fn renew(
     api: &Api,
     state: &State,
@@ -146,7 +146,7 @@ pub(super) async fn renew(
     let family: FamilyDoc = records::read(stored).ok_or_else(refused)?;
     let user = records::live_user(state, &family.username, family.generation);
     let user = user.filter(|_| family.expires_at_s > now.as_secs()).ok_or_else(refused)?;
-    // The next token follows from this one, so that a repetition gets the same answer.
+    // Derive the next token from this one, so that a retry gets the same response.
     let next = derive(state, "refresh", &[token.text]);
     let next = format!("{}.{}", token.family, hex::encode(next));
     let digest = sha256(token.text);
@@ -171,22 +171,22 @@ pub(super) async fn renew(
         };
         let expect = Expect::Revision(stored.modified);
         let op = records::put(Collection::RefreshToken, &key, &document, expect);
-        // No record: programs refresh day and night, and would push out what people want to read.
+        // No audit record: scripts refresh constantly and would displace more useful records.
         api.propose(Command::Documents(DocumentBatch::from(vec![op])), None).await?;
         return Ok(session);
     }
-    let is_repetition = family.previous.as_deref() == Some(digest.as_str())
+    let is_retry = family.previous.as_deref() == Some(digest.as_str())
         && now.0.saturating_sub(family.rotated_at.0) <= GRACE_MS;
-    if is_repetition {
-        let again = session_of(state, user, family.jti, now, Some(refresh(family.expires_at_s)));
-        return Ok(Session { access_expires_at: family.access_expires_at_s, ..again });
+    if is_retry {
+        let session = session_of(state, user, family.jti, now, Some(refresh(family.expires_at_s)));
+        return Ok(Session { access_expires_at: family.access_expires_at_s, ..session });
     }
-    end_stolen(api, state, &key, &family, origin).await?;
+    revoke_reused(api, state, &key, &family, origin).await?;
     Err(refused())
 }
 
-/// A token that was spent long ago came again: the login ends for both who have it.
-async fn end_stolen(
+/// Revokes a login after reuse of an old refresh token, for both the owner and the thief.
+async fn revoke_reused(
     api: &Api,
     state: &State,
     key: &str,
@@ -198,11 +198,11 @@ async fn end_stolen(
         event = "TANDEM-TOKEN-REUSED",
         user = family.username,
         address,
-        "a spent refresh token came again; its login is ended"
+        "refresh token reused; login revoked"
     );
     let mut ops = records::revoke(state, &family.jti, family.access_expires_at_s, api.now());
     ops.push(records::delete(Collection::RefreshToken, key, Expect::Any));
-    let who = Who::arriving(&family.username, "", origin);
-    let act = Act::new("token.reused", format!("user/{}", family.username));
-    api.commit(&who, ops, act).await.map(|_| ())
+    let actor = Actor::unauthenticated(&family.username, "", origin);
+    let audit = AuditEvent::new("token.reused", format!("user/{}", family.username));
+    api.commit(&actor, ops, audit).await.map(|_| ())
 }

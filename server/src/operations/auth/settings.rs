@@ -1,13 +1,13 @@
-//! The settings of logins.
+//! Login settings.
 
-use super::RACES_MAX;
+use super::ATTEMPTS_MAX;
 use super::records::{self, SETTINGS};
-use crate::http::extract::{Answer, Body, Enveloped, NoQuery, Read};
+use crate::http::extract::{ApiResult, Body, Enveloped, NoQuery, Read};
 use crate::http::routes::{Routes, routes};
 use api::types::{AuthSettings, AuthSettingsUpdate, Envelope, ErrorBody};
 use api::{ApiError, ReadLevel};
 use axum::extract::State;
-use management::audit::{Act, Who, Write};
+use management::audit::{Actor, AuditEvent, Write};
 use management::caller::{Caller, Meta};
 use management::service::Api;
 use management::version::Subject;
@@ -16,7 +16,7 @@ use raft_store::Expect;
 use serde_json::Value;
 use std::sync::Arc;
 
-/// Show the settings of logins
+/// Show the login settings
 #[utoipa::path(
     get, path = "/api/v1/auth/settings", tag = "auth",
     responses((status = 200, description = "The settings", body = Envelope<AuthSettings>)),
@@ -25,7 +25,7 @@ use std::sync::Arc;
 pub async fn auth_settings(
     State(api): State<Arc<Api>>,
     Read { level, .. }: Read<NoQuery>,
-) -> Answer<AuthSettings> {
+) -> ApiResult<AuthSettings> {
     let state = api.read(level).await?;
     let (settings, revision) = records::settings(&state);
     Ok(Enveloped(settings, Meta::at(state.applied()).of(revision)))
@@ -35,14 +35,14 @@ fn settings_json(settings: &AuthSettings) -> Value {
     serde_json::to_value(settings).unwrap_or(Value::Null)
 }
 
-/// Change the settings of logins
+/// Update the login settings
 #[utoipa::path(
     put, path = "/api/v1/auth/settings", tag = "auth",
     request_body = AuthSettingsUpdate,
     responses(
-        (status = 200, description = "The settings now", body = Envelope<AuthSettings>),
-        (status = 412, description = "They have another version", body = ErrorBody),
-        (status = 422, description = "The body was refused", body = ErrorBody),
+        (status = 200, description = "The updated settings", body = Envelope<AuthSettings>),
+        (status = 412, description = "The version does not match `If-Match`", body = ErrorBody),
+        (status = 422, description = "The body is invalid", body = ErrorBody),
     ),
     security(("jwt" = ["settings:write"])),
 )]
@@ -50,32 +50,32 @@ pub async fn update_auth_settings(
     caller: Caller,
     State(api): State<Arc<Api>>,
     Body(request): Body<AuthSettingsUpdate>,
-) -> Answer<AuthSettings> {
-    let who = Who::from(&caller);
+) -> ApiResult<AuthSettings> {
+    let actor = Actor::from(&caller);
     let subject = Subject::document(Collection::Setting, SETTINGS);
-    for attempt in 0..RACES_MAX {
+    for attempt in 0..ATTEMPTS_MAX {
         let state = api.read(ReadLevel::Linearizable).await?;
-        let (old, present) = records::settings(&state);
-        who.demand(&subject, present)?;
+        let (old, version) = records::settings(&state);
+        actor.check_precondition(&subject, version)?;
         let new = request.apply(&old).map_err(|errors| ApiError::Invalid { errors })?;
         if new.require_totp && !old.require_totp {
-            let has = state.api_user(&caller.username).is_some_and(ApiUser::has_totp);
-            if !has {
-                let message = "set up your own second factor first";
+            let has_2fa = state.api_user(&caller.username).is_some_and(ApiUser::has_totp);
+            if !has_2fa {
+                let message = "set up 2FA for your own account first";
                 return Err(ApiError::invalid("require_totp", message));
             }
         }
-        // Version 0 is that of settings that nobody has changed yet.
-        let condition = match present {
+        // Version 0 means that the settings were never changed.
+        let condition = match version {
             Revision(0) => Expect::Absent,
-            present => Expect::Revision(present),
+            version => Expect::Revision(version),
         };
         let op = records::put(Collection::Setting, SETTINGS, &new, condition);
-        let act = Act::new("settings.update", "settings/auth")
+        let audit = AuditEvent::new("settings.update", "settings/auth")
             .before(settings_json(&old))
             .after(settings_json(&new));
         let write = Write::from(vec![op]).attempt(attempt).about(subject.clone());
-        match api.commit(&who, write, act).await {
+        match api.commit(&actor, write, audit).await {
             Ok(committed) => {
                 let revision = committed.revision;
                 return Ok(Enveloped(new, Meta::at(revision).of(revision)));

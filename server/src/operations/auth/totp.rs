@@ -1,4 +1,4 @@
-//! The second factor: one-time passwords (RFC 6238) and recovery codes.
+//! 2FA with time-based one-time passwords (RFC 6238) and recovery codes.
 
 use api::ApiError;
 use gateway::clock;
@@ -8,15 +8,15 @@ use model::{Secret, Totp, UnixMs};
 use sha2::{Digest as _, Sha256};
 use totp_rs::{Algorithm, Secret as Key, TOTP};
 
-/// A new code comes every so many seconds.
+/// TOTP time step.
 const STEP_S: u64 = 30;
-/// Steps before and after the present one whose codes are accepted: clocks differ (RFC 6238 §5.2).
-const STEPS_AROUND: u64 = 1;
-/// Recovery codes of a new second factor.
+/// Number of steps before and after the current one that are accepted, to allow for clock skew (RFC 6238 §5.2).
+const SKEW_STEPS: u64 = 1;
+/// Number of recovery codes per enrollment.
 const RECOVERY_CODES: usize = 8;
 
-/// A new second factor with what only its user may see.
-pub(super) struct New {
+/// A new 2FA enrollment, with the secrets that are shown only to its user.
+pub(super) struct Enrollment {
     pub(super) totp: Totp,
     pub(super) secret: Secret,
     pub(super) uri: Secret,
@@ -32,7 +32,7 @@ fn digest(code: &str) -> Secret {
     Secret::new(hex::encode(Sha256::digest(code.to_ascii_lowercase())))
 }
 
-/// Percent-encodes what may not stand in a path or query as it is (RFC 3986 §2.3).
+/// Percent-encodes everything except unreserved characters (RFC 3986 §2.3).
 fn encode(text: &str) -> String {
     let mut out = String::new();
     for b in text.bytes() {
@@ -45,9 +45,8 @@ fn encode(text: &str) -> String {
     out
 }
 
-/// Makes a second factor of 20 random octets for its key (RFC 4226 §4) and 64 for the recovery
-/// codes.
-pub(super) fn new(username: &str, issuer: &str, key: [u8; 20], codes: [u8; 64]) -> New {
+/// Creates an enrollment from 20 random bytes for the key (RFC 4226 §4) and 64 for the recovery codes.
+pub(super) fn new(username: &str, issuer: &str, key: [u8; 20], codes: [u8; 64]) -> Enrollment {
     let secret = match Key::Raw(key.to_vec()).to_encoded() {
         Key::Encoded(text) => Secret::new(text),
         Key::Raw(_) => Secret::new(""),
@@ -61,19 +60,18 @@ pub(super) fn new(username: &str, issuer: &str, key: [u8; 20], codes: [u8; 64]) 
     );
     let recovery = recovery_codes.iter().map(|code| digest(code.expose())).collect();
     let totp = Totp { secret: secret.clone(), active: false, last_step: 0, recovery };
-    New { totp, secret, uri: Secret::new(uri), recovery_codes }
+    Enrollment { totp, secret, uri: Secret::new(uri), recovery_codes }
 }
 
-/// The clocks that a one-time password may go by: this node's own, and the cluster's.
+/// Returns the times against which codes are checked: this node's clock and the cluster time.
 pub(super) fn clocks(api: &Api) -> [UnixMs; 2] {
     [clock::wall(), api.now()]
 }
 
-/// What is left of the second factor when `code` was accepted: neither a code nor a recovery code
-/// is good twice.
+/// Verifies a code; returns the updated state, in which that code cannot be used again.
 ///
-/// The caller's authenticator has the time of day. The cluster's own time may be off for weeks, and so may the clock of one node: a code
-/// is good when it is that of any of `clocks`.
+/// The user's authenticator has the real time, while the cluster time or a node's clock may be weeks off. A code is
+/// therefore accepted if it matches any of `clocks`.
 ///
 /// # Errors
 /// [`ApiError::BadCode`].
@@ -83,7 +81,7 @@ pub(super) fn accept(totp: &Totp, code: &str, clocks: &[UnixMs]) -> Result<Totp,
         let engine = engine(&totp.secret)?;
         let around = |now: &UnixMs| {
             let step = now.as_secs() / STEP_S;
-            step.saturating_sub(STEPS_AROUND)..=step.saturating_add(STEPS_AROUND)
+            step.saturating_sub(SKEW_STEPS)..=step.saturating_add(SKEW_STEPS)
         };
         let found = clocks
             .iter()
@@ -97,7 +95,7 @@ pub(super) fn accept(totp: &Totp, code: &str, clocks: &[UnixMs]) -> Result<Totp,
     if !totp.active || !totp.recovery.contains(&code) {
         return Err(ApiError::BadCode);
     }
-    let recovery = totp.recovery.iter().filter(|left| **left != code).cloned().collect();
+    let recovery = totp.recovery.iter().filter(|remaining| **remaining != code).cloned().collect();
     Ok(Totp { recovery, ..totp.clone() })
 }
 
@@ -110,12 +108,12 @@ pub(super) fn code_at(secret: &str, now: UnixMs) -> String {
 mod tests {
     use super::*;
 
-    fn factor() -> New {
+    fn factor() -> Enrollment {
         new("ann b", "bng:south", *b"12345678901234567890", [7; 64])
     }
 
     #[test]
-    fn the_codes_are_those_of_the_standard() {
+    fn codes_match_the_rfc_6238_test_vectors() {
         // RFC 6238, appendix B, the last six digits.
         let secret = factor().secret;
         for (at_s, want) in [
@@ -130,7 +128,7 @@ mod tests {
     }
 
     #[test]
-    fn a_code_is_good_around_its_time_and_once() {
+    fn a_code_is_valid_once_within_its_window() {
         let at = |s: u64| UnixMs(s * 1000);
         let factor = factor().totp;
         let code = code_at(factor.secret.expose(), at(3000));
@@ -154,21 +152,21 @@ mod tests {
     }
 
     #[test]
-    fn a_recovery_code_is_good_once_and_only_for_a_factor_that_is_on() {
-        let New { totp, recovery_codes, .. } =
+    fn a_recovery_code_is_valid_once_and_only_with_2fa_enabled() {
+        let Enrollment { totp, recovery_codes, .. } =
             new("ann", "t", [1; 20], std::array::from_fn(|i| u8::try_from(i).unwrap()));
         assert_eq!(recovery_codes.len(), RECOVERY_CODES);
         let code = recovery_codes[3].expose().to_uppercase();
         assert_eq!(accept(&totp, &code, &[UnixMs(0)]), Err(ApiError::BadCode));
         let active = Totp { active: true, ..totp };
-        let left = accept(&active, &code, &[UnixMs(0)]).unwrap();
-        assert_eq!(left.recovery.len(), RECOVERY_CODES - 1);
-        assert_eq!(accept(&left, &code, &[UnixMs(0)]), Err(ApiError::BadCode));
-        assert!(accept(&left, recovery_codes[4].expose(), &[UnixMs(0)]).is_ok());
+        let remaining = accept(&active, &code, &[UnixMs(0)]).unwrap();
+        assert_eq!(remaining.recovery.len(), RECOVERY_CODES - 1);
+        assert_eq!(accept(&remaining, &code, &[UnixMs(0)]), Err(ApiError::BadCode));
+        assert!(accept(&remaining, recovery_codes[4].expose(), &[UnixMs(0)]).is_ok());
     }
 
     #[test]
-    fn the_uri_is_one_that_authenticators_read() {
+    fn the_provisioning_uri_has_the_otpauth_format() {
         let want = "otpauth://totp/bng%3Asouth:ann%20b?secret=GEZDGNBVGY3TQOJQGEZDGNBVGY3TQOJQ&issuer=bng%3Asouth&algorithm=SHA1&digits=6&period=30";
         assert_eq!(factor().uri.expose(), want);
     }

@@ -1,7 +1,7 @@
 //! DHCP leases.
 
-use super::Refusals;
-use crate::http::extract::{Answer, Enveloped, PathArg, Read, check_limit};
+use super::WriteErrors;
+use crate::http::extract::{ApiResult, Enveloped, PathArg, Read, check_limit};
 use crate::http::routes::{Routes, routes};
 use crate::operations::network::page;
 use crate::operations::subscribers::end_session;
@@ -49,7 +49,7 @@ fn lease(state: &raft_store::State, session: &Session) -> Option<DhcpLease> {
 pub async fn list_leases(
     State(api): State<Arc<Api>>,
     Read { level, query }: Read<PageQuery>,
-) -> Answer<DhcpLeaseList> {
+) -> ApiResult<DhcpLeaseList> {
     check_limit(query.limit, PageQuery::LIMIT_MAX)?;
     let state = api.read(level).await?;
     let (leases, next) = page(&state, &query, |session| lease(&state, session));
@@ -57,25 +57,25 @@ pub async fn list_leases(
     Ok(Enveloped(list, Meta::at(state.applied())))
 }
 
-/// End a lease
+/// Release a lease
 ///
-/// The session ends, and its packets are dropped; the client learns it when it renews.
+/// Ends the session and drops its packets. The client notices at its next renewal.
 #[utoipa::path(
     delete, path = "/api/v1/dhcp/v4/leases/{ip}", tag = "dhcp",
     params(("ip" = String, Path, description = "The leased address")),
-    responses((status = 200, description = "It is over", body = Envelope<Deleted>), Refusals),
+    responses((status = 200, description = "Released", body = Envelope<Deleted>), WriteErrors),
     security(("jwt" = ["dhcp:write"])),
 )]
 pub async fn end_lease(
     caller: Caller,
     State(api): State<Arc<Api>>,
     PathArg(ip): PathArg<Ipv4Addr>,
-) -> Answer<Deleted> {
+) -> ApiResult<Deleted> {
     let state = api.read(ReadLevel::Linearizable).await?;
     let session = state.session_by_address(ip);
     let lease = session.filter(|session| DhcpClient::of(session).is_some());
     let id = lease.ok_or_else(|| ApiError::not_found(format!("lease {ip}")))?.id;
-    // Ended by an operator, its client would get it back at once.
+    // Use `Expired`: after an operator disconnect, the client would get its lease back at once.
     let meta = end_session(&api, id, DownReason::Expired, &caller).await?;
     Ok(Enveloped(Deleted { id: ip.to_string() }, meta))
 }

@@ -1,4 +1,4 @@
-//! What clients are told, between the keys of the dialect and the options of the configuration.
+//! Conversion of DHCP options between the API's fields and the configuration's option maps.
 
 use api::ApiError;
 use api::types::config::{option_code, option_key, option_value, plain_option};
@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 
 type Options = BTreeMap<String, String>;
 
-/// Options that have keys of their own in the dialect.
+/// Options that have dedicated API fields.
 const DOMAIN_NAME: u8 = 15;
 const NTP_SERVERS: u8 = 42;
 const WINS_SERVERS: u8 = 44;
@@ -18,10 +18,10 @@ const REBINDING_TIME: u8 = 59;
 const NEXT_SERVER: u8 = 66;
 const BOOT_FILENAME: u8 = 67;
 const DOMAIN_SEARCH: u8 = 119;
-/// Those of a pool. All others are in its list.
-const OF_POOL: [u8; 4] = [DOMAIN_NAME, NTP_SERVERS, RENEWAL_TIME, REBINDING_TIME];
+/// Options with dedicated fields in a pool. All others appear in its `options` list.
+const POOL_FIELDS: [u8; 4] = [DOMAIN_NAME, NTP_SERVERS, RENEWAL_TIME, REBINDING_TIME];
 
-/// Types of values: here, and in the dialect, which tells one address from several.
+/// Value types: the configuration's name and the API's, which distinguishes one address from several.
 const TYPES: [(&str, &str); 7] = [
     ("ip", "ip"),
     ("ip", "ips"),
@@ -36,7 +36,7 @@ fn text(options: &Options, code: u8) -> Option<String> {
     option_value(options, code).map(str::to_owned)
 }
 
-/// The parts of a value that is a list.
+/// Parses a list-valued option.
 fn list<T: std::str::FromStr>(options: &Options, code: u8) -> Vec<T> {
     let value = option_value(options, code).unwrap_or_default();
     let parts = value.split([',', ' ']).filter(|part| !part.is_empty());
@@ -47,12 +47,12 @@ fn joined<T: ToString>(list: &[T]) -> String {
     list.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ")
 }
 
-/// A text as it is written in the configuration, where a word before a colon would be taken for its type.
-fn written(text: &str) -> String {
+/// Escapes a string for the configuration, where text before a colon would be read as a type.
+fn escaped(text: &str) -> String {
     if text.contains(':') { format!("text:{text}") } else { text.to_owned() }
 }
 
-/// Adds what all clients are told.
+/// Fills in the global options.
 pub(super) fn show_all(options: &Options, config: DhcpV4Config) -> DhcpV4Config {
     DhcpV4Config {
         domain_name: Some(text(options, DOMAIN_NAME).unwrap_or_default()),
@@ -65,17 +65,18 @@ pub(super) fn show_all(options: &Options, config: DhcpV4Config) -> DhcpV4Config 
     }
 }
 
-/// The changes that have all clients told what is asked for.
+/// Returns the amendments that set the requested global options.
 pub(super) fn change_all(
     now: &Options,
     request: &DhcpV4Config,
 ) -> Result<Vec<Amendment>, ApiError> {
-    // What is sent back as it was read stays as it is written.
-    let new = |code, wish: &Option<String>| {
-        let wish = wish.as_deref().filter(|wish| option_value(now, code) != Some(*wish));
-        (code, wish.map(written))
+    // Skip unchanged values, so that they keep their spelling in the configuration.
+    let new = |code, requested: &Option<String>| {
+        let requested =
+            requested.as_deref().filter(|requested| option_value(now, code) != Some(*requested));
+        (code, requested.map(escaped))
     };
-    let wishes = [
+    let updates = [
         new(DOMAIN_NAME, &request.domain_name),
         (DOMAIN_SEARCH, request.domain_search.as_deref().map(joined)),
         (NTP_SERVERS, request.ntp_servers.as_deref().map(joined)),
@@ -83,27 +84,27 @@ pub(super) fn change_all(
         new(NEXT_SERVER, &request.next_server),
         new(BOOT_FILENAME, &request.boot_filename),
     ];
-    change(&["dhcp", "options"], now, wishes)
+    change(&["dhcp", "options"], now, updates)
 }
 
-/// When clients with these options renew, and ask any server, in seconds: at the usual times unless they are told others.
-fn timers(options: &Options, usual: (u32, u32)) -> (u32, u32) {
+/// Returns the renewal (T1) and rebinding (T2) times in seconds: from the options, or else `defaults`.
+fn timers(options: &Options, defaults: (u32, u32)) -> (u32, u32) {
     let set = |code| -> Option<u32> { option_value(options, code)?.parse().ok() };
-    (set(RENEWAL_TIME).unwrap_or(usual.0), set(REBINDING_TIME).unwrap_or(usual.1))
+    (set(RENEWAL_TIME).unwrap_or(defaults.0), set(REBINDING_TIME).unwrap_or(defaults.1))
 }
 
-/// Adds what the clients of one pool are told. `all` are the options of all pools, behind those of its own.
+/// Fills in a pool's options. The global options, `all`, supply the default timers.
 pub(super) fn show_pool(
     options: &Options,
     all: &Options,
     pool: &Pool,
     subnet: DhcpSubnet,
 ) -> DhcpSubnet {
-    let usual = timers(all, lease_timers(pool.lease_s));
-    let (renewal_time, rebinding_time) = timers(options, usual);
+    let defaults = timers(all, lease_timers(pool.lease_s));
+    let (renewal_time, rebinding_time) = timers(options, defaults);
     let others = options.iter().filter_map(|(key, value)| plain_option(key, value, pool.gateway));
-    let others = others.filter(|(code, _, _)| !OF_POOL.contains(code));
-    let by_code: BTreeMap<_, _> = others.map(|option| (option.0, shown(option))).collect();
+    let others = others.filter(|(code, _, _)| !POOL_FIELDS.contains(code));
+    let by_code: BTreeMap<_, _> = others.map(|option| (option.0, to_info(option))).collect();
     DhcpSubnet {
         renewal_time,
         rebinding_time,
@@ -114,71 +115,73 @@ pub(super) fn show_pool(
     }
 }
 
-fn shown((code, word, value): (u8, &str, String)) -> DhcpOption {
+fn to_info((code, type_name, value): (u8, &str, String)) -> DhcpOption {
     let several = value.contains(',');
-    let known = TYPES.iter().find(|(ours, theirs)| *ours == word && (*theirs == "ips") == several);
-    let value_type = known.map_or(word, |(_, theirs)| *theirs).to_owned();
+    let known =
+        TYPES.iter().find(|(ours, theirs)| *ours == type_name && (*theirs == "ips") == several);
+    let value_type = known.map_or(type_name, |(_, theirs)| *theirs).to_owned();
     DhcpOption { code, value_type, value }
 }
 
-/// The changes that have the clients of one pool told what is asked for. `all` are the options of all pools.
+/// Returns the amendments that set a pool's requested options. `all` has the global options.
 pub(super) fn change_pool(
     now: &Options,
     all: &Options,
-    (pool, lease_s): (&str, u32),
+    pool: &str,
+    lease_s: u32,
     request: &DhcpSubnetRequest,
 ) -> Result<Vec<Amendment>, ApiError> {
-    let usual = timers(all, lease_timers(lease_s));
-    // What clients do anyway is not set, so that it follows all pools and the lease time.
-    let seconds = |wish: Option<u32>, usual| {
-        wish.map(|s| if s == 0 || s == usual { String::new() } else { s.to_string() })
+    let defaults = timers(all, lease_timers(lease_s));
+    // Leave default values unset, so that they follow the global options and the lease time.
+    let seconds = |requested: Option<u32>, defaults| {
+        requested.map(|s| if s == 0 || s == defaults { String::new() } else { s.to_string() })
     };
-    let mut wishes = vec![
-        (DOMAIN_NAME, request.domain_name.as_deref().map(written)),
+    let mut updates = vec![
+        (DOMAIN_NAME, request.domain_name.as_deref().map(escaped)),
         (NTP_SERVERS, request.ntp_servers.as_deref().map(joined)),
-        (RENEWAL_TIME, seconds(request.renewal_time, usual.0)),
-        (REBINDING_TIME, seconds(request.rebinding_time, usual.1)),
+        (RENEWAL_TIME, seconds(request.renewal_time, defaults.0)),
+        (REBINDING_TIME, seconds(request.rebinding_time, defaults.1)),
     ];
     if let Some(others) = &request.options {
         let wanted = others.iter().map(value_of).collect::<Result<BTreeMap<_, _>, _>>()?;
         let old = now.keys().filter_map(|key| option_code(key));
-        let gone = old.filter(|code| !OF_POOL.contains(code) && !wanted.contains_key(code));
-        wishes.extend(gone.map(|code| (code, Some(String::new()))));
-        wishes.extend(wanted.into_iter().map(|(code, value)| (code, Some(value))));
+        let gone = old.filter(|code| !POOL_FIELDS.contains(code) && !wanted.contains_key(code));
+        updates.extend(gone.map(|code| (code, Some(String::new()))));
+        updates.extend(wanted.into_iter().map(|(code, value)| (code, Some(value))));
     }
-    change(&["dhcp", "pools", pool], now, wishes)
+    change(&["dhcp", "pools", pool], now, updates)
 }
 
 fn value_of(option: &DhcpOption) -> Result<(u8, String), ApiError> {
     let DhcpOption { code, value_type, value } = option;
     let at = format!("options.{code}");
-    if OF_POOL.contains(code) {
-        let why = format!("has a key of its own: {}", option_key(*code));
+    if POOL_FIELDS.contains(code) {
+        let why = format!("has a dedicated field: {}", option_key(*code));
         return Err(ApiError::invalid(at, why));
     }
     let known = TYPES.iter().find(|(_, theirs)| theirs == value_type);
-    let (word, _) = known.ok_or_else(|| {
+    let (type_name, _) = known.ok_or_else(|| {
         let all: Vec<_> = TYPES.iter().map(|(_, theirs)| *theirs).collect();
-        ApiError::invalid(at, format!("value_type is one of {}", all.join(", ")))
+        ApiError::invalid(at, format!("value_type must be one of {}", all.join(", ")))
     })?;
-    Ok((*code, format!("{word}:{value}")))
+    Ok((*code, format!("{type_name}:{value}")))
 }
 
-/// Sets options at a place, each under one key; an empty value removes one.
+/// Sets options under `path`, with one key per option. An empty value removes the option.
 fn change(
-    place: &[&str],
+    path: &[&str],
     now: &Options,
-    wishes: impl IntoIterator<Item = (u8, Option<String>)>,
+    updates: impl IntoIterator<Item = (u8, Option<String>)>,
 ) -> Result<Vec<Amendment>, ApiError> {
     let mut all = Vec::new();
-    for (code, wish) in wishes {
-        let Some(value) = wish else { continue };
+    for (code, requested) in updates {
+        let Some(value) = requested else { continue };
         let own = option_key(code);
         let others = now.keys().filter(|key| option_code(key) == Some(code));
         let old = others.filter(|key| value.is_empty() || **key != own);
-        all.extend(old.map(|key| Amendment::remove(&[place, &[key]].concat())));
+        all.extend(old.map(|key| Amendment::remove(&[path, &[key]].concat())));
         if !value.is_empty() {
-            all.push(Amendment::put(&[place, &[&own]].concat(), &value)?);
+            all.push(Amendment::put(&[path, &[&own]].concat(), &value)?);
         }
     }
     Ok(all)
@@ -191,7 +194,7 @@ mod tests {
     use std::net::Ipv4Addr;
 
     #[test]
-    fn the_timers_of_all_pools_are_the_usual_ones_of_each() {
+    fn global_timers_are_the_defaults_of_each_pool() {
         let all = Options::from([("renewal_time".to_owned(), "600".to_owned())]);
         let own = Options::from([("rebinding_time".to_owned(), "3000".to_owned())]);
         assert_eq!(timers(&own, timers(&all, lease_timers(3600))), (600, 3000));
@@ -201,15 +204,15 @@ mod tests {
                 "gateway": "100.65.0.1", "renewal_time": renewal_time,
             });
             let request: DhcpSubnetRequest = serde_json::from_value(request).unwrap();
-            let got = change_pool(&Options::new(), &all, ("home", 3600), &request).unwrap();
-            let place = ["dhcp", "pools", "home", "renewal_time"];
-            let want = want.map(|value| Amendment::put(&place, &value).unwrap());
+            let got = change_pool(&Options::new(), &all, "home", 3600, &request).unwrap();
+            let path = ["dhcp", "pools", "home", "renewal_time"];
+            let want = want.map(|value| Amendment::put(&path, &value).unwrap());
             assert_eq!(got, Vec::from_iter(want), "{renewal_time}");
         }
     }
 
     #[test]
-    fn types_of_values_are_those_of_the_dialect_and_back() {
+    fn value_types_round_trip_through_the_configuration() {
         for (value_type, value, want) in [
             ("ip", "192.0.2.9", "ip:192.0.2.9"),
             ("ips", "192.0.2.9, 192.0.2.8", "ip:192.0.2.9, 192.0.2.8"),
@@ -219,10 +222,10 @@ mod tests {
         ] {
             let option =
                 DhcpOption { code: 224, value_type: value_type.into(), value: value.into() };
-            let (code, written) = value_of(&option).unwrap();
-            assert_eq!(written, want);
-            let plain = plain_option(&code.to_string(), &written, Ipv4Addr::UNSPECIFIED).unwrap();
-            assert_eq!(shown(plain), option);
+            let (code, escaped) = value_of(&option).unwrap();
+            assert_eq!(escaped, want);
+            let plain = plain_option(&code.to_string(), &escaped, Ipv4Addr::UNSPECIFIED).unwrap();
+            assert_eq!(to_info(plain), option);
         }
         for (code, value_type) in [(224, "text"), (42, "ips")] {
             let option = DhcpOption { code, value_type: value_type.into(), value: "x".into() };

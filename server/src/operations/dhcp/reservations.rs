@@ -1,7 +1,7 @@
-//! Reserved addresses.
+//! DHCP reservations.
 
-use super::{Refusals, caught_up, pool, pools};
-use crate::http::extract::{Answer, Body, Enveloped, NoQuery, PathArg, Read};
+use super::{WriteErrors, caught_up, pool, pools};
+use crate::http::extract::{ApiResult, Body, Enveloped, NoQuery, PathArg, Read};
 use crate::http::routes::{Routes, routes};
 use crate::operations::config::amend;
 use api::ApiError;
@@ -63,32 +63,35 @@ fn reservation_keys<'a>(pool: &'a str, address: &'a str) -> [&'a str; 4] {
     ["pools", pool, "reservations", address]
 }
 
-/// The changes that make a reservation what is asked for, and the pool that it is in.
+/// Returns the amendments that create or update a reservation.
 fn reservation_change(
     state: &raft_store::State,
     id: Option<Ipv4Addr>,
     request: &DhcpReservationRequest,
 ) -> Result<Vec<Amendment>, ApiError> {
     let address = request.ip_address;
-    let holds = |p: &&Pool| p.network().is_some_and(|net| net.contains(address));
-    let within = match &request.subnet_id {
+    let contains_address = |p: &&Pool| p.network().is_some_and(|net| net.contains(address));
+    let target_pool = match &request.subnet_id {
         Some(name) => pool(state, name)?,
-        // The range tells apart pools of one network.
+        // Pools that share a network differ in their range.
         None => pools(state)
             .find(|p| p.range.contains(address))
-            .or_else(|| pools(state).find(holds))
-            .ok_or_else(|| ApiError::invalid("ip_address", "lies in no DHCP pool's network"))?,
+            .or_else(|| pools(state).find(contains_address))
+            .ok_or_else(|| {
+                ApiError::invalid("ip_address", "is not in the network of any DHCP pool")
+            })?,
     };
     let in_pool = |address: Ipv4Addr| pools(state).find(|p| p.reservations.contains_key(&address));
     let mut all = Vec::new();
     if let Some(old) = id {
-        let was = in_pool(old).ok_or_else(|| ApiError::not_found(format!("reservation {old}")))?;
-        if (old, &was.name) != (address, &within.name) {
-            all.push(Amendment::remove(&reservation_keys(&was.name, &old.to_string())));
+        let old_pool =
+            in_pool(old).ok_or_else(|| ApiError::not_found(format!("reservation {old}")))?;
+        if (old, &old_pool.name) != (address, &target_pool.name) {
+            all.push(Amendment::remove(&reservation_keys(&old_pool.name, &old.to_string())));
         }
     }
     if id != Some(address) && in_pool(address).is_some() {
-        return Err(ApiError::conflict(format!("{address} is reserved already")));
+        return Err(ApiError::conflict(format!("{address} is already reserved")));
     }
     let config = ReservationConfig {
         mac: request.mac_address.map(|mac| mac.to_string()),
@@ -97,25 +100,25 @@ fn reservation_change(
         hostname: request.hostname.clone(),
         description: request.description.clone(),
     };
-    all.push(Amendment::put(&reservation_keys(&within.name, &address.to_string()), &config)?);
+    all.push(Amendment::put(&reservation_keys(&target_pool.name, &address.to_string()), &config)?);
     Ok(all)
 }
 
-/// Adds a reservation, or changes the one of that address.
+/// Creates a reservation, or updates the one at address `id`.
 async fn put_reservation(
     api: &Api,
     id: Option<Ipv4Addr>,
     request: &DhcpReservationRequest,
     caller: &Caller,
-) -> Answer<DhcpReservation> {
+) -> ApiResult<DhcpReservation> {
     let address = request.ip_address;
     let plan = |state: &raft_store::State| reservation_change(state, id, request);
-    let meta = amend(api, &format!("{address} reserved"), caller, plan).await?;
+    let meta = amend(api, &format!("{address} reserved"), caller, &plan).await?;
     let state = caught_up(api, meta).await?;
     Ok(Enveloped(reservation_at(&state, address)?, meta))
 }
 
-/// List reserved addresses
+/// List DHCP reservations
 #[utoipa::path(
     get, path = "/api/v1/dhcp/v4/reservations", tag = "dhcp",
     responses((status = 200, description = "All reservations", body = Envelope<DhcpReservationList>)),
@@ -124,22 +127,22 @@ async fn put_reservation(
 pub async fn list_reservations(
     State(api): State<Arc<Api>>,
     Read { level, .. }: Read<NoQuery>,
-) -> Answer<DhcpReservationList> {
+) -> ApiResult<DhcpReservationList> {
     let state = api.read(level).await?;
     let all = pools(&state).flat_map(|pool| pool.reservations.iter().map(move |r| (pool, r)));
-    let shown = all.map(|(pool, (address, r))| reservation(&state, pool, *address, r));
-    let reservations: Vec<_> = shown.collect();
+    let to_info = all.map(|(pool, (address, r))| reservation(&state, pool, *address, r));
+    let reservations: Vec<_> = to_info.collect();
     let list = DhcpReservationList { count: reservations.len(), reservations };
     Ok(Enveloped(list, meta_of_running(&state)))
 }
 
 /// Reserve an address for a client
 ///
-/// Who holds the address keeps it until its next renewal, which is refused.
+/// Another client that holds the address keeps it until its next renewal, which is then rejected.
 #[utoipa::path(
     post, path = "/api/v1/dhcp/v4/reservations", tag = "dhcp",
     request_body = DhcpReservationRequest,
-    responses((status = 201, description = "The new reservation", body = Envelope<DhcpReservation>), Refusals),
+    responses((status = 201, description = "The new reservation", body = Envelope<DhcpReservation>), WriteErrors),
     security(("jwt" = ["dhcp:write"])),
 )]
 pub async fn create_reservation(
@@ -150,14 +153,14 @@ pub async fn create_reservation(
     Ok((StatusCode::CREATED, put_reservation(&api, None, &request, &caller).await?))
 }
 
-/// Change a reservation
+/// Update a reservation
 ///
-/// Another address moves it, and changes its id.
+/// A different address moves the reservation and changes its ID.
 #[utoipa::path(
     put, path = "/api/v1/dhcp/v4/reservations/{id}", tag = "dhcp",
     params(("id" = String, Path, description = "The reserved address")),
     request_body = DhcpReservationRequest,
-    responses((status = 200, description = "As it is now", body = Envelope<DhcpReservation>), Refusals),
+    responses((status = 200, description = "The updated object", body = Envelope<DhcpReservation>), WriteErrors),
     security(("jwt" = ["dhcp:write"])),
 )]
 pub async fn update_reservation(
@@ -165,29 +168,29 @@ pub async fn update_reservation(
     State(api): State<Arc<Api>>,
     PathArg(id): PathArg<Ipv4Addr>,
     Body(request): Body<DhcpReservationRequest>,
-) -> Answer<DhcpReservation> {
+) -> ApiResult<DhcpReservation> {
     put_reservation(&api, Some(id), &request, &caller).await
 }
 
-/// Remove a reservation
+/// Delete a reservation
 ///
-/// A lease on the address stays.
+/// An existing lease on the address is kept.
 #[utoipa::path(
     delete, path = "/api/v1/dhcp/v4/reservations/{id}", tag = "dhcp",
     params(("id" = String, Path, description = "The reserved address")),
-    responses((status = 200, description = "It is gone", body = Envelope<Deleted>), Refusals),
+    responses((status = 200, description = "Deleted", body = Envelope<Deleted>), WriteErrors),
     security(("jwt" = ["dhcp:write"])),
 )]
 pub async fn delete_reservation(
     caller: Caller,
     State(api): State<Arc<Api>>,
     PathArg(id): PathArg<Ipv4Addr>,
-) -> Answer<Deleted> {
+) -> ApiResult<Deleted> {
     let plan = |state: &raft_store::State| {
-        let within = reservation_at(state, id)?.subnet_id;
-        Ok(vec![Amendment::remove(&reservation_keys(&within, &id.to_string()))])
+        let target_pool = reservation_at(state, id)?.subnet_id;
+        Ok(vec![Amendment::remove(&reservation_keys(&target_pool, &id.to_string()))])
     };
-    let meta = amend(&api, &format!("{id} no longer reserved"), &caller, plan).await?;
+    let meta = amend(&api, &format!("{id} no longer reserved"), &caller, &plan).await?;
     Ok(Enveloped(Deleted { id: id.to_string() }, meta))
 }
 

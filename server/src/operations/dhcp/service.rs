@@ -1,7 +1,7 @@
-//! DHCP as a service that can be stopped, and what it has done of late.
+//! Start, stop and log of the DHCP server.
 
-use super::Refusals;
-use crate::http::extract::{Answer, Enveloped, Message, Read, check_limit};
+use super::WriteErrors;
+use crate::http::extract::{ApiResult, Enveloped, Message, Read, check_limit};
 use crate::http::routes::{Routes, routes};
 use crate::operations::services::change;
 use api::ApiError;
@@ -19,38 +19,39 @@ use std::sync::Arc;
 async fn switch(api: &Api, stopped: bool, caller: &Caller) -> Result<Message, ApiError> {
     let value = SetRequest { path: "dhcp.stopped".to_owned(), value: json!(stopped) };
     let (_, meta) = change(api, &[value], caller).await?;
-    let ends = "No DHCP client is answered; leases go on until they run out";
-    Ok(Message(if stopped { ends } else { "DHCP clients are answered" }, meta))
+    let stopped_message = "DHCP server stopped; existing leases stay valid until they expire";
+    Ok(Message(if stopped { stopped_message } else { "DHCP server started" }, meta))
 }
 
-/// Answer DHCP clients again
+/// Start the DHCP server
 #[utoipa::path(
     post, path = "/api/v1/dhcp/start", tag = "dhcp",
-    responses((status = 200, description = "They are answered", body = MessageAnswer), Refusals),
+    responses((status = 200, description = "The server is running", body = MessageAnswer), WriteErrors),
     security(("jwt" = ["dhcp:write"])),
 )]
 pub async fn start_dhcp(caller: Caller, State(api): State<Arc<Api>>) -> Result<Message, ApiError> {
     switch(&api, false, &caller).await
 }
 
-/// Answer no DHCP client
+/// Stop the DHCP server
 ///
-/// In all groups, and for good: `dhcp.stopped`. Subscribers lose their addresses when their leases run out.
+/// Sets `dhcp.stopped`, which is persistent and affects all groups. Subscribers lose their addresses when their leases
+/// expire.
 #[utoipa::path(
     post, path = "/api/v1/dhcp/stop", tag = "dhcp",
-    responses((status = 200, description = "None is answered", body = MessageAnswer), Refusals),
+    responses((status = 200, description = "The server is stopped", body = MessageAnswer), WriteErrors),
     security(("jwt" = ["dhcp:write"])),
 )]
 pub async fn stop_dhcp(caller: Caller, State(api): State<Arc<Api>>) -> Result<Message, ApiError> {
     switch(&api, true, &caller).await
 }
 
-/// Answer DHCP clients again, as a start does
+/// Restart the DHCP server
 ///
-/// The server is no process of its own, and has nothing that a new start would mend.
+/// The same as a start: the server is not a separate process.
 #[utoipa::path(
     post, path = "/api/v1/dhcp/restart", tag = "dhcp",
-    responses((status = 200, description = "They are answered", body = MessageAnswer), Refusals),
+    responses((status = 200, description = "The server is running", body = MessageAnswer), WriteErrors),
     security(("jwt" = ["dhcp:write"])),
 )]
 pub async fn restart_dhcp(
@@ -60,15 +61,15 @@ pub async fn restart_dhcp(
     switch(&api, false, &caller).await
 }
 
-/// The last beginnings and ends of leases that have these words, the oldest first.
+/// Returns the latest lease start and end events that contain `search`, oldest first.
 fn lines(state: &raft_store::State, count: usize, search: &str) -> Vec<String> {
-    let present = state.sessions().filter_map(|session| {
+    let active = state.sessions().filter_map(|session| {
         let SessionKind::Dhcp(lease) = &session.kind else { return None };
         let (mac, line) = (session.attachment.mac, session.attachment.line());
         let text = format!("{mac} has {} on {line} as {:?}", session.address, lease.hostname);
         (!session.waits_for_dhcp()).then_some((session.started_at, text))
     });
-    // Accounting calls a DHCP client by its hardware address.
+    // Accounting identifies a DHCP client by its MAC address.
     let past = state.past_sessions(None).filter(|(name, _)| name.parse::<MacAddr>().is_ok());
     let past = past.flat_map(|(name, past)| {
         let (address, line) = (past.address, past.attachment.line());
@@ -77,24 +78,24 @@ fn lines(state: &raft_store::State, count: usize, search: &str) -> Vec<String> {
     });
     let is_wanted = |(_, text): &(_, String)| text.to_lowercase().contains(search);
     let mut all: Vec<_> =
-        present.filter(is_wanted).chain(past.filter(is_wanted).take(2 * count)).collect();
+        active.filter(is_wanted).chain(past.filter(is_wanted).take(2 * count)).collect();
     all.sort_unstable();
     let last = &all[all.len().saturating_sub(count)..];
     last.iter().map(|(at, text)| format!("{} {text}", timestamp(*at))).collect()
 }
 
-/// Show which leases have begun and ended
+/// Show the DHCP lease log
 ///
-/// Of the whole cluster. Who was refused is under `subscribers/refused`.
+/// Lists lease starts and ends in the whole cluster. Rejected clients are listed under `subscribers/refused`.
 #[utoipa::path(
     get, path = "/api/v1/dhcp/logs", tag = "dhcp", params(ServiceLogQuery),
-    responses((status = 200, description = "The oldest first", body = Envelope<ServiceLog>)),
+    responses((status = 200, description = "Oldest first", body = Envelope<ServiceLog>)),
     security(("jwt" = ["dhcp:read"])),
 )]
 pub async fn dhcp_log(
     State(api): State<Arc<Api>>,
     Read { level, query }: Read<ServiceLogQuery>,
-) -> Answer<ServiceLog> {
+) -> ApiResult<ServiceLog> {
     check_limit(query.lines, ServiceLogQuery::LINES_MAX)?;
     let count = query.lines.unwrap_or(ServiceLogQuery::LINES_DEFAULT) as usize;
     let (state, search) = (api.read(level).await?, query.search.unwrap_or_default().to_lowercase());
@@ -103,17 +104,17 @@ pub async fn dhcp_log(
     Ok(Enveloped(ServiceLog { node, count: lines.len(), lines }, meta))
 }
 
-/// Choose who keeps the leases
+/// Set the DHCP high availability peers
 ///
-/// Always refused: all members of the cluster do.
+/// Always fails: all cluster members replicate the leases.
 #[utoipa::path(
     put, path = "/api/v1/dhcp/ha/config", tag = "dhcp",
-    responses((status = 409, description = "With the way to other members", body = ErrorBody)),
+    responses((status = 409, description = "Explains how to change the cluster's members", body = ErrorBody)),
     security(("jwt" = ["dhcp:write"])),
 )]
 pub async fn set_dhcp_ha_config() -> ApiError {
     ApiError::conflict(
-        "all members of the cluster keep the leases: `bngctl cluster add` and `remove` change who they are",
+        "all cluster members replicate the leases: change them with `bngctl cluster add` and `remove`",
     )
 }
 

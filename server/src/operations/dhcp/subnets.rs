@@ -1,7 +1,7 @@
-//! Pools of DHCP, as subnets.
+//! DHCP pools, which the API calls subnets.
 
-use super::{Refusals, caught_up, network, options, pool, pools, serves, set};
-use crate::http::extract::{Answer, Body, Enveloped, NoQuery, PathArg, Read};
+use super::{WriteErrors, caught_up, network, options, pool, pools, serves, set};
+use crate::http::extract::{ApiResult, Body, Enveloped, NoQuery, PathArg, Read};
 use crate::http::routes::{Routes, routes};
 use crate::operations::config::amend;
 use api::ApiError;
@@ -21,15 +21,15 @@ use std::sync::Arc;
 
 const LEASE_DEFAULT_S: u32 = 3600;
 
-/// Addresses of the relay agents that a pool names.
+/// Returns the addresses of a pool's relay agents.
 fn relays(pool: &Pool) -> Vec<String> {
     pool.relays.keys().map(ToString::to_string).collect()
 }
 
-/// `told` is what the configuration says of DHCP.
-fn subnet(state: &raft_store::State, told: &DhcpConfig, pool: &Pool) -> DhcpSubnet {
+/// Converts a pool to API form.
+fn subnet(state: &raft_store::State, dhcp_config: &DhcpConfig, pool: &Pool) -> DhcpSubnet {
     let group = state.group(pool.group);
-    let own = told.pools.get(&pool.name).cloned().unwrap_or_default();
+    let own = dhcp_config.pools.get(&pool.name).cloned().unwrap_or_default();
     let plain = DhcpSubnet {
         id: pool.name.clone(),
         network: network(pool),
@@ -48,13 +48,13 @@ fn subnet(state: &raft_store::State, told: &DhcpConfig, pool: &Pool) -> DhcpSubn
         domain_name: None,
         ntp_servers: Vec::new(),
         options: Vec::new(),
-        description: told.descriptions.get(&pool.name).cloned().unwrap_or_default(),
+        description: dhcp_config.descriptions.get(&pool.name).cloned().unwrap_or_default(),
         trusted_relays: relays(pool),
     };
-    options::show_pool(&own, &told.options, pool, plain)
+    options::show_pool(&own, &dhcp_config.options, pool, plain)
 }
 
-/// The group of a new pool: the named one, or the only one that serves DHCP.
+/// Returns the group for a new pool: the named one, or the only one that serves DHCP.
 fn group_for(state: &raft_store::State, name: Option<&String>) -> Result<String, ApiError> {
     if let Some(name) = name {
         return Ok(name.clone());
@@ -62,31 +62,31 @@ fn group_for(state: &raft_store::State, name: Option<&String>) -> Result<String,
     let mut serving = state.groups().filter(|group| serves(group));
     match (serving.next(), serving.next()) {
         (Some(only), None) => Ok(only.name.clone()),
-        (None, _) => Err(ApiError::invalid("group", "no group serves DHCP; name one that shall")),
+        (None, _) => Err(ApiError::invalid("group", "no group serves DHCP; specify a group")),
         (Some(_), Some(_)) => {
-            Err(ApiError::invalid("group", "several groups serve DHCP; name the one to use"))
+            Err(ApiError::invalid("group", "several groups serve DHCP; specify which one to use"))
         }
     }
 }
 
-/// The changes that make a pool what is asked for.
+/// Returns the amendments that create or update a pool.
 fn subnet_change(
     state: &raft_store::State,
     id: Option<&str>,
     name: &str,
     request: &DhcpSubnetRequest,
 ) -> Result<Vec<Amendment>, ApiError> {
-    let wanted: Ipv4Net = request
+    let subnet_net: Ipv4Net = request
         .network
         .parse()
         .map_err(|e: model::ParseNetError| ApiError::invalid("network", e.to_string()))?;
     let old = id.map(|id| pool(state, id)).transpose()?;
     if old.is_none() && state.pool(name).is_some() {
-        return Err(ApiError::conflict(format!("there is a pool {name:?}")));
+        return Err(ApiError::conflict(format!("pool {name:?} already exists")));
     }
     let range = format!("{}-{}", request.pool_start, request.pool_end);
-    if !wanted.contains(request.pool_start) || !wanted.contains(request.pool_end) {
-        return Err(ApiError::invalid("pool_start", format!("{range} is not within {wanted}")));
+    if !subnet_net.contains(request.pool_start) || !subnet_net.contains(request.pool_end) {
+        return Err(ApiError::invalid("pool_start", format!("{range} is not within {subnet_net}")));
     }
     let lease_s = request.lease_time.or(old.map(|old| old.lease_s)).unwrap_or(LEASE_DEFAULT_S);
     let group = match (old, &request.group) {
@@ -96,15 +96,17 @@ fn subnet_change(
     let served = state.group_by_name(&group).is_some_and(serves);
     let relays = old.map(relays).unwrap_or_default();
     request.check(lease_s, served, &relays).map_err(|errors| ApiError::Invalid { errors })?;
-    let told = settings(state).dhcp;
-    let own = told.pools.get(name).cloned().unwrap_or_default();
-    let mut more = options::change_pool(&own, &told.options, (name, lease_s), request)?;
+    let dhcp_config = settings(state).dhcp;
+    let own = dhcp_config.pools.get(name).cloned().unwrap_or_default();
+    let mut more = options::change_pool(&own, &dhcp_config.options, name, lease_s, request)?;
     match request.description.as_deref() {
-        Some("") if told.descriptions.contains_key(name) => {
+        Some("") if dhcp_config.descriptions.contains_key(name) => {
             more.push(Amendment::remove(&["dhcp", "descriptions", name]));
         }
         None | Some("") => {}
-        Some(words) => more.push(Amendment::put(&["dhcp", "descriptions", name], &words)?),
+        Some(description) => {
+            more.push(Amendment::put(&["dhcp", "descriptions", name], &description)?)
+        }
     }
     let dns = |servers: &[Ipv4Addr]| servers.iter().map(ToString::to_string).collect::<Vec<_>>();
     let Some(old) = old else {
@@ -112,7 +114,7 @@ fn subnet_change(
             group,
             service: ServiceName::Dhcp,
             range,
-            prefix_len: wanted.prefix_len(),
+            prefix_len: subnet_net.prefix_len(),
             gateway: request.gateway.to_string(),
             dns: dns(request.dns_servers.as_deref().unwrap_or_default()),
             lease_s,
@@ -126,10 +128,10 @@ fn subnet_change(
         more.push(Amendment::put(&["pools", name], &config)?);
         return Ok(more);
     };
-    // Single values, so that what this dialect does not know stays.
+    // Set individual values, to keep the settings that this API does not cover.
     let mut all = vec![
         set(name, "range", &range)?,
-        set(name, "prefix_len", &wanted.prefix_len())?,
+        set(name, "prefix_len", &subnet_net.prefix_len())?,
         set(name, "gateway", &request.gateway)?,
         set(name, "dns", request.dns_servers.as_ref().unwrap_or(&old.dns))?,
         set(name, "lease_s", &lease_s)?,
@@ -139,17 +141,17 @@ fn subnet_change(
     Ok(all)
 }
 
-/// Adds a pool, or changes the one of that id.
+/// Creates a pool, or updates the pool `id`.
 async fn put_subnet(
     api: &Api,
     id: Option<&str>,
     request: &DhcpSubnetRequest,
     caller: &Caller,
-) -> Answer<DhcpSubnet> {
-    let made = || request.name.clone().unwrap_or_else(|| request.network.replace('/', "-"));
-    let name = id.map_or_else(made, str::to_owned);
+) -> ApiResult<DhcpSubnet> {
+    let default_name = || request.name.clone().unwrap_or_else(|| request.network.replace('/', "-"));
+    let name = id.map_or_else(default_name, str::to_owned);
     let plan = |state: &raft_store::State| subnet_change(state, id, &name, request);
-    let meta = amend(api, &format!("DHCP pool {name}"), caller, plan).await?;
+    let meta = amend(api, &format!("DHCP pool {name}"), caller, &plan).await?;
     let state = caught_up(api, meta).await?;
     Ok(Enveloped(subnet(&state, &settings(&state).dhcp, pool(&state, &name)?), meta))
 }
@@ -163,19 +165,19 @@ async fn put_subnet(
 pub async fn list_subnets(
     State(api): State<Arc<Api>>,
     Read { level, .. }: Read<NoQuery>,
-) -> Answer<DhcpSubnetList> {
+) -> ApiResult<DhcpSubnetList> {
     let state = api.read(level).await?;
-    let told = settings(&state).dhcp;
-    let subnets: Vec<_> = pools(&state).map(|pool| subnet(&state, &told, pool)).collect();
+    let dhcp_config = settings(&state).dhcp;
+    let subnets: Vec<_> = pools(&state).map(|pool| subnet(&state, &dhcp_config, pool)).collect();
     let list = DhcpSubnetList { count: subnets.len(), subnets };
     Ok(Enveloped(list, meta_of_running(&state)))
 }
 
-/// Add a DHCP pool
+/// Create a DHCP pool
 #[utoipa::path(
     post, path = "/api/v1/dhcp/v4/subnets", tag = "dhcp",
     request_body = DhcpSubnetRequest,
-    responses((status = 201, description = "The new pool", body = Envelope<DhcpSubnet>), Refusals),
+    responses((status = 201, description = "The new pool", body = Envelope<DhcpSubnet>), WriteErrors),
     security(("jwt" = ["dhcp:write"])),
 )]
 pub async fn create_subnet(
@@ -186,14 +188,14 @@ pub async fn create_subnet(
     Ok((StatusCode::CREATED, put_subnet(&api, None, &request, &caller).await?))
 }
 
-/// Change a DHCP pool
+/// Update a DHCP pool
 ///
-/// Sessions stay; a range that would lose one is refused.
+/// Existing sessions are kept. A range that would exclude one is rejected.
 #[utoipa::path(
     put, path = "/api/v1/dhcp/v4/subnets/{id}", tag = "dhcp",
     params(("id" = String, Path, description = "Name of the pool")),
     request_body = DhcpSubnetRequest,
-    responses((status = 200, description = "As it is now", body = Envelope<DhcpSubnet>), Refusals),
+    responses((status = 200, description = "The updated object", body = Envelope<DhcpSubnet>), WriteErrors),
     security(("jwt" = ["dhcp:write"])),
 )]
 pub async fn update_subnet(
@@ -201,40 +203,40 @@ pub async fn update_subnet(
     State(api): State<Arc<Api>>,
     PathArg(id): PathArg<String>,
     Body(request): Body<DhcpSubnetRequest>,
-) -> Answer<DhcpSubnet> {
+) -> ApiResult<DhcpSubnet> {
     put_subnet(&api, Some(&id), &request, &caller).await
 }
 
-/// Remove a DHCP pool
+/// Delete a DHCP pool
 ///
-/// Refused while sessions draw from it.
+/// Fails while sessions use the pool.
 #[utoipa::path(
     delete, path = "/api/v1/dhcp/v4/subnets/{id}", tag = "dhcp",
     params(("id" = String, Path, description = "Name of the pool")),
-    responses((status = 200, description = "It is gone", body = Envelope<Deleted>), Refusals),
+    responses((status = 200, description = "Deleted", body = Envelope<Deleted>), WriteErrors),
     security(("jwt" = ["dhcp:write"])),
 )]
 pub async fn delete_subnet(
     caller: Caller,
     State(api): State<Arc<Api>>,
     PathArg(id): PathArg<String>,
-) -> Answer<Deleted> {
+) -> ApiResult<Deleted> {
     let plan = |state: &raft_store::State| {
         let pool = pool(state, &id)?;
         if state.pool_usage(&id).is_some_and(|usage| usage.sessions > 0) {
-            return Err(ApiError::conflict(format!("sessions draw from pool {id:?}")));
+            return Err(ApiError::conflict(format!("pool {id:?} has active sessions")));
         }
         let mut all = vec![Amendment::remove(&["pools", &pool.name])];
-        let told = settings(state).dhcp;
-        if told.pools.contains_key(&pool.name) {
+        let dhcp_config = settings(state).dhcp;
+        if dhcp_config.pools.contains_key(&pool.name) {
             all.push(Amendment::remove(&["dhcp", "pools", &pool.name]));
         }
-        if told.descriptions.contains_key(&pool.name) {
+        if dhcp_config.descriptions.contains_key(&pool.name) {
             all.push(Amendment::remove(&["dhcp", "descriptions", &pool.name]));
         }
         Ok(all)
     };
-    let meta = amend(&api, &format!("no DHCP pool {id}"), &caller, plan).await?;
+    let meta = amend(&api, &format!("no DHCP pool {id}"), &caller, &plan).await?;
     Ok(Enveloped(Deleted { id }, meta))
 }
 

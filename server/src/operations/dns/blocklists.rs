@@ -1,9 +1,9 @@
-//! What the name service blocks: lists that others keep, single domains, and what is never blocked.
+//! DNS filtering: downloaded blocklists, custom blocks and the allowlist.
 
 use super::{SECTION, config};
-use crate::http::extract::{Answer, Body, Enveloped, NoQuery, PathArg, Read};
+use crate::http::extract::{ApiResult, Body, Enveloped, NoQuery, PathArg, Read};
 use crate::http::routes::{Routes, routes};
-use crate::operations::config::{Refusals, amend};
+use crate::operations::config::{WriteErrors, amend};
 use crate::operations::items::Items;
 use crate::operations::services::change;
 use api::types::config::{BlocklistConfig, DnsConfig, SetRequest, is_domain};
@@ -30,15 +30,15 @@ const BLOCKED: Items<String> =
     Items { at: &[SECTION, "customblocks"], of: |all| &all.dns.customblocks };
 const ALLOWED: Items<String> = Items { at: &[SECTION, "whitelist"], of: |all| &all.dns.whitelist };
 
-fn shown(id: &str, config: BlocklistConfig, known: ListState) -> Blocklist {
-    let is_known = known.updated_at > 0;
+fn to_info(id: &str, config: BlocklistConfig, status: ListState) -> Blocklist {
+    let is_downloaded = status.updated_at > 0;
     Blocklist {
         id: id.to_owned(),
         config,
-        last_updated: is_known.then_some(known.updated_at),
-        last_sha256: is_known.then_some(known.sha256),
-        rule_count: known.names,
-        last_error: known.error,
+        last_updated: is_downloaded.then_some(status.updated_at),
+        last_sha256: is_downloaded.then_some(status.sha256),
+        rule_count: status.names,
+        last_error: status.error,
     }
 }
 
@@ -47,30 +47,30 @@ fn list_of(dns: &DnsConfig, id: &str) -> Result<BlocklistConfig, ApiError> {
     list.ok_or_else(|| ApiError::not_found(format!("{SECTION}.blocklists.{id}")))
 }
 
-/// List block lists
+/// List blocklists
 #[utoipa::path(
     get, path = "/api/v1/dns/blocklists", tag = "dns",
-    responses((status = 200, description = "All of them", body = Envelope<BlocklistList>)),
+    responses((status = 200, description = "The complete list", body = Envelope<BlocklistList>)),
     security(("jwt" = ["dns:read"])),
 )]
 pub async fn list_blocklists(
     State(api): State<Arc<Api>>,
     Read { level, .. }: Read<NoQuery>,
-) -> Answer<BlocklistList> {
+) -> ApiResult<BlocklistList> {
     let state = api.read(level).await?;
     let all = config(&state).blocklists.into_iter();
     let blocklists: Vec<_> =
-        all.map(|(id, config)| shown(&id, config, state_of(&state, &id))).collect();
+        all.map(|(id, config)| to_info(&id, config, state_of(&state, &id))).collect();
     let list = BlocklistList { count: blocklists.len(), blocklists };
     Ok(Enveloped(list, meta_of_running(&state)))
 }
 
-/// Add a block list
+/// Create a blocklist
 ///
-/// One node fetches it some seconds later, and all data nodes have its names from then on.
+/// One node downloads it within seconds and replicates its names to all data nodes.
 #[utoipa::path(
     post, path = "/api/v1/dns/blocklists", tag = "dns", request_body = BlocklistConfig,
-    responses((status = 201, description = "The new list", body = Envelope<Blocklist>), Refusals),
+    responses((status = 201, description = "The new list", body = Envelope<Blocklist>), WriteErrors),
     security(("jwt" = ["dns:write"])),
 )]
 pub async fn create_blocklist(
@@ -79,13 +79,13 @@ pub async fn create_blocklist(
     Body(config): Body<BlocklistConfig>,
 ) -> Result<(StatusCode, Enveloped<Blocklist>), ApiError> {
     let (id, meta) = LISTS.add(&api, &config, &caller).await?;
-    Ok((StatusCode::CREATED, Enveloped(shown(&id, config, ListState::default()), meta)))
+    Ok((StatusCode::CREATED, Enveloped(to_info(&id, config, ListState::default()), meta)))
 }
 
-/// Show a block list
+/// Show a blocklist
 #[utoipa::path(
     get, path = "/api/v1/dns/blocklists/{id}", tag = "dns",
-    params(("id" = String, Path, description = "Its id")),
+    params(("id" = String, Path, description = "Object ID")),
     responses(
         (status = 200, description = "The list", body = Envelope<Blocklist>),
         (status = 404, description = "No such list", body = ErrorBody),
@@ -96,23 +96,21 @@ pub async fn show_blocklist(
     State(api): State<Arc<Api>>,
     PathArg(id): PathArg<String>,
     Read { level, .. }: Read<NoQuery>,
-) -> Answer<Blocklist> {
+) -> ApiResult<Blocklist> {
     let state = api.read(level).await?;
     let list = list_of(&config(&state), &id)?;
-    Ok(Enveloped(shown(&id, list, state_of(&state, &id)), meta_of_running(&state)))
+    Ok(Enveloped(to_info(&id, list, state_of(&state, &id)), meta_of_running(&state)))
 }
 
-/// Change a block list
-///
-/// The body takes the place of what is there.
+/// Replace a blocklist
 #[utoipa::path(
     put, path = "/api/v1/dns/blocklists/{id}", tag = "dns",
-    params(("id" = String, Path, description = "Its id")),
+    params(("id" = String, Path, description = "Object ID")),
     request_body = BlocklistConfig,
     responses(
-        (status = 200, description = "As it is now", body = Envelope<Blocklist>),
+        (status = 200, description = "The updated object", body = Envelope<Blocklist>),
         (status = 404, description = "No such list", body = ErrorBody),
-        Refusals,
+        WriteErrors,
     ),
     security(("jwt" = ["dns:write"])),
 )]
@@ -121,20 +119,20 @@ pub async fn update_blocklist(
     State(api): State<Arc<Api>>,
     PathArg(id): PathArg<String>,
     Body(config): Body<BlocklistConfig>,
-) -> Answer<Blocklist> {
+) -> ApiResult<Blocklist> {
     let meta = LISTS.replace(&api, &id, &config, &caller).await?;
-    let known = state_of(&api.member()?.local.store.state(), &id);
-    Ok(Enveloped(shown(&id, config, known), meta))
+    let status = state_of(&api.member()?.local.store.state(), &id);
+    Ok(Enveloped(to_info(&id, config, status), meta))
 }
 
-/// Remove a block list
+/// Delete a blocklist
 #[utoipa::path(
     delete, path = "/api/v1/dns/blocklists/{id}", tag = "dns",
-    params(("id" = String, Path, description = "Its id")),
+    params(("id" = String, Path, description = "Object ID")),
     responses(
-        (status = 200, description = "It is gone", body = Envelope<Deleted>),
+        (status = 200, description = "Deleted", body = Envelope<Deleted>),
         (status = 404, description = "No such list", body = ErrorBody),
-        Refusals,
+        WriteErrors,
     ),
     security(("jwt" = ["dns:write"])),
 )]
@@ -142,31 +140,35 @@ pub async fn delete_blocklist(
     caller: Caller,
     State(api): State<Arc<Api>>,
     PathArg(id): PathArg<String>,
-) -> Answer<Deleted> {
+) -> ApiResult<Deleted> {
     let meta = LISTS.remove(&api, &id, &caller).await?;
     Ok(Enveloped(Deleted { id }, meta))
 }
 
-async fn look(api: &Api, id: &str, list: &BlocklistConfig) -> Result<BlocklistOutcome, ApiError> {
-    let known = refresh(&api.member()?.local, id, list).await?;
+async fn refresh_one(
+    api: &Api,
+    id: &str,
+    list: &BlocklistConfig,
+) -> Result<BlocklistOutcome, ApiError> {
+    let status = refresh(&api.member()?.local, id, list).await?;
     Ok(BlocklistOutcome {
         source_id: id.to_owned(),
-        ok: known.error.is_none(),
-        rule_count: known.names,
-        bytes: known.octets,
-        sha256: known.sha256,
-        error: known.error,
+        ok: status.error.is_none(),
+        rule_count: status.names,
+        bytes: status.octets,
+        sha256: status.sha256,
+        error: status.error,
     })
 }
 
-/// Fetch a block list now
+/// Refresh a blocklist now
 ///
-/// The node that answers fetches it; all data nodes have its names then.
+/// The responding node downloads it and replicates its names to all data nodes.
 #[utoipa::path(
     post, path = "/api/v1/dns/blocklists/{id}/refresh", tag = "dns",
-    params(("id" = String, Path, description = "Its id")),
+    params(("id" = String, Path, description = "Object ID")),
     responses(
-        (status = 200, description = "What became of it", body = Envelope<BlocklistOutcome>),
+        (status = 200, description = "The outcome", body = Envelope<BlocklistOutcome>),
         (status = 404, description = "No such list", body = ErrorBody),
     ),
     security(("jwt" = ["dns:write"])),
@@ -174,54 +176,54 @@ async fn look(api: &Api, id: &str, list: &BlocklistConfig) -> Result<BlocklistOu
 pub async fn refresh_blocklist(
     State(api): State<Arc<Api>>,
     PathArg(id): PathArg<String>,
-) -> Answer<BlocklistOutcome> {
+) -> ApiResult<BlocklistOutcome> {
     let state = api.read(ReadLevel::Linearizable).await?;
-    let outcome = look(&api, &id, &list_of(&config(&state), &id)?).await?;
+    let outcome = refresh_one(&api, &id, &list_of(&config(&state), &id)?).await?;
     Ok(Enveloped(outcome, Meta::at(api.member()?.local.store.state().applied())))
 }
 
-/// Fetch all block lists now
+/// Refresh all blocklists now
 #[utoipa::path(
     post, path = "/api/v1/dns/blocklists/refresh-all", tag = "dns",
-    responses((status = 200, description = "What became of each that is used", body = Envelope<BlocklistOutcomes>)),
+    responses((status = 200, description = "Outcome for each enabled list", body = Envelope<BlocklistOutcomes>)),
     security(("jwt" = ["dns:write"])),
 )]
-pub async fn refresh_blocklists(State(api): State<Arc<Api>>) -> Answer<BlocklistOutcomes> {
+pub async fn refresh_blocklists(State(api): State<Arc<Api>>) -> ApiResult<BlocklistOutcomes> {
     let state = api.read(ReadLevel::Linearizable).await?;
     let lists = config(&state).blocklists;
     let used = lists.iter().filter(|(_, list)| list.enabled);
-    let outcomes = join_all(used.map(|(id, list)| look(&api, id, list))).await;
+    let outcomes = join_all(used.map(|(id, list)| refresh_one(&api, id, list))).await;
     let outcomes = outcomes.into_iter().collect::<Result<Vec<_>, _>>()?;
     let meta = Meta::at(api.member()?.local.store.state().applied());
     Ok(Enveloped(BlocklistOutcomes { count: outcomes.len(), outcomes }, meta))
 }
 
-/// Show whether anything is blocked
+/// Show whether DNS blocking is enabled
 #[utoipa::path(
     get, path = "/api/v1/dns/blocklists/enabled", tag = "dns",
-    responses((status = 200, description = "Whether it is", body = Envelope<BlocklistsEnabled>)),
+    responses((status = 200, description = "The current setting", body = Envelope<BlocklistsEnabled>)),
     security(("jwt" = ["dns:read"])),
 )]
 pub async fn show_blocking(
     State(api): State<Arc<Api>>,
     Read { level, .. }: Read<NoQuery>,
-) -> Answer<BlocklistsEnabled> {
+) -> ApiResult<BlocklistsEnabled> {
     let state = api.read(level).await?;
     let enabled = config(&state).blocklists_enabled;
     Ok(Enveloped(BlocklistsEnabled { enabled }, meta_of_running(&state)))
 }
 
-/// Block, or block nothing
+/// Enable or disable DNS blocking
 #[utoipa::path(
     put, path = "/api/v1/dns/blocklists/enabled", tag = "dns", request_body = BlocklistsEnabled,
-    responses((status = 200, description = "As it is now", body = Envelope<BlocklistsEnabled>), Refusals),
+    responses((status = 200, description = "The updated object", body = Envelope<BlocklistsEnabled>), WriteErrors),
     security(("jwt" = ["dns:write"])),
 )]
 pub async fn set_blocking(
     caller: Caller,
     State(api): State<Arc<Api>>,
     Body(wanted): Body<BlocklistsEnabled>,
-) -> Answer<BlocklistsEnabled> {
+) -> ApiResult<BlocklistsEnabled> {
     let path = format!("{SECTION}.blocklists_enabled");
     let value = SetRequest { path, value: json!(wanted.enabled) };
     let (_, meta) = change(&api, &[value], &caller).await?;
@@ -234,7 +236,7 @@ fn patterns(all: BTreeMap<String, String>) -> DnsPatternList {
     DnsPatternList { count: patterns.len(), patterns }
 }
 
-/// Adds a domain to those of a kind.
+/// Adds a domain to the list `kind`.
 async fn add_pattern(
     api: &Api,
     kind: &str,
@@ -243,33 +245,33 @@ async fn add_pattern(
 ) -> Result<(StatusCode, Enveloped<DnsPattern>), ApiError> {
     let id = request.pattern.trim_start_matches("*.").trim_end_matches('.').to_ascii_lowercase();
     if !is_domain(&id) {
-        return Err(ApiError::invalid("pattern", "is no domain"));
+        return Err(ApiError::invalid("pattern", "is not a valid domain name"));
     }
     let put = Amendment::put(&[SECTION, kind, &id], &request.note)?;
     let plan = |_: &raft_store::State| Ok(vec![put.clone()]);
-    let meta = amend(api, &format!("{SECTION}.{kind}: {id}"), caller, plan).await?;
+    let meta = amend(api, &format!("{SECTION}.{kind}: {id}"), caller, &plan).await?;
     let pattern = DnsPattern { pattern: id.clone(), id, note: request.note };
     Ok((StatusCode::CREATED, Enveloped(pattern, meta)))
 }
 
-/// List domains that are blocked by hand
+/// List custom blocked domains
 #[utoipa::path(
     get, path = "/api/v1/dns/customblocks", tag = "dns",
-    responses((status = 200, description = "All of them", body = Envelope<DnsPatternList>)),
+    responses((status = 200, description = "The complete list", body = Envelope<DnsPatternList>)),
     security(("jwt" = ["dns:read"])),
 )]
 pub async fn list_customblocks(
     State(api): State<Arc<Api>>,
     Read { level, .. }: Read<NoQuery>,
-) -> Answer<DnsPatternList> {
+) -> ApiResult<DnsPatternList> {
     let state = api.read(level).await?;
     Ok(Enveloped(patterns(config(&state).customblocks), meta_of_running(&state)))
 }
 
-/// Block a domain with all below it
+/// Block a domain and its subdomains
 #[utoipa::path(
     post, path = "/api/v1/dns/customblocks", tag = "dns", request_body = DnsPatternRequest,
-    responses((status = 201, description = "As it is kept", body = Envelope<DnsPattern>), Refusals),
+    responses((status = 201, description = "The stored entry", body = Envelope<DnsPattern>), WriteErrors),
     security(("jwt" = ["dns:write"])),
 )]
 pub async fn create_customblock(
@@ -280,14 +282,14 @@ pub async fn create_customblock(
     add_pattern(&api, "customblocks", request, &caller).await
 }
 
-/// Forget a domain by hand
+/// Delete a custom block
 #[utoipa::path(
     delete, path = "/api/v1/dns/customblocks/{id}", tag = "dns",
     params(("id" = String, Path, description = "The domain")),
     responses(
-        (status = 200, description = "It is forgotten", body = Envelope<Deleted>),
-        (status = 404, description = "It is not there", body = ErrorBody),
-        Refusals,
+        (status = 200, description = "Deleted", body = Envelope<Deleted>),
+        (status = 404, description = "Not found", body = ErrorBody),
+        WriteErrors,
     ),
     security(("jwt" = ["dns:write"])),
 )]
@@ -295,29 +297,29 @@ pub async fn delete_customblock(
     caller: Caller,
     State(api): State<Arc<Api>>,
     PathArg(id): PathArg<String>,
-) -> Answer<Deleted> {
+) -> ApiResult<Deleted> {
     let meta = BLOCKED.remove(&api, &id, &caller).await?;
     Ok(Enveloped(Deleted { id }, meta))
 }
 
-/// List domains that are never blocked
+/// List allowlisted domains
 #[utoipa::path(
     get, path = "/api/v1/dns/whitelist", tag = "dns",
-    responses((status = 200, description = "All of them", body = Envelope<DnsPatternList>)),
+    responses((status = 200, description = "The complete list", body = Envelope<DnsPatternList>)),
     security(("jwt" = ["dns:read"])),
 )]
 pub async fn list_allowed_domains(
     State(api): State<Arc<Api>>,
     Read { level, .. }: Read<NoQuery>,
-) -> Answer<DnsPatternList> {
+) -> ApiResult<DnsPatternList> {
     let state = api.read(level).await?;
     Ok(Enveloped(patterns(config(&state).whitelist), meta_of_running(&state)))
 }
 
-/// Allow a domain with all below it
+/// Allow a domain and its subdomains
 #[utoipa::path(
     post, path = "/api/v1/dns/whitelist", tag = "dns", request_body = DnsPatternRequest,
-    responses((status = 201, description = "As it is kept", body = Envelope<DnsPattern>), Refusals),
+    responses((status = 201, description = "The stored entry", body = Envelope<DnsPattern>), WriteErrors),
     security(("jwt" = ["dns:write"])),
 )]
 pub async fn create_allowed_domain(
@@ -328,14 +330,14 @@ pub async fn create_allowed_domain(
     add_pattern(&api, "whitelist", request, &caller).await
 }
 
-/// Forget a domain that is never blocked
+/// Remove a domain from the allowlist
 #[utoipa::path(
     delete, path = "/api/v1/dns/whitelist/{id}", tag = "dns",
     params(("id" = String, Path, description = "The domain")),
     responses(
-        (status = 200, description = "It is forgotten", body = Envelope<Deleted>),
-        (status = 404, description = "It is not there", body = ErrorBody),
-        Refusals,
+        (status = 200, description = "Deleted", body = Envelope<Deleted>),
+        (status = 404, description = "Not found", body = ErrorBody),
+        WriteErrors,
     ),
     security(("jwt" = ["dns:write"])),
 )]
@@ -343,7 +345,7 @@ pub async fn delete_allowed_domain(
     caller: Caller,
     State(api): State<Arc<Api>>,
     PathArg(id): PathArg<String>,
-) -> Answer<Deleted> {
+) -> ApiResult<Deleted> {
     let meta = ALLOWED.remove(&api, &id, &caller).await?;
     Ok(Enveloped(Deleted { id }, meta))
 }

@@ -1,9 +1,9 @@
-//! What the name service knows itself, whom it asks about domains, and who may ask it.
+//! DNS resolver: host overrides, domain forwarding and access rules.
 
 use super::SECTION;
-use crate::http::extract::{Answer, Body, Enveloped, NoQuery, PathArg, Read};
+use crate::http::extract::{ApiResult, Body, Enveloped, NoQuery, PathArg, Read};
 use crate::http::routes::{Routes, routes};
-use crate::operations::config::Refusals;
+use crate::operations::config::WriteErrors;
 use crate::operations::items::Items;
 use api::ApiError;
 use api::types::config::{DnsAclConfig, DnsDomainConfig, DnsHostConfig};
@@ -22,26 +22,26 @@ const DOMAINS: Items<DnsDomainConfig> =
     Items { at: &[SECTION, "domains"], of: |all| &all.dns.domains };
 const ACLS: Items<DnsAclConfig> = Items { at: &[SECTION, "acls"], of: |all| &all.dns.acls };
 
-/// List names of our own
+/// List host overrides
 #[utoipa::path(
     get, path = "/api/v1/dns/resolver/hosts", tag = "dns",
-    responses((status = 200, description = "All of them", body = Envelope<DnsHostList>)),
+    responses((status = 200, description = "The complete list", body = Envelope<DnsHostList>)),
     security(("jwt" = ["dns:read"])),
 )]
 pub async fn list_dns_hosts(
     State(api): State<Arc<Api>>,
     Read { level, .. }: Read<NoQuery>,
-) -> Answer<DnsHostList> {
+) -> ApiResult<DnsHostList> {
     let state = api.read(level).await?;
     let all = running(&state).config.dns.hosts.clone();
     let hosts: Vec<_> = all.into_iter().map(|(id, config)| DnsHost { id, config }).collect();
     Ok(Enveloped(DnsHostList { count: hosts.len(), hosts }, meta_of_running(&state)))
 }
 
-/// Add a name of our own
+/// Create a host override
 #[utoipa::path(
     post, path = "/api/v1/dns/resolver/hosts", tag = "dns", request_body = DnsHostConfig,
-    responses((status = 201, description = "The new name", body = Envelope<DnsHost>), Refusals),
+    responses((status = 201, description = "The new host override", body = Envelope<DnsHost>), WriteErrors),
     security(("jwt" = ["dns:write"])),
 )]
 pub async fn create_dns_host(
@@ -53,17 +53,15 @@ pub async fn create_dns_host(
     Ok((StatusCode::CREATED, Enveloped(DnsHost { id, config }, meta)))
 }
 
-/// Change a name of our own
-///
-/// The body takes the place of what is there.
+/// Replace a host override
 #[utoipa::path(
     put, path = "/api/v1/dns/resolver/hosts/{id}", tag = "dns",
-    params(("id" = String, Path, description = "Its id")),
+    params(("id" = String, Path, description = "Object ID")),
     request_body = DnsHostConfig,
     responses(
-        (status = 200, description = "As it is now", body = Envelope<DnsHost>),
-        (status = 404, description = "It is not there", body = ErrorBody),
-        Refusals,
+        (status = 200, description = "The updated object", body = Envelope<DnsHost>),
+        (status = 404, description = "Not found", body = ErrorBody),
+        WriteErrors,
     ),
     security(("jwt" = ["dns:write"])),
 )]
@@ -72,19 +70,19 @@ pub async fn update_dns_host(
     State(api): State<Arc<Api>>,
     PathArg(id): PathArg<String>,
     Body(config): Body<DnsHostConfig>,
-) -> Answer<DnsHost> {
+) -> ApiResult<DnsHost> {
     let meta = HOSTS.replace(&api, &id, &config, &caller).await?;
     Ok(Enveloped(DnsHost { id, config }, meta))
 }
 
-/// Remove a name of our own
+/// Delete a host override
 #[utoipa::path(
     delete, path = "/api/v1/dns/resolver/hosts/{id}", tag = "dns",
-    params(("id" = String, Path, description = "Its id")),
+    params(("id" = String, Path, description = "Object ID")),
     responses(
-        (status = 200, description = "It is gone", body = Envelope<Deleted>),
-        (status = 404, description = "It is not there", body = ErrorBody),
-        Refusals,
+        (status = 200, description = "Deleted", body = Envelope<Deleted>),
+        (status = 404, description = "Not found", body = ErrorBody),
+        WriteErrors,
     ),
     security(("jwt" = ["dns:write"])),
 )]
@@ -92,31 +90,31 @@ pub async fn delete_dns_host(
     caller: Caller,
     State(api): State<Arc<Api>>,
     PathArg(id): PathArg<String>,
-) -> Answer<Deleted> {
+) -> ApiResult<Deleted> {
     let meta = HOSTS.remove(&api, &id, &caller).await?;
     Ok(Enveloped(Deleted { id }, meta))
 }
 
-/// List domains with servers of their own
+/// List forwarded domains
 #[utoipa::path(
     get, path = "/api/v1/dns/resolver/domains", tag = "dns",
-    responses((status = 200, description = "All of them", body = Envelope<DnsDomainList>)),
+    responses((status = 200, description = "The complete list", body = Envelope<DnsDomainList>)),
     security(("jwt" = ["dns:read"])),
 )]
 pub async fn list_dns_domains(
     State(api): State<Arc<Api>>,
     Read { level, .. }: Read<NoQuery>,
-) -> Answer<DnsDomainList> {
+) -> ApiResult<DnsDomainList> {
     let state = api.read(level).await?;
     let all = running(&state).config.dns.domains.clone();
     let domains: Vec<_> = all.into_iter().map(|(id, config)| DnsDomain { id, config }).collect();
     Ok(Enveloped(DnsDomainList { count: domains.len(), domains }, meta_of_running(&state)))
 }
 
-/// Add a domain with a server of its own
+/// Forward a domain to a specific server
 #[utoipa::path(
     post, path = "/api/v1/dns/resolver/domains", tag = "dns", request_body = DnsDomainConfig,
-    responses((status = 201, description = "The new domain", body = Envelope<DnsDomain>), Refusals),
+    responses((status = 201, description = "The new domain", body = Envelope<DnsDomain>), WriteErrors),
     security(("jwt" = ["dns:write"])),
 )]
 pub async fn create_dns_domain(
@@ -128,17 +126,15 @@ pub async fn create_dns_domain(
     Ok((StatusCode::CREATED, Enveloped(DnsDomain { id, config }, meta)))
 }
 
-/// Change a domain with a server of its own
-///
-/// The body takes the place of what is there.
+/// Replace a forwarded domain
 #[utoipa::path(
     put, path = "/api/v1/dns/resolver/domains/{id}", tag = "dns",
-    params(("id" = String, Path, description = "Its id")),
+    params(("id" = String, Path, description = "Object ID")),
     request_body = DnsDomainConfig,
     responses(
-        (status = 200, description = "As it is now", body = Envelope<DnsDomain>),
-        (status = 404, description = "It is not there", body = ErrorBody),
-        Refusals,
+        (status = 200, description = "The updated object", body = Envelope<DnsDomain>),
+        (status = 404, description = "Not found", body = ErrorBody),
+        WriteErrors,
     ),
     security(("jwt" = ["dns:write"])),
 )]
@@ -147,19 +143,19 @@ pub async fn update_dns_domain(
     State(api): State<Arc<Api>>,
     PathArg(id): PathArg<String>,
     Body(config): Body<DnsDomainConfig>,
-) -> Answer<DnsDomain> {
+) -> ApiResult<DnsDomain> {
     let meta = DOMAINS.replace(&api, &id, &config, &caller).await?;
     Ok(Enveloped(DnsDomain { id, config }, meta))
 }
 
-/// Remove a domain with a server of its own
+/// Delete a forwarded domain
 #[utoipa::path(
     delete, path = "/api/v1/dns/resolver/domains/{id}", tag = "dns",
-    params(("id" = String, Path, description = "Its id")),
+    params(("id" = String, Path, description = "Object ID")),
     responses(
-        (status = 200, description = "It is gone", body = Envelope<Deleted>),
-        (status = 404, description = "It is not there", body = ErrorBody),
-        Refusals,
+        (status = 200, description = "Deleted", body = Envelope<Deleted>),
+        (status = 404, description = "Not found", body = ErrorBody),
+        WriteErrors,
     ),
     security(("jwt" = ["dns:write"])),
 )]
@@ -167,31 +163,31 @@ pub async fn delete_dns_domain(
     caller: Caller,
     State(api): State<Arc<Api>>,
     PathArg(id): PathArg<String>,
-) -> Answer<Deleted> {
+) -> ApiResult<Deleted> {
     let meta = DOMAINS.remove(&api, &id, &caller).await?;
     Ok(Enveloped(Deleted { id }, meta))
 }
 
-/// List who may ask for names
+/// List resolver access rules
 #[utoipa::path(
     get, path = "/api/v1/dns/resolver/acls", tag = "dns",
-    responses((status = 200, description = "All of them", body = Envelope<DnsAclList>)),
+    responses((status = 200, description = "The complete list", body = Envelope<DnsAclList>)),
     security(("jwt" = ["dns:read"])),
 )]
 pub async fn list_dns_acls(
     State(api): State<Arc<Api>>,
     Read { level, .. }: Read<NoQuery>,
-) -> Answer<DnsAclList> {
+) -> ApiResult<DnsAclList> {
     let state = api.read(level).await?;
     let all = running(&state).config.dns.acls.clone();
     let acls: Vec<_> = all.into_iter().map(|(id, config)| DnsAcl { id, config }).collect();
     Ok(Enveloped(DnsAclList { count: acls.len(), acls }, meta_of_running(&state)))
 }
 
-/// Add a rule about who may ask for names
+/// Create a resolver access rule
 #[utoipa::path(
     post, path = "/api/v1/dns/resolver/acls", tag = "dns", request_body = DnsAclConfig,
-    responses((status = 201, description = "The new rule", body = Envelope<DnsAcl>), Refusals),
+    responses((status = 201, description = "The new rule", body = Envelope<DnsAcl>), WriteErrors),
     security(("jwt" = ["dns:write"])),
 )]
 pub async fn create_dns_acl(
@@ -203,17 +199,15 @@ pub async fn create_dns_acl(
     Ok((StatusCode::CREATED, Enveloped(DnsAcl { id, config }, meta)))
 }
 
-/// Change a rule about who may ask for names
-///
-/// The body takes the place of what is there.
+/// Replace a resolver access rule
 #[utoipa::path(
     put, path = "/api/v1/dns/resolver/acls/{id}", tag = "dns",
-    params(("id" = String, Path, description = "Its id")),
+    params(("id" = String, Path, description = "Object ID")),
     request_body = DnsAclConfig,
     responses(
-        (status = 200, description = "As it is now", body = Envelope<DnsAcl>),
-        (status = 404, description = "It is not there", body = ErrorBody),
-        Refusals,
+        (status = 200, description = "The updated object", body = Envelope<DnsAcl>),
+        (status = 404, description = "Not found", body = ErrorBody),
+        WriteErrors,
     ),
     security(("jwt" = ["dns:write"])),
 )]
@@ -222,19 +216,19 @@ pub async fn update_dns_acl(
     State(api): State<Arc<Api>>,
     PathArg(id): PathArg<String>,
     Body(config): Body<DnsAclConfig>,
-) -> Answer<DnsAcl> {
+) -> ApiResult<DnsAcl> {
     let meta = ACLS.replace(&api, &id, &config, &caller).await?;
     Ok(Enveloped(DnsAcl { id, config }, meta))
 }
 
-/// Remove a rule about who may ask for names
+/// Delete a resolver access rule
 #[utoipa::path(
     delete, path = "/api/v1/dns/resolver/acls/{id}", tag = "dns",
-    params(("id" = String, Path, description = "Its id")),
+    params(("id" = String, Path, description = "Object ID")),
     responses(
-        (status = 200, description = "It is gone", body = Envelope<Deleted>),
-        (status = 404, description = "It is not there", body = ErrorBody),
-        Refusals,
+        (status = 200, description = "Deleted", body = Envelope<Deleted>),
+        (status = 404, description = "Not found", body = ErrorBody),
+        WriteErrors,
     ),
     security(("jwt" = ["dns:write"])),
 )]
@@ -242,7 +236,7 @@ pub async fn delete_dns_acl(
     caller: Caller,
     State(api): State<Arc<Api>>,
     PathArg(id): PathArg<String>,
-) -> Answer<Deleted> {
+) -> ApiResult<Deleted> {
     let meta = ACLS.remove(&api, &id, &caller).await?;
     Ok(Enveloped(Deleted { id }, meta))
 }

@@ -1,10 +1,10 @@
-//! The name service of one node, second by second.
+//! Live stream of this node's DNS resolver statistics and blocked queries.
 
 use super::dns_stats;
 use crate::http::extract::{NoQuery, Read};
 use crate::http::router::App;
 use crate::http::routes::{Routes, routes};
-use crate::http::stream::StreamRight;
+use crate::http::stream::StreamGrant;
 use crate::operations::live::open;
 use api::types::ErrorBody;
 use api::types::dns::{DnsBlocked, DnsFrame};
@@ -21,14 +21,14 @@ use management::service::Api;
 use std::sync::Arc;
 use std::time::Duration;
 
-const BEAT: Duration = Duration::from_secs(1);
-/// Blocked questions that are told in one second: the newest.
+const INTERVAL: Duration = Duration::from_secs(1);
+/// Maximum number of blocked queries reported per second; the newest are kept.
 const BLOCKED_MAX: usize = 100;
 
-/// Reads what unbound logs of a local zone: `info: ZONE KIND CLIENT@PORT NAME TYPE CLASS`.
+/// Parses Unbound's log line for a local zone: `info: ZONE KIND CLIENT@PORT NAME TYPE CLASS`.
 fn blocked(line: &str, ts: u64) -> Option<DnsBlocked> {
-    let words: Vec<_> = line.split_once("info: ")?.1.split(' ').collect();
-    let [zone, kind, _, name, _, _] = words[..] else { return None };
+    let message: Vec<_> = line.split_once("info: ")?.1.split(' ').collect();
+    let [zone, kind, _, name, _, _] = message[..] else { return None };
     let action = match kind {
         "always_nxdomain" => "nxdomain",
         "always_nodata" => "nodata",
@@ -40,18 +40,18 @@ fn blocked(line: &str, ts: u64) -> Option<DnsBlocked> {
     Some(DnsBlocked { ts, qname, action: action.to_owned(), zone })
 }
 
-/// The newest lines about blocked names.
+/// Returns the latest log lines about blocked queries.
 async fn lines(api: &Api) -> Option<Vec<String>> {
     let member = api.member().ok()?;
     running(&member.local.store.state()).config.dns.log_blocked.then_some(())?;
     member.companions.log(DNS.name, BLOCKED_MAX, |line| blocked(line, 0).is_some()).await.ok()
 }
 
-/// Frames until the node stops. The first come at once.
+/// Returns a stream of frames that starts immediately and ends when the node stops.
 pub(crate) fn frames(api: Arc<Api>) -> impl Stream<Item = DnsFrame> + Send {
     let each_second = stream::unfold((api, None), async |(api, seen): (_, Option<Vec<String>>)| {
         if seen.is_some() {
-            clock::until(Some(clock::now() + BEAT)).await;
+            clock::until(Some(clock::now() + INTERVAL)).await;
         }
         let read = Read { level: ReadLevel::Local, query: NoQuery {} };
         let stats = dns_stats(State(api.clone()), read).await.ok()?.0;
@@ -65,27 +65,28 @@ pub(crate) fn frames(api: Arc<Api>) -> impl Stream<Item = DnsFrame> + Send {
     each_second.flatten()
 }
 
-/// Watch the name service of this node
+/// Stream this node's DNS resolver activity
 ///
-/// A WebSocket: its counts every second, and with `dns.log_blocked` up to 100 questions for blocked names. Nothing says who has asked.
+/// A WebSocket that sends the statistics every second and, with `dns.log_blocked`, up to 100 blocked queries. Client
+/// addresses are not included.
 #[utoipa::path(
     get, path = "/api/v1/dns/stream", tag = "dns",
     responses(
-        (status = 101, description = "Frames without end", body = DnsFrame),
+        (status = 101, description = "A stream of frames", body = DnsFrame),
         (status = 400, description = "Not a WebSocket handshake", body = ErrorBody),
     ),
     security(("jwt" = ["dns:read"]), ("ticket" = ["dns:read"])),
 )]
 pub(crate) async fn dns_stream(
     State(app): State<App>,
-    Extension(right): Extension<StreamRight>,
+    Extension(grant): Extension<StreamGrant>,
     _: Read<NoQuery>,
     upgrade: Result<WebSocketUpgrade, WebSocketUpgradeRejection>,
 ) -> Result<Response, ApiError> {
     app.api.member()?;
     let texts =
         frames(app.api.clone()).map(|frame| serde_json::to_string(&frame).unwrap_or_default());
-    open(&app, right, upgrade, texts.boxed())
+    open(&app, grant, upgrade, texts.boxed())
 }
 
 pub(super) fn routes() -> Routes {

@@ -1,7 +1,7 @@
-//! Where addresses are, and rules about whole countries.
+//! GeoIP rules and lookups.
 
-use super::{Refusals, new_id, running};
-use crate::http::extract::{Answer, Body, Enveloped, Message, NoQuery, PathArg, Read};
+use super::{WriteErrors, new_id, running};
+use crate::http::extract::{ApiResult, Body, Enveloped, Message, NoQuery, PathArg, Read};
 use crate::http::routes::{Routes, routes};
 use crate::operations::config::configuration;
 use api::ApiError;
@@ -17,18 +17,18 @@ use management::service::Api;
 use std::net::IpAddr;
 use std::sync::Arc;
 
-/// List the rules about countries
+/// List GeoIP rules
 ///
-/// The filter rules whose source is one, such as `country:NZ`.
+/// These are the firewall rules whose source is a country, such as `country:NZ`.
 #[utoipa::path(
     get, path = "/api/v1/geoip", tag = "firewall",
-    responses((status = 200, description = "All of them", body = Envelope<CountryRuleList>)),
+    responses((status = 200, description = "The complete list", body = Envelope<CountryRuleList>)),
     security(("jwt" = ["geoip:read"])),
 )]
 pub async fn list_country_rules(
     State(api): State<Arc<Api>>,
     Read { level, .. }: Read<NoQuery>,
-) -> Answer<CountryRuleList> {
+) -> ApiResult<CountryRuleList> {
     let (firewall, meta) = running(&api, level).await?;
     let rules = firewall.country_rules();
     Ok(Enveloped(CountryRuleList { count: rules.len(), rules }, meta))
@@ -36,11 +36,11 @@ pub async fn list_country_rules(
 
 /// Block or allow a country
 ///
-/// Makes a filter rule about connections that begin there and come in at the core. Every data node needs the file of
-/// `firewall.countries_file`.
+/// Creates a firewall rule for connections from that country that arrive on the core interface. Every data node needs
+/// the GeoIP database named in `firewall.countries_file`.
 #[utoipa::path(
     post, path = "/api/v1/geoip", tag = "firewall", request_body = CountryRuleRequest,
-    responses((status = 201, description = "The rule", body = Envelope<CountryRule>), Refusals),
+    responses((status = 201, description = "The rule", body = Envelope<CountryRule>), WriteErrors),
     security(("jwt" = ["geoip:write"])),
 )]
 pub async fn create_country_rule(
@@ -50,20 +50,21 @@ pub async fn create_country_rule(
 ) -> Result<(StatusCode, Enveloped<CountryRule>), ApiError> {
     let id = new_id(&api, &caller)?;
     let edit = |firewall: &mut FirewallConfig| firewall.add_country_rule(&id, &request);
-    let what = "rule about a country made";
-    let (made, meta) = configuration(&api)?.change_firewall(what, &(&caller).into(), edit).await?;
-    Ok((StatusCode::CREATED, Enveloped(made, meta)))
+    let what = "GeoIP rule created";
+    let (created, meta) =
+        configuration(&api)?.change_firewall(what, &(&caller).into(), edit).await?;
+    Ok((StatusCode::CREATED, Enveloped(created, meta)))
 }
 
-/// Change a rule about a country
+/// Update a GeoIP rule
 #[utoipa::path(
     put, path = "/api/v1/geoip/{id}", tag = "firewall",
-    params(("id" = String, Path, description = "Its id")),
+    params(("id" = String, Path, description = "Object ID")),
     request_body = CountryRuleRequest,
     responses(
-        (status = 200, description = "The rule as it is now", body = Envelope<CountryRule>),
+        (status = 200, description = "The updated rule", body = Envelope<CountryRule>),
         (status = 404, description = "No such rule", body = ErrorBody),
-        Refusals,
+        WriteErrors,
     ),
     security(("jwt" = ["geoip:write"])),
 )]
@@ -72,21 +73,21 @@ pub async fn update_country_rule(
     State(api): State<Arc<Api>>,
     PathArg(id): PathArg<String>,
     Body(request): Body<CountryRuleRequest>,
-) -> Answer<CountryRule> {
+) -> ApiResult<CountryRule> {
     let edit = |firewall: &mut FirewallConfig| firewall.change_country_rule(&id, &request);
     let what = format!("rule {id} changed");
     let (now, meta) = configuration(&api)?.change_firewall(&what, &(&caller).into(), edit).await?;
     Ok(Enveloped(now, meta))
 }
 
-/// Remove a rule about a country
+/// Delete a GeoIP rule
 #[utoipa::path(
     delete, path = "/api/v1/geoip/{id}", tag = "firewall",
-    params(("id" = String, Path, description = "Its id")),
+    params(("id" = String, Path, description = "Object ID")),
     responses(
-        (status = 200, description = "It is gone", body = MessageAnswer),
+        (status = 200, description = "Deleted", body = MessageAnswer),
         (status = 404, description = "No such rule", body = ErrorBody),
-        Refusals,
+        WriteErrors,
     ),
     security(("jwt" = ["geoip:write"])),
 )]
@@ -104,13 +105,13 @@ pub async fn delete_country_rule(
     Ok(Message("Rule removed", meta))
 }
 
-/// Find the country of an address
+/// Look up the country of an address
 #[utoipa::path(
     get, path = "/api/v1/geoip/lookup/{ip}", tag = "firewall",
     params(("ip" = String, Path, description = "An IPv4 or IPv6 address")),
     responses(
-        (status = 200, description = "What the file of this node says", body = Envelope<CountryLookup>),
-        (status = 409, description = "This node cannot read the file", body = ErrorBody),
+        (status = 200, description = "Result from this node's GeoIP database", body = Envelope<CountryLookup>),
+        (status = 409, description = "This node cannot read the GeoIP database", body = ErrorBody),
     ),
     security(("jwt" = ["geoip:read"])),
 )]
@@ -118,12 +119,12 @@ pub async fn look_up_country(
     State(api): State<Arc<Api>>,
     PathArg(ip): PathArg<IpAddr>,
     Read { level, .. }: Read<NoQuery>,
-) -> Answer<CountryLookup> {
+) -> ApiResult<CountryLookup> {
     let (firewall, meta) = running(&api, level).await?;
-    let all = geoip::open(firewall.countries_file()).await.map_err(ApiError::conflict)?;
-    let found = all.look_up(ip).map(|(country, net)| (country.to_string(), net.to_string()));
+    let database = geoip::open(firewall.countries_file()).await.map_err(ApiError::conflict)?;
+    let found = database.look_up(ip).map(|(country, net)| (country.to_string(), net.to_string()));
     let (country, network) = found.unzip();
-    Ok(Enveloped(CountryLookup { ip, country, network, built_at: all.built_at() }, meta))
+    Ok(Enveloped(CountryLookup { ip, country, network, built_at: database.built_at() }, meta))
 }
 
 pub(super) fn routes() -> Routes {

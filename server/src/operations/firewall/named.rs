@@ -1,7 +1,7 @@
-//! What rules refer to: aliases and schedules.
+//! Firewall aliases and schedules.
 
-use super::{Refusals, create, remove, running, update};
-use crate::http::extract::{Answer, Body, Enveloped, Message, NoQuery, PathArg, Read};
+use super::{WriteErrors, create, remove, running, update};
+use crate::http::extract::{ApiResult, Body, Enveloped, Message, NoQuery, PathArg, Read};
 use crate::http::routes::{Routes, routes};
 use api::ApiError;
 use api::types::firewall::{
@@ -15,31 +15,31 @@ use management::caller::Caller;
 use management::service::Api;
 use std::sync::Arc;
 
-/// The largest alias that a request may bring, in octets: 10,000 networks with room to spare.
-pub(crate) const ALIAS_OCTETS_MAX: usize = 512 * 1024;
+/// Maximum body size of an alias: ample for 10,000 networks.
+pub(crate) const ALIAS_BYTES_MAX: usize = 512 * 1024;
 
 /// List aliases
 ///
-/// In order of their names.
+/// Sorted by name.
 #[utoipa::path(
     get, path = "/api/v1/aliases", tag = "firewall",
-    responses((status = 200, description = "All of them", body = Envelope<AliasList>)),
+    responses((status = 200, description = "The complete list", body = Envelope<AliasList>)),
     security(("jwt" = ["aliases:read"])),
 )]
 pub async fn list_aliases(
     State(api): State<Arc<Api>>,
     Read { level, .. }: Read<NoQuery>,
-) -> Answer<AliasList> {
+) -> ApiResult<AliasList> {
     let (firewall, meta) = running(&api, level).await?;
     let aliases = firewall.items::<AliasConfig>();
     Ok(Enveloped(AliasList { count: aliases.len(), aliases }, meta))
 }
 
-/// Make an alias
+/// Create an alias
 #[utoipa::path(
     post, path = "/api/v1/aliases", tag = "firewall",
     request_body = AliasRequest,
-    responses((status = 201, description = "As it is", body = Envelope<Alias>), Refusals),
+    responses((status = 201, description = "The object", body = Envelope<Alias>), WriteErrors),
     security(("jwt" = ["aliases:write"])),
 )]
 pub async fn create_alias(
@@ -53,9 +53,9 @@ pub async fn create_alias(
 /// Show an alias
 #[utoipa::path(
     get, path = "/api/v1/aliases/{id}", tag = "firewall",
-    params(("id" = String, Path, description = "Its id")),
+    params(("id" = String, Path, description = "Object ID")),
     responses(
-        (status = 200, description = "As it is", body = Envelope<Alias>),
+        (status = 200, description = "The object", body = Envelope<Alias>),
         (status = 404, description = "No such alias", body = ErrorBody),
     ),
     security(("jwt" = ["aliases:read"])),
@@ -64,22 +64,22 @@ pub async fn show_alias(
     State(api): State<Arc<Api>>,
     PathArg(id): PathArg<String>,
     Read { level, .. }: Read<NoQuery>,
-) -> Answer<Alias> {
+) -> ApiResult<Alias> {
     let (firewall, meta) = running(&api, level).await?;
     Ok(Enveloped(firewall.item::<AliasConfig>(&id)?, meta))
 }
 
-/// Change an alias
+/// Update an alias
 ///
-/// What the body leaves off stays.
+/// Omitted fields keep their values.
 #[utoipa::path(
     put, path = "/api/v1/aliases/{id}", tag = "firewall",
-    params(("id" = String, Path, description = "Its id")),
+    params(("id" = String, Path, description = "Object ID")),
     request_body = AliasRequest,
     responses(
-        (status = 200, description = "As it is now", body = Envelope<Alias>),
+        (status = 200, description = "The updated object", body = Envelope<Alias>),
         (status = 404, description = "No such alias", body = ErrorBody),
-        Refusals,
+        WriteErrors,
     ),
     security(("jwt" = ["aliases:write"])),
 )]
@@ -88,18 +88,18 @@ pub async fn update_alias(
     State(api): State<Arc<Api>>,
     PathArg(id): PathArg<String>,
     Body(request): Body<AliasRequest>,
-) -> Answer<Alias> {
+) -> ApiResult<Alias> {
     update::<AliasConfig>(&api, &caller, &id, request).await
 }
 
-/// Remove an alias
+/// Delete an alias
 #[utoipa::path(
     delete, path = "/api/v1/aliases/{id}", tag = "firewall",
-    params(("id" = String, Path, description = "Its id")),
+    params(("id" = String, Path, description = "Object ID")),
     responses(
-        (status = 200, description = "It is gone", body = MessageAnswer),
+        (status = 200, description = "Deleted", body = MessageAnswer),
         (status = 404, description = "No such alias", body = ErrorBody),
-        Refusals,
+        WriteErrors,
     ),
     security(("jwt" = ["aliases:write"])),
 )]
@@ -114,26 +114,26 @@ pub async fn delete_alias(
 
 /// List schedules
 ///
-/// In order of their ids. Their times go by `system.timezone`.
+/// Sorted by ID. Times are in the time zone `system.timezone`.
 #[utoipa::path(
     get, path = "/api/v1/schedules", tag = "firewall",
-    responses((status = 200, description = "All of them", body = Envelope<ScheduleList>)),
+    responses((status = 200, description = "The complete list", body = Envelope<ScheduleList>)),
     security(("jwt" = ["rules:read"])),
 )]
 pub async fn list_schedules(
     State(api): State<Arc<Api>>,
     Read { level, .. }: Read<NoQuery>,
-) -> Answer<ScheduleList> {
+) -> ApiResult<ScheduleList> {
     let (firewall, meta) = running(&api, level).await?;
     let schedules = firewall.items::<ScheduleConfig>();
     Ok(Enveloped(ScheduleList { count: schedules.len(), schedules }, meta))
 }
 
-/// Make a schedule
+/// Create a schedule
 #[utoipa::path(
     post, path = "/api/v1/schedules", tag = "firewall",
     request_body = ScheduleRequest,
-    responses((status = 201, description = "As it is", body = Envelope<Schedule>), Refusals),
+    responses((status = 201, description = "The object", body = Envelope<Schedule>), WriteErrors),
     security(("jwt" = ["rules:write"])),
 )]
 pub async fn create_schedule(
@@ -144,17 +144,17 @@ pub async fn create_schedule(
     Ok((StatusCode::CREATED, create::<ScheduleConfig>(&api, &caller, request).await?))
 }
 
-/// Change a schedule
+/// Update a schedule
 ///
-/// What the body leaves off stays.
+/// Omitted fields keep their values.
 #[utoipa::path(
     put, path = "/api/v1/schedules/{id}", tag = "firewall",
-    params(("id" = String, Path, description = "Its id")),
+    params(("id" = String, Path, description = "Object ID")),
     request_body = ScheduleRequest,
     responses(
-        (status = 200, description = "As it is now", body = Envelope<Schedule>),
+        (status = 200, description = "The updated object", body = Envelope<Schedule>),
         (status = 404, description = "No such schedule", body = ErrorBody),
-        Refusals,
+        WriteErrors,
     ),
     security(("jwt" = ["rules:write"])),
 )]
@@ -163,18 +163,18 @@ pub async fn update_schedule(
     State(api): State<Arc<Api>>,
     PathArg(id): PathArg<String>,
     Body(request): Body<ScheduleRequest>,
-) -> Answer<Schedule> {
+) -> ApiResult<Schedule> {
     update::<ScheduleConfig>(&api, &caller, &id, request).await
 }
 
-/// Remove a schedule
+/// Delete a schedule
 #[utoipa::path(
     delete, path = "/api/v1/schedules/{id}", tag = "firewall",
-    params(("id" = String, Path, description = "Its id")),
+    params(("id" = String, Path, description = "Object ID")),
     responses(
-        (status = 200, description = "It is gone", body = MessageAnswer),
+        (status = 200, description = "Deleted", body = MessageAnswer),
         (status = 404, description = "No such schedule", body = ErrorBody),
-        Refusals,
+        WriteErrors,
     ),
     security(("jwt" = ["rules:write"])),
 )]
@@ -189,7 +189,7 @@ pub async fn delete_schedule(
 
 pub(super) fn routes() -> Routes {
     let aliases = routes![list_aliases, create_alias, show_alias, update_alias, delete_alias];
-    aliases.layer(DefaultBodyLimit::max(ALIAS_OCTETS_MAX)).merge(routes![
+    aliases.layer(DefaultBodyLimit::max(ALIAS_BYTES_MAX)).merge(routes![
         list_schedules,
         create_schedule,
         update_schedule,

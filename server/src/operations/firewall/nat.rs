@@ -1,7 +1,7 @@
-//! Rules that translate addresses.
+//! NAT rules.
 
-use super::{Refusals, create, remove, rendered, reorder, running, update};
-use crate::http::extract::{Answer, Body, Enveloped, Message, NoQuery, PathArg, Read};
+use super::{WriteErrors, create, remove, rendered, reorder, running, update};
+use crate::http::extract::{ApiResult, Body, Enveloped, Message, NoQuery, PathArg, Read};
 use crate::http::routes::{Routes, routes};
 use api::ApiError;
 use api::types::firewall::{NatItem, NatList, NatRequest, NatRuleConfig, RenderedRules, RuleOrder};
@@ -14,26 +14,26 @@ use std::sync::Arc;
 
 /// List NAT rules
 ///
-/// In the order of their evaluation: the first that matches a new flow translates it.
+/// In evaluation order: the first rule that matches a new flow translates it.
 #[utoipa::path(
     get, path = "/api/v1/nat", tag = "firewall",
-    responses((status = 200, description = "All of them", body = Envelope<NatList>)),
+    responses((status = 200, description = "The complete list", body = Envelope<NatList>)),
     security(("jwt" = ["nat:read"])),
 )]
 pub async fn list_nat(
     State(api): State<Arc<Api>>,
     Read { level, .. }: Read<NoQuery>,
-) -> Answer<NatList> {
+) -> ApiResult<NatList> {
     let (firewall, meta) = running(&api, level).await?;
     let nat = firewall.items::<NatRuleConfig>();
     Ok(Enveloped(NatList { count: nat.len(), nat }, meta))
 }
 
-/// Make a NAT rule
+/// Create a NAT rule
 #[utoipa::path(
     post, path = "/api/v1/nat", tag = "firewall",
     request_body = NatRequest,
-    responses((status = 201, description = "As it is", body = Envelope<NatItem>), Refusals),
+    responses((status = 201, description = "The object", body = Envelope<NatItem>), WriteErrors),
     security(("jwt" = ["nat:write"])),
 )]
 pub async fn create_nat_rule(
@@ -47,9 +47,9 @@ pub async fn create_nat_rule(
 /// Show a NAT rule
 #[utoipa::path(
     get, path = "/api/v1/nat/{id}", tag = "firewall",
-    params(("id" = String, Path, description = "Its id")),
+    params(("id" = String, Path, description = "Object ID")),
     responses(
-        (status = 200, description = "As it is", body = Envelope<NatItem>),
+        (status = 200, description = "The object", body = Envelope<NatItem>),
         (status = 404, description = "No such NAT rule", body = ErrorBody),
     ),
     security(("jwt" = ["nat:read"])),
@@ -58,22 +58,22 @@ pub async fn show_nat_rule(
     State(api): State<Arc<Api>>,
     PathArg(id): PathArg<String>,
     Read { level, .. }: Read<NoQuery>,
-) -> Answer<NatItem> {
+) -> ApiResult<NatItem> {
     let (firewall, meta) = running(&api, level).await?;
     Ok(Enveloped(firewall.item::<NatRuleConfig>(&id)?, meta))
 }
 
-/// Change a NAT rule
+/// Update a NAT rule
 ///
-/// What the body leaves off stays.
+/// Omitted fields keep their values.
 #[utoipa::path(
     put, path = "/api/v1/nat/{id}", tag = "firewall",
-    params(("id" = String, Path, description = "Its id")),
+    params(("id" = String, Path, description = "Object ID")),
     request_body = NatRequest,
     responses(
-        (status = 200, description = "As it is now", body = Envelope<NatItem>),
+        (status = 200, description = "The updated object", body = Envelope<NatItem>),
         (status = 404, description = "No such NAT rule", body = ErrorBody),
-        Refusals,
+        WriteErrors,
     ),
     security(("jwt" = ["nat:write"])),
 )]
@@ -82,18 +82,18 @@ pub async fn update_nat_rule(
     State(api): State<Arc<Api>>,
     PathArg(id): PathArg<String>,
     Body(request): Body<NatRequest>,
-) -> Answer<NatItem> {
+) -> ApiResult<NatItem> {
     update::<NatRuleConfig>(&api, &caller, &id, request).await
 }
 
-/// Remove a NAT rule
+/// Delete a NAT rule
 #[utoipa::path(
     delete, path = "/api/v1/nat/{id}", tag = "firewall",
-    params(("id" = String, Path, description = "Its id")),
+    params(("id" = String, Path, description = "Object ID")),
     responses(
-        (status = 200, description = "It is gone", body = MessageAnswer),
+        (status = 200, description = "Deleted", body = MessageAnswer),
         (status = 404, description = "No such NAT rule", body = ErrorBody),
-        Refusals,
+        WriteErrors,
     ),
     security(("jwt" = ["nat:write"])),
 )]
@@ -108,11 +108,11 @@ pub async fn delete_nat_rule(
 
 /// Reorder NAT rules
 ///
-/// The list names each rule once.
+/// The list must contain each rule exactly once.
 #[utoipa::path(
     put, path = "/api/v1/nat/reorder", tag = "firewall",
     request_body = RuleOrder,
-    responses((status = 200, description = "They have this order", body = MessageAnswer), Refusals),
+    responses((status = 200, description = "Reordered", body = MessageAnswer), WriteErrors),
     security(("jwt" = ["nat:write"])),
 )]
 pub async fn reorder_nat_rules(
@@ -124,18 +124,18 @@ pub async fn reorder_nat_rules(
     Ok(Message("NAT rules reordered", meta))
 }
 
-/// Show NAT rules as the kernel gets them
+/// Show the rendered NAT rules
 ///
-/// nftables text of the node that answers; the path has its name from elsewhere.
+/// The responding node's nftables text. The path is named after pf for compatibility with AiFw.
 #[utoipa::path(
     get, path = "/api/v1/nat/pf-output", tag = "firewall",
-    responses((status = 200, description = "The lines", body = Envelope<RenderedRules>)),
+    responses((status = 200, description = "The lines of text", body = Envelope<RenderedRules>)),
     security(("jwt" = ["nat:read"])),
 )]
 pub async fn show_rendered_nat(
     State(api): State<Arc<Api>>,
     Read { level, .. }: Read<NoQuery>,
-) -> Answer<RenderedRules> {
+) -> ApiResult<RenderedRules> {
     let (text, meta) = rendered(&api, level).await?;
     Ok(Enveloped(RenderedRules { count: text.nat.len(), lines: text.nat }, meta))
 }

@@ -1,7 +1,7 @@
-//! What the packet filter has seen: hits of rules, packets that they logged, and how full the table of connections is.
+//! Firewall runtime data: rule hit counters, logged packets and conntrack table size.
 
-use super::{Refusals, running};
-use crate::http::extract::{Answer, Body, Enveloped, NoQuery, Read, check_limit};
+use super::{WriteErrors, running};
+use crate::http::extract::{ApiResult, Body, Enveloped, NoQuery, Read, check_limit};
 use crate::http::routes::{Routes, routes};
 use crate::operations::config::configuration;
 use crate::operations::services::ask_all;
@@ -19,8 +19,8 @@ use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// Adds up what the data nodes have counted of one kind of rule.
-async fn hits(api: &Api, kind: fn(RuleHits) -> BTreeMap<String, Hits>) -> Answer<RuleHitList> {
+/// Sums the hit counters of one kind of rule over all data nodes.
+async fn hits(api: &Api, kind: fn(RuleHits) -> BTreeMap<String, Hits>) -> ApiResult<RuleHitList> {
     let mut list = RuleHitList::default();
     for (node, counted) in ask_all(api, &Request::Hits).await? {
         let Some(counted) = counted else {
@@ -36,39 +36,39 @@ async fn hits(api: &Api, kind: fn(RuleHits) -> BTreeMap<String, Hits>) -> Answer
     Ok(Enveloped(list, Meta::at(api.member()?.local.store.state().applied())))
 }
 
-/// Count what filter rules have matched
+/// Show firewall rule hit counters
 #[utoipa::path(
     get, path = "/api/v1/rules/hits", tag = "firewall",
-    responses((status = 200, description = "By rule", body = Envelope<RuleHitList>)),
+    responses((status = 200, description = "Counters by rule ID", body = Envelope<RuleHitList>)),
     security(("jwt" = ["rules:read"])),
 )]
-pub async fn rule_hits(State(api): State<Arc<Api>>, _: Read<NoQuery>) -> Answer<RuleHitList> {
+pub async fn rule_hits(State(api): State<Arc<Api>>, _: Read<NoQuery>) -> ApiResult<RuleHitList> {
     hits(&api, |all| all.filter).await
 }
 
-/// Count what NAT rules have matched
+/// Show NAT rule hit counters
 #[utoipa::path(
     get, path = "/api/v1/nat/hits", tag = "firewall",
-    responses((status = 200, description = "By rule", body = Envelope<RuleHitList>)),
+    responses((status = 200, description = "Counters by rule ID", body = Envelope<RuleHitList>)),
     security(("jwt" = ["nat:read"])),
 )]
-pub async fn nat_hits(State(api): State<Arc<Api>>, _: Read<NoQuery>) -> Answer<RuleHitList> {
+pub async fn nat_hits(State(api): State<Arc<Api>>, _: Read<NoQuery>) -> ApiResult<RuleHitList> {
     hits(&api, |all| all.nat).await
 }
 
-/// List packets that rules have logged
+/// List logged packets
 ///
-/// Those of rules with `log`, and with `firewall.block_logging` all that are blocked: at most 10 a second for each rule. Every data node
-/// keeps its last 1000 in memory.
+/// Packets that matched a rule with `log` and, with `firewall.block_logging`, all blocked packets. Each rule logs at
+/// most 10 packets per second. Every data node keeps its last 1000 in memory.
 #[utoipa::path(
     get, path = "/api/v1/blocked", tag = "firewall", params(LoggedQuery),
-    responses((status = 200, description = "The newest first", body = Envelope<LoggedList>)),
+    responses((status = 200, description = "Newest first", body = Envelope<LoggedList>)),
     security(("jwt" = ["connections:view"])),
 )]
 pub async fn logged_packets(
     State(api): State<Arc<Api>>,
     Read { query, .. }: Read<LoggedQuery>,
-) -> Answer<LoggedList> {
+) -> ApiResult<LoggedList> {
     check_limit(query.limit, LoggedQuery::LIMIT_MAX)?;
     let limit = query.limit.unwrap_or(LoggedQuery::LIMIT_DEFAULT) as usize;
     let lists = ask_all::<Vec<LoggedPacket>>(&api, &Request::Logged { limit }).await?;
@@ -84,39 +84,39 @@ fn state_table(configured_max_states: Option<u32>) -> StateTable {
     StateTable { configured_max_states, live_max_states, current_states: now.unwrap_or(0) }
 }
 
-/// Show the size of the table of connections
+/// Show the conntrack table size
 #[utoipa::path(
     get, path = "/api/v1/settings/pf-tuning", tag = "firewall",
-    responses((status = 200, description = "As it is set, and on this node", body = Envelope<StateTable>)),
+    responses((status = 200, description = "The configured size, and this node's size and usage", body = Envelope<StateTable>)),
     security(("jwt" = ["settings:read"])),
 )]
 pub async fn show_state_table(
     State(api): State<Arc<Api>>,
     Read { level, .. }: Read<NoQuery>,
-) -> Answer<StateTable> {
+) -> ApiResult<StateTable> {
     let (firewall, meta) = running(&api, level).await?;
     Ok(Enveloped(state_table(firewall.max_states), meta))
 }
 
-/// Set the size of the table of connections
+/// Set the conntrack table size
 ///
-/// While it is full, subscribers get no new connection through rules.
+/// While the table is full, subscribers cannot open new connections that pass through firewall rules.
 #[utoipa::path(
     put, path = "/api/v1/settings/pf-tuning", tag = "firewall",
     request_body = StateTableRequest,
-    responses((status = 200, description = "As it is now", body = Envelope<StateTable>), Refusals),
+    responses((status = 200, description = "The updated object", body = Envelope<StateTable>), WriteErrors),
     security(("jwt" = ["settings:write"])),
 )]
 pub async fn set_state_table(
     caller: Caller,
     State(api): State<Arc<Api>>,
     Body(StateTableRequest { max_states }): Body<StateTableRequest>,
-) -> Answer<StateTable> {
+) -> ApiResult<StateTable> {
     let edit = |firewall: &mut FirewallConfig| {
         firewall.max_states = max_states;
         Ok(())
     };
-    let what = "table of connections changed";
+    let what = "conntrack table size changed";
     let ((), meta) = configuration(&api)?.change_firewall(what, &(&caller).into(), edit).await?;
     Ok(Enveloped(state_table(max_states), meta))
 }

@@ -1,4 +1,4 @@
-//! The second hand of a node: it records what the node does, and tells those who watch.
+//! Once-per-second task that records this node's metrics and broadcasts its status.
 
 use crate::http::extract::{Enveloped, NoQuery, Read};
 use crate::operations::machine::machine_info;
@@ -15,20 +15,20 @@ use model::GroupService;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Time between two samples.
-const SECOND: Duration = Duration::from_secs(1);
-/// Connections in one frame.
-const CONNECTIONS: u32 = 50;
+/// Interval between samples.
+const INTERVAL: Duration = Duration::from_secs(1);
+/// Maximum number of connections in one frame.
+const CONNECTIONS_MAX: u32 = 50;
 
-/// Samples every second, and tells those who watch. Runs as long as the daemon.
+/// Samples the metrics every second and sends a frame to the live streams. Runs as long as the daemon.
 pub async fn record(api: Arc<Api>) {
     let daemon = Arc::clone(&api.process);
     let mut sampler = Sampler::default();
     let mut view: Option<View> = None;
     let mut at = clock::now();
     loop {
-        // After a pause of the machine there is nothing to catch up with.
-        at = (at + SECOND).max(clock::now());
+        // Skip missed ticks, for example after a VM pause.
+        at = (at + INTERVAL).max(clock::now());
         if let Some(values) = sampler.sample(&daemon) {
             daemon.live.record(values);
         }
@@ -41,7 +41,7 @@ pub async fn record(api: Arc<Api>) {
                 let frame = |update| LiveFrame::Node(NodeFrame::StatusUpdate(Box::new(update)));
                 let update = update.map(frame);
                 for frame in update.into_iter().chain(events) {
-                    daemon.live.tell(frame);
+                    daemon.live.broadcast(frame);
                 }
             }
         }
@@ -49,18 +49,19 @@ pub async fn record(api: Arc<Api>) {
     }
 }
 
-/// What the node does now.
+/// Returns the node's current status.
 pub(crate) async fn status(api: &Arc<Api>) -> Result<StatusUpdate, ApiError> {
-    let here = || State(Arc::clone(api));
-    let now = || Read { level: ReadLevel::Local, query: NoQuery {} };
-    let Enveloped(system, _) = machine_info(here(), now()).await;
-    let Enveloped(status, _) = node_status(here(), now()).await?;
-    let first = ConnectionQuery { limit: Some(CONNECTIONS), offset: None };
+    let api_state = || State(Arc::clone(api));
+    let local_read = || Read { level: ReadLevel::Local, query: NoQuery {} };
+    let Enveloped(system, _) = machine_info(api_state(), local_read()).await;
+    let Enveloped(status, _) = node_status(api_state(), local_read()).await?;
+    let first = ConnectionQuery { limit: Some(CONNECTIONS_MAX), offset: None };
     let first = Read { level: ReadLevel::Local, query: first };
-    // What cannot be read now is missing for a second.
-    let connections = connections(here(), first).await.map(|Enveloped(l, _)| l.connections);
-    let interfaces = list_interfaces(here(), now()).await.map(|Enveloped(l, _)| l.interfaces);
-    let Enveloped(metrics, _) = metrics_now(here(), now()).await?;
+    // A list that cannot be read is left empty in this frame.
+    let connections = connections(api_state(), first).await.map(|Enveloped(l, _)| l.connections);
+    let interfaces =
+        list_interfaces(api_state(), local_read()).await.map(|Enveloped(l, _)| l.interfaces);
+    let Enveloped(metrics, _) = metrics_now(api_state(), local_read()).await?;
     Ok(StatusUpdate {
         status,
         system,

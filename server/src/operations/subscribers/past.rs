@@ -1,6 +1,6 @@
-//! Sessions that have ended, the last day of a line, and places where many were lost together.
+//! Session history, 24-hour line statistics and outage detection.
 
-use crate::http::extract::{Answer, Enveloped, Read, check_limit};
+use crate::http::extract::{ApiResult, Enveloped, Read, check_limit};
 use crate::http::routes::{Routes, routes};
 use api::types::Envelope;
 use api::types::local_user::customer_name;
@@ -20,41 +20,41 @@ use std::cmp::Reverse;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-/// How far back a list goes that names no time.
+/// Default time range of a listing.
 const HOUR_MS: u64 = 3_600_000;
-/// Subscribers of one place are lost together when no more time passes from one to the next.
-const PAUSE_MS: u64 = 30_000;
-/// Fewer lost subscribers are everyday life.
+/// Maximum gap between two session losses of the same outage.
+const GAP_MAX_MS: u64 = 30_000;
+/// Minimum number of lost subscribers that counts as an outage.
 const LOST_MIN: usize = 5;
 
-/// A session's place in the list, as `next` and `after` have it.
-fn place_text((ended_at, id): (UnixMs, SessionId)) -> String {
+/// Formats a session's position as the cursor for `next` and `after`.
+fn format_cursor((ended_at, id): (UnixMs, SessionId)) -> String {
     format!("{}-{}", ended_at.0, id.0)
 }
 
-fn read_place(text: &str) -> Result<(UnixMs, SessionId), ApiError> {
-    let place = text.split_once('-').and_then(|(ended_at, id)| {
+fn parse_cursor(text: &str) -> Result<(UnixMs, SessionId), ApiError> {
+    let cursor = text.split_once('-').and_then(|(ended_at, id)| {
         Some((UnixMs(ended_at.parse().ok()?), SessionId(id.parse().ok()?)))
     });
-    place.ok_or_else(|| ApiError::invalid("after", "is not the next of a page"))
+    cursor.ok_or_else(|| ApiError::invalid("after", "must be the next value of an earlier page"))
 }
 
-/// The time that a query names in seconds, or an hour ago.
-fn begin(api: &Api, since: Option<u64>) -> UnixMs {
+/// Converts `since` from Unix time; defaults to one hour ago.
+fn start_time(api: &Api, since: Option<u64>) -> UnixMs {
     let hour_ago = || UnixMs(api.now().0.saturating_sub(HOUR_MS));
     since.map_or_else(hour_ago, |s| UnixMs(0).plus_secs(s))
 }
 
-fn shown((username, past): (&str, &raft_store::PastSession)) -> PastSession {
-    let told = |octets| Some(octets).filter(|_| past.is_counted);
+fn to_info((username, past): (&str, &raft_store::PastSession)) -> PastSession {
+    let if_counted = |bytes| Some(bytes).filter(|_| past.is_counted);
     PastSession {
         id: past.id,
         username: username.to_owned(),
         started_at: past.began_at.as_secs(),
         ended_at: past.ended_at.as_secs(),
         reason: past.reason.label().to_owned(),
-        bytes_in: told(past.octets_up),
-        bytes_out: told(past.octets_down),
+        bytes_in: if_counted(past.octets_up),
+        bytes_out: if_counted(past.octets_down),
         ip_address: past.address,
         mac_address: past.attachment.mac,
         interface: view::interface(past.attachment.line()),
@@ -64,7 +64,8 @@ fn shown((username, past): (&str, &raft_store::PastSession)) -> PastSession {
 
 /// List ended sessions
 ///
-/// Newest first: of a customer, or of everybody within the last hour or since a time. A takeover ends no session.
+/// Newest first, for one customer or for all. Without a customer, `since` defaults to one hour ago. A failover does not
+/// end sessions.
 #[utoipa::path(
     get, path = "/api/v1/subscribers/past", tag = "subscribers", params(PastQuery),
     responses((status = 200, description = "A page, newest first", body = Envelope<PastList>)),
@@ -73,47 +74,47 @@ fn shown((username, past): (&str, &raft_store::PastSession)) -> PastSession {
 pub async fn past_sessions(
     State(api): State<Arc<Api>>,
     Read { level, query }: Read<PastQuery>,
-) -> Answer<PastList> {
+) -> ApiResult<PastList> {
     check_limit(query.limit, PastQuery::LIMIT_MAX)?;
     let limit = query.limit.unwrap_or(PastQuery::LIMIT_DEFAULT);
     let limit = usize::try_from(limit).unwrap_or(usize::MAX);
-    let before = query.after.as_deref().map(read_place).transpose()?;
+    let before = query.after.as_deref().map(parse_cursor).transpose()?;
     let state = api.read(level).await?;
     let found: Vec<_> = match query.username.as_deref().map(customer_name) {
         Some(name) => {
             let since = UnixMs(0).plus_secs(query.since.unwrap_or(0));
             let all = state.past_sessions_of(&name).take_while(|past| past.ended_at >= since);
             let page = all.filter(|past| before.is_none_or(|before| past.end() < before));
-            page.take(limit).map(|past| (past.end(), shown((&*name, past)))).collect()
+            page.take(limit).map(|past| (past.end(), to_info((&*name, past)))).collect()
         }
         None => {
-            let since = begin(&api, query.since);
+            let since = start_time(&api, query.since);
             let all = state.past_sessions(before).take_while(|(_, past)| past.ended_at >= since);
-            all.take(limit).map(|found| (found.1.end(), shown(found))).collect()
+            all.take(limit).map(|found| (found.1.end(), to_info(found))).collect()
         }
     };
-    let next = found.last().filter(|_| found.len() == limit).map(|(end, _)| place_text(*end));
+    let next = found.last().filter(|_| found.len() == limit).map(|(end, _)| format_cursor(*end));
     let sessions: Vec<_> = found.into_iter().map(|(_, session)| session).collect();
     let list = PastList { count: sessions.len(), sessions, next };
     Ok(Enveloped(list, Meta::at(state.applied())))
 }
 
-/// Show the last 24 hours of a line
+/// Show the last 24 hours of a subscriber's line
 ///
-/// Traffic, the time of echoes and their loss, five minutes at a time. Every node keeps them in its memory, so a takeover loses nothing; they
-/// begin anew when all nodes stop at once.
+/// Traffic, echo round-trip time and echo loss in five-minute steps. Every node keeps the data in memory, so it
+/// survives a failover but not a simultaneous stop of all nodes.
 #[utoipa::path(
     get, path = "/api/v1/subscribers/line", tag = "subscribers", params(LineQuery),
-    responses((status = 200, description = "Empty for a name that nobody knows", body = Envelope<LineHistory>)),
+    responses((status = 200, description = "The history; empty for an unknown name", body = Envelope<LineHistory>)),
     security(("jwt" = ["subscribers:read"])),
 )]
 pub async fn line_history(
     State(api): State<Arc<Api>>,
     Read { level, query }: Read<LineQuery>,
-) -> Answer<LineHistory> {
+) -> ApiResult<LineHistory> {
     let member = api.member()?;
     let name = customer_name(&query.username);
-    let shown = |Step { at_s, bps: [bps_out, bps_in], echo_ms, lost_percent }| LineStep {
+    let to_info = |Step { at_s, bps: [bps_out, bps_in], echo_ms, lost_percent }| LineStep {
         at: at_s,
         bps_in,
         bps_out,
@@ -121,11 +122,12 @@ pub async fn line_history(
         echoes_lost_percent: lost_percent,
     };
     let steps = member.lines.steps(&name, level == ReadLevel::Local).await;
-    let history = LineHistory { step_s: STEP_S, steps: steps.into_iter().map(shown).collect() };
+    let history = LineHistory { step_s: STEP_S, steps: steps.into_iter().map(to_info).collect() };
     Ok(Enveloped(history, Meta::at(member.local.store.state().applied())))
 }
 
-/// Whether the subscriber was lost, and nobody has ended the session. One that dials anew before its old session has timed out was lost, too.
+/// Returns whether a session was lost instead of ended deliberately. That includes a subscriber who reconnects before
+/// the old session times out.
 fn is_lost(reason: DownReason) -> bool {
     match reason {
         DownReason::LostCarrier | DownReason::Expired | DownReason::Replaced => true,
@@ -138,24 +140,28 @@ fn is_lost(reason: DownReason) -> bool {
     }
 }
 
-/// Finds those that were lost together, by port and outer VLAN.
-fn together(
+/// Groups session losses into outages, by port and outer VLAN.
+fn find_outages(
     mut lost: Vec<(UnixMs, Attachment)>,
     is_back: impl Fn(&Attachment) -> bool,
 ) -> Vec<Disturbance> {
     let mut found = Vec::new();
-    // What is everyday life in each VLAN may be much for their port.
-    for tells_vlans in [true, false] {
-        let place = |who: &Attachment| {
-            let outer = if tells_vlans { who.vlans.outer } else { 0 };
-            Line { port: who.port, vlans: Vlans { outer, inner: 0 } }
+    // A second pass groups by port only: a few losses in each VLAN may add up to an outage.
+    for by_vlan in [true, false] {
+        let location = |attachment: &Attachment| {
+            let outer = if by_vlan { attachment.vlans.outer } else { 0 };
+            Line { port: attachment.port, vlans: Vlans { outer, inner: 0 } }
         };
-        let mut all: Vec<_> = lost.drain(..).map(|(at, who)| (place(&who), at, who)).collect();
+        let mut all: Vec<_> = lost
+            .drain(..)
+            .map(|(at, attachment)| (location(&attachment), at, attachment))
+            .collect();
         all.sort_unstable();
-        for burst in all.chunk_by(|a, b| a.0 == b.0 && b.1.0 - a.1.0 <= PAUSE_MS) {
-            let who: BTreeSet<Attachment> = burst.iter().map(|(.., who)| *who).collect();
-            if who.len() < LOST_MIN {
-                lost.extend(burst.iter().map(|(_, at, who)| (*at, *who)));
+        for burst in all.chunk_by(|a, b| a.0 == b.0 && b.1.0 - a.1.0 <= GAP_MAX_MS) {
+            let affected: BTreeSet<Attachment> =
+                burst.iter().map(|(.., attachment)| *attachment).collect();
+            if affected.len() < LOST_MIN {
+                lost.extend(burst.iter().map(|(_, at, attachment)| (*at, *attachment)));
                 continue;
             }
             let [(line, first, _), .., (_, last, _)] = burst else { continue };
@@ -163,8 +169,8 @@ fn together(
                 interface: view::interface(*line),
                 started_at: first.as_secs(),
                 seconds: (last.0 - first.0).div_ceil(1000),
-                lost: who.len(),
-                back: who.iter().filter(|who| is_back(who)).count(),
+                lost: affected.len(),
+                back: affected.iter().filter(|attachment| is_back(attachment)).count(),
             });
         }
     }
@@ -172,9 +178,10 @@ fn together(
     found
 }
 
-/// List places where many subscribers were lost
+/// List outages
 ///
-/// Such as a port or VLAN behind which an access node has failed, with how many subscribers are back. Computed from the ended sessions, newest first.
+/// Ports or VLANs on which many subscribers were lost at once, for example because an access node failed, and how many
+/// of them are back. Derived from the ended sessions; newest first.
 #[utoipa::path(
     get, path = "/api/v1/subscribers/disturbances", tag = "subscribers", params(DisturbanceQuery),
     responses((status = 200, description = "Newest first", body = Envelope<DisturbanceList>)),
@@ -183,18 +190,18 @@ fn together(
 pub async fn disturbances(
     State(api): State<Arc<Api>>,
     Read { level, query }: Read<DisturbanceQuery>,
-) -> Answer<DisturbanceList> {
+) -> ApiResult<DisturbanceList> {
     let state = api.read(level).await?;
-    let (meta, since) = (Meta::at(state.applied()), begin(&api, query.since));
+    let (meta, since) = (Meta::at(state.applied()), start_time(&api, query.since));
     let disturbances = scan(move || {
         let all = state.past_sessions(None).map(|(_, past)| past);
         let lost =
             all.take_while(|past| past.ended_at >= since).filter(|past| is_lost(past.reason));
         let lost = lost.map(|past| (past.ended_at, past.attachment)).collect();
-        let has_session = |who: &Attachment| {
-            state.groups().any(|g| state.sessions_by_attachment(g.id, who).next().is_some())
+        let has_session = |attachment: &Attachment| {
+            state.groups().any(|g| state.sessions_by_attachment(g.id, attachment).next().is_some())
         };
-        together(lost, has_session)
+        find_outages(lost, has_session)
     });
     let disturbances = disturbances.await?;
     Ok(Enveloped(DisturbanceList { count: disturbances.len(), disturbances }, meta))
@@ -209,27 +216,28 @@ mod tests {
     use super::*;
     use model::{MacAddr, PortId};
 
-    fn who(outer: u16, n: u8) -> Attachment {
+    fn subscriber(outer: u16, n: u8) -> Attachment {
         let vlans = Vlans { outer, inner: n.into() };
         Attachment { port: PortId(1), vlans, mac: MacAddr([2, 0, 0, 0, 0, n]) }
     }
 
-    /// Subscribers of a VLAN, lost one after the other.
+    /// Returns consecutive session losses in one VLAN.
     fn lost(outer: u16, count: u8, first_s: u64, pause_s: u64) -> Vec<(UnixMs, Attachment)> {
         let at = |n: u8| UnixMs((first_s + u64::from(n) * pause_s) * 1000);
-        (0..count).map(|n| (at(n), who(outer, n))).collect()
+        (0..count).map(|n| (at(n), subscriber(outer, n))).collect()
     }
 
     #[test]
-    fn subscribers_are_lost_together_when_it_happens_at_one_place_and_time() {
-        let is_back = |who: &Attachment| who.mac.0[5] > 1;
+    fn losses_close_in_place_and_time_form_an_outage() {
+        let is_back = |attachment: &Attachment| attachment.mac.0[5] > 1;
         let found = |lost: &[Vec<_>]| -> Vec<(String, u64, u64, usize, usize)> {
             let row = |d: Disturbance| (d.interface, d.started_at, d.seconds, d.lost, d.back);
-            together(lost.concat(), is_back).into_iter().map(row).collect()
+            find_outages(lost.concat(), is_back).into_iter().map(row).collect()
         };
-        let row =
-            |place: &str, at, seconds, lost, back| (place.to_owned(), at, seconds, lost, back);
-        assert_eq!(found(&[lost(100, 4, 0, 1)]), [], "everyday life");
+        let row = |location: &str, at, seconds, lost, back| {
+            (location.to_owned(), at, seconds, lost, back)
+        };
+        assert_eq!(found(&[lost(100, 4, 0, 1)]), [], "below the threshold");
         assert_eq!(found(&[lost(100, 9, 0, 31)]), [], "one by one");
         assert_eq!(found(&[lost(100, 9, 50, 2)]), [row("port1.100", 50, 16, 9, 7)]);
         let twice = [lost(100, 6, 50, 1), lost(100, 6, 100, 1)];
@@ -242,11 +250,11 @@ mod tests {
     }
 
     #[test]
-    fn a_place_in_the_list_is_read_as_it_is_written() {
-        let place = (UnixMs(1_700_000_000_123), SessionId(4097));
-        assert_eq!(read_place(&place_text(place)).unwrap(), place);
+    fn a_cursor_round_trips() {
+        let cursor = (UnixMs(1_700_000_000_123), SessionId(4097));
+        assert_eq!(parse_cursor(&format_cursor(cursor)).unwrap(), cursor);
         for text in ["", "5", "-", "5-x", "5-6-7"] {
-            assert!(read_place(text).is_err(), "{text:?}");
+            assert!(parse_cursor(text).is_err(), "{text:?}");
         }
     }
 }

@@ -1,9 +1,9 @@
-//! The five kinds of items of the section `uplinks`, which are listed, made, shown, changed and removed alike.
+//! CRUD operations for the five kinds of objects in the `uplinks` section.
 
-use super::{Unknown, seen};
-use crate::http::extract::{Answer, Body, Enveloped, NoQuery, PathArg, Read};
+use super::{NotFound, seen};
+use crate::http::extract::{ApiResult, Body, Enveloped, NoQuery, PathArg, Read};
 use crate::http::routes::{Routes, routes};
-use crate::operations::config::Refusals;
+use crate::operations::config::WriteErrors;
 use crate::operations::dhcp::caught_up;
 use crate::operations::items::Items;
 use api::ApiError;
@@ -24,11 +24,11 @@ use management::service::Api;
 use serde::Serialize;
 use std::sync::Arc;
 
-/// One kind: where it is, and how an item is shown.
+/// One kind of object: its map in the configuration and its conversion to API form.
 pub(super) struct Kind<T, V> {
     pub(super) items: Items<T>,
     show: fn(String, T, &NodeUplinks) -> V,
-    /// Whether that needs what probes say.
+    /// Whether the API form includes probe results.
     is_probed: bool,
     rank: fn(&T) -> u32,
 }
@@ -38,7 +38,7 @@ impl<T: Clone + Serialize + Send + Sync, V> Kind<T, V> {
         if !self.is_probed {
             return NodeUplinks::default();
         }
-        // What is set is told also while its node is silent.
+        // Return the settings even if the probing node does not respond.
         seen(api, AboutUplinks::Status).await.unwrap_or_default()
     }
 
@@ -48,18 +48,18 @@ impl<T: Clone + Serialize + Send + Sync, V> Kind<T, V> {
         all.into_iter().map(|(id, item)| (self.show)(id, item, &probed)).collect()
     }
 
-    /// An item as of a revision, or later.
-    pub(super) async fn one(&self, api: &Api, id: String, meta: Meta) -> Answer<V> {
+    /// Returns an item once the revision in `meta` is applied locally.
+    pub(super) async fn one(&self, api: &Api, id: String, meta: Meta) -> ApiResult<V> {
         let item = self.items.one(&*caught_up(api, meta).await?, &id)?;
         Ok(Enveloped((self.show)(id, item, &self.probed(api).await), meta))
     }
 
-    /// The commit knows what still names it.
-    async fn remove(&self, api: &Api, id: String, caller: &Caller) -> Answer<Deleted> {
+    /// Deletes an item. Validation errors then point to its remaining references.
+    async fn remove(&self, api: &Api, id: String, caller: &Caller) -> ApiResult<Deleted> {
         match self.items.remove(api, &id, caller).await {
             Err(ApiError::Invalid { errors }) => {
-                let places: Vec<_> = errors.into_iter().map(|error| error.path).collect();
-                Err(ApiError::conflict(format!("{id} is in use: {}", places.join(", "))))
+                let paths: Vec<_> = errors.into_iter().map(|error| error.path).collect();
+                Err(ApiError::conflict(format!("{id} is in use: {}", paths.join(", "))))
             }
             done => Ok(Enveloped(Deleted { id }, done?)),
         }
@@ -101,7 +101,7 @@ pub(super) const LEAKS: Kind<LeakConfig, Leak> = Kind {
     rank: |_| 0,
 };
 
-/// The five operations of each kind.
+/// Generates list, create, show, update and delete for each kind.
 macro_rules! operations {
     ($(
         $kind:ident($config:ident, $one:ident, $all:ident.$field:ident) $paths:literal $path:literal:
@@ -112,10 +112,10 @@ macro_rules! operations {
             #[doc = $lists]
             #[utoipa::path(
                 get, path = $paths, tag = "uplinks",
-                responses((status = 200, description = "All of them", body = Envelope<$all>)),
+                responses((status = 200, description = "The complete list", body = Envelope<$all>)),
                 security(("jwt" = ["multiwan:read"])),
             )]
-            pub async fn $list(State(api): State<Arc<Api>>, read: Read<NoQuery>) -> Answer<$all> {
+            pub async fn $list(State(api): State<Arc<Api>>, read: Read<NoQuery>) -> ApiResult<$all> {
                 let state = api.read(read.level).await?;
                 let $field = $kind.all(&api, &state).await;
                 Ok(Enveloped($all { count: $field.len(), $field }, meta_of_running(&state)))
@@ -124,7 +124,7 @@ macro_rules! operations {
             #[doc = $creates]
             #[utoipa::path(
                 post, path = $paths, tag = "uplinks", request_body = $config,
-                responses((status = 201, description = "It is in force", body = Envelope<$one>), Refusals),
+                responses((status = 201, description = "The new object", body = Envelope<$one>), WriteErrors),
                 security(("jwt" = ["multiwan:write"])),
             )]
             pub async fn $create(
@@ -138,25 +138,25 @@ macro_rules! operations {
 
             #[doc = $shows]
             #[utoipa::path(
-                get, path = $path, tag = "uplinks", params(("id" = String, Path, description = "Its id")),
-                responses((status = 200, description = "As it is", body = Envelope<$one>), Unknown),
+                get, path = $path, tag = "uplinks", params(("id" = String, Path, description = "Object ID")),
+                responses((status = 200, description = "The object", body = Envelope<$one>), NotFound),
                 security(("jwt" = ["multiwan:read"])),
             )]
             pub async fn $show(
                 State(api): State<Arc<Api>>,
                 PathArg(id): PathArg<String>,
                 read: Read<NoQuery>,
-            ) -> Answer<$one> {
+            ) -> ApiResult<$one> {
                 $kind.one(&api, id, meta_of_running(&*api.read(read.level).await?)).await
             }
 
             #[doc = $updates]
             ///
-            /// The body takes the place of what is there.
+            /// The body replaces the whole object.
             #[utoipa::path(
-                put, path = $path, tag = "uplinks", params(("id" = String, Path, description = "Its id")),
+                put, path = $path, tag = "uplinks", params(("id" = String, Path, description = "Object ID")),
                 request_body = $config,
-                responses((status = 200, description = "As it is now", body = Envelope<$one>), Unknown, Refusals),
+                responses((status = 200, description = "The updated object", body = Envelope<$one>), NotFound, WriteErrors),
                 security(("jwt" = ["multiwan:write"])),
             )]
             pub async fn $update(
@@ -164,22 +164,22 @@ macro_rules! operations {
                 State(api): State<Arc<Api>>,
                 PathArg(id): PathArg<String>,
                 Body(new): Body<$config>,
-            ) -> Answer<$one> {
+            ) -> ApiResult<$one> {
                 let meta = $kind.items.replace(&api, &id, &new, &caller).await?;
                 $kind.one(&api, id, meta).await
             }
 
             #[doc = $deletes]
             #[utoipa::path(
-                delete, path = $path, tag = "uplinks", params(("id" = String, Path, description = "Its id")),
-                responses((status = 200, description = "It is gone", body = Envelope<Deleted>), Unknown, Refusals),
+                delete, path = $path, tag = "uplinks", params(("id" = String, Path, description = "Object ID")),
+                responses((status = 200, description = "Deleted", body = Envelope<Deleted>), NotFound, WriteErrors),
                 security(("jwt" = ["multiwan:write"])),
             )]
             pub async fn $delete(
                 caller: Caller,
                 State(api): State<Arc<Api>>,
                 PathArg(id): PathArg<String>,
-            ) -> Answer<Deleted> {
+            ) -> ApiResult<Deleted> {
                 $kind.remove(&api, id, &caller).await
             }
         )+
@@ -193,28 +193,28 @@ macro_rules! operations {
 operations! {
     INSTANCES(InstanceConfig, Instance, InstanceList.instances)
     "/api/v1/multiwan/instances" "/api/v1/multiwan/instances/{id}":
-    list_instances "List the routing instances", create_instance "Make a routing instance", show_instance "Show a routing instance",
-    update_instance "Change a routing instance", delete_instance "Remove a routing instance";
+    list_instances "List routing instances", create_instance "Create a routing instance", show_instance "Show a routing instance",
+    update_instance "Replace a routing instance", delete_instance "Delete a routing instance";
 
     GATEWAYS(UplinkGatewayConfig, UplinkGateway, UplinkGatewayList.gateways)
     "/api/v1/multiwan/gateways" "/api/v1/multiwan/gateways/{id}":
-    list_gateways "List the gateways", create_gateway "Add a gateway", show_gateway "Show a gateway",
-    update_gateway "Change a gateway", delete_gateway "Remove a gateway";
+    list_gateways "List gateways", create_gateway "Create a gateway", show_gateway "Show a gateway",
+    update_gateway "Replace a gateway", delete_gateway "Delete a gateway";
 
     GROUPS(UplinkGroupConfig, UplinkGroup, UplinkGroupList.groups)
     "/api/v1/multiwan/groups" "/api/v1/multiwan/groups/{id}":
-    list_uplink_groups "List the groups of gateways", create_uplink_group "Make a group of gateways",
-    show_uplink_group "Show a group of gateways", update_uplink_group "Change a group of gateways",
-    delete_uplink_group "Remove a group of gateways";
+    list_uplink_groups "List gateway groups", create_uplink_group "Create a gateway group",
+    show_uplink_group "Show a gateway group", update_uplink_group "Replace a gateway group",
+    delete_uplink_group "Delete a gateway group";
 
     POLICIES(UplinkPolicyConfig, UplinkPolicy, UplinkPolicyList.policies)
     "/api/v1/multiwan/policies" "/api/v1/multiwan/policies/{id}":
-    list_uplink_policies "List the policies for uplinks", create_uplink_policy "Make a policy for uplinks",
-    show_uplink_policy "Show a policy for uplinks", update_uplink_policy "Change a policy for uplinks",
-    delete_uplink_policy "Remove a policy for uplinks";
+    list_uplink_policies "List multi-WAN policies", create_uplink_policy "Create a multi-WAN policy",
+    show_uplink_policy "Show a multi-WAN policy", update_uplink_policy "Replace a multi-WAN policy",
+    delete_uplink_policy "Delete a multi-WAN policy";
 
     LEAKS(LeakConfig, Leak, LeakList.leaks)
     "/api/v1/multiwan/leaks" "/api/v1/multiwan/leaks/{id}":
-    list_leaks "List the leaks between instances", create_leak "Make a leak", show_leak "Show a leak",
-    update_leak "Change a leak", delete_leak "Remove a leak";
+    list_leaks "List route leaks between instances", create_leak "Create a route leak", show_leak "Show a route leak",
+    update_leak "Replace a route leak", delete_leak "Delete a route leak";
 }

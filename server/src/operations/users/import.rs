@@ -1,7 +1,7 @@
-//! Files of customers.
+//! CSV import of customers.
 
-use super::end_all;
-use crate::http::extract::{Answer, Enveloped, Read};
+use super::disconnect_all;
+use crate::http::extract::{ApiResult, Enveloped, Read};
 use crate::http::routes::{Routes, routes};
 use api::types::customer_file::{CustomerFile, CustomerRow, ERRORS_MAX, mistake};
 use api::types::local_user::{ImportQuery, ImportReport, customer_name};
@@ -10,7 +10,7 @@ use api::{ApiError, ReadLevel};
 use axum::body::Bytes;
 use axum::extract::{DefaultBodyLimit, State};
 use gateway::settings::{scan, users};
-use management::audit::Act;
+use management::audit::AuditEvent;
 use management::caller::{Caller, Meta};
 use management::customers;
 use management::errors::{internal, refused};
@@ -21,14 +21,14 @@ use serde_json::json;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-/// Largest file of customers, in octets.
-const FILE_OCTETS_MAX: usize = 16 << 20;
+/// Maximum size of a customer file.
+const FILE_BYTES_MAX: usize = 16 << 20;
 
-/// What a file makes of the customers of a state.
+/// The changes that an import would make.
 struct Plan {
     users: Vec<Subscriber>,
     report: ImportReport,
-    /// Those who are kept out from now on.
+    /// Customers that the import suspends.
     suspended: BTreeSet<String>,
 }
 
@@ -39,37 +39,39 @@ fn plan(state: &raft_store::State, file: CustomerFile) -> Result<Plan, ApiError>
     let mut errors = Vec::new();
     for CustomerRow { line, username, mut request } in rows {
         let username = customer_name(&username);
-        let known = customers::record(state, &username);
-        let came_in_batch = users::find(state, &username).is_some();
-        if came_in_batch {
-            // An exported list says it of everybody.
+        let existing = customers::record(state, &username);
+        let is_batch_user = users::find(state, &username).is_some();
+        if is_batch_user {
+            // An exported file has a state for every customer; ignore it if it is unchanged.
             let now = customers::find(state, &username).map(|user| user.state);
             request.state = request.state.filter(|wanted| Some(*wanted) != now);
         }
-        if came_in_batch && (request.password.is_some() || request.state.is_some()) {
+        if is_batch_user && (request.password.is_some() || request.state.is_some()) {
             let message = format!(
-                "{username} came in a batch of RADIUS users: set its password and state one by one"
+                "{username} is a RADIUS batch user: set its password and state individually"
             );
             errors.push(mistake(line, "username", message));
             continue;
         }
-        request.complete(tells, known.as_ref());
-        match request.plan(&username, known.as_ref(), state.pools()) {
+        request.complete(tells, existing.as_ref());
+        match request.plan(&username, existing.as_ref(), state.pools()) {
             Ok(new) => {
-                match &known {
-                    Some(known) if *known == new => plan.report.unchanged += 1,
+                match &existing {
+                    Some(existing) if *existing == new => plan.report.unchanged += 1,
                     Some(_) => plan.report.changed += 1,
                     None => plan.report.added += 1,
                 }
-                if new.is_suspended && !known.as_ref().is_some_and(|known| known.is_suspended) {
+                if new.is_suspended
+                    && !existing.as_ref().is_some_and(|existing| existing.is_suspended)
+                {
                     plan.suspended.insert(username);
                 }
-                if known.as_ref() != Some(&new) {
+                if existing.as_ref() != Some(&new) {
                     plan.users.push(new);
                 }
             }
-            Err(wrong) => {
-                errors.extend(wrong.into_iter().map(|e| mistake(line, &e.path, e.message)))
+            Err(row_errors) => {
+                errors.extend(row_errors.into_iter().map(|e| mistake(line, &e.path, e.message)))
             }
         }
         if errors.len() >= ERRORS_MAX {
@@ -79,17 +81,17 @@ fn plan(state: &raft_store::State, file: CustomerFile) -> Result<Plan, ApiError>
     if errors.is_empty() { Ok(plan) } else { Err(ApiError::Invalid { errors }) }
 }
 
-/// Take a file of customers
+/// Import customers from a CSV file
 ///
-/// CSV as spreadsheets save it, in any of their encodings and with any of their separators, at most 100,000 customers. A row of titles says what the
-/// columns hold: `username`, `password`, `rate_down`, `rate_up`, `address`, `pool`, `plan`, `state`, `note`, in any order. All customers of the file
-/// are then as it says, or none of them; those that it does not name stay as they are, and so does a password that is empty.
+/// Accepts the encodings and separators that spreadsheets use, and up to 100,000 customers. A header row names the
+/// columns, in any order: `username`, `password`, `rate_down`, `rate_up`, `address`, `pool`, `plan`, `state`, `pending`.
+/// The import is atomic. Customers that are not in the file are unchanged, and an empty password keeps the current one.
 #[utoipa::path(
     post, path = "/api/v1/subscribers/import", tag = "subscribers", params(ImportQuery),
     request_body(content = String, content_type = "text/csv"),
     responses(
-        (status = 200, description = "How many were added and changed", body = Envelope<ImportReport>),
-        (status = 422, description = "Each line that is wrong, up to a hundred", body = ErrorBody),
+        (status = 200, description = "Numbers of added and changed customers", body = Envelope<ImportReport>),
+        (status = 422, description = "The invalid lines, up to 100", body = ErrorBody),
     ),
     security(("jwt" = ["subscribers:write"])),
 )]
@@ -97,10 +99,10 @@ pub async fn import_users(
     caller: Caller,
     State(api): State<Arc<Api>>,
     Read { query, .. }: Read<ImportQuery>,
-    octets: Bytes,
-) -> Answer<ImportReport> {
-    // A large file takes a while: others must not wait for it.
-    let file = tokio::task::spawn_blocking(move || CustomerFile::read(&octets)).await;
+    body: Bytes,
+) -> ApiResult<ImportReport> {
+    // Parsing a large file is slow, so keep it off the async threads.
+    let file = tokio::task::spawn_blocking(move || CustomerFile::read(&body)).await;
     let file = file.map_err(internal)??;
     let state = api.read(ReadLevel::Linearizable).await?;
     let planner = Arc::clone(&state);
@@ -109,7 +111,7 @@ pub async fn import_users(
     let count = plan.users.len();
     let command = Command::PutSubscribers(plan.users);
     if query.dry_run {
-        // What `apply` would refuse, such as an address that another one has.
+        // Apply to a copy of the state to find conflicts, such as an address that is already assigned.
         let mut trial = raft_store::State::clone(&state);
         let reply = scan(move || {
             let at = Revision(trial.applied().0 + 1);
@@ -124,13 +126,13 @@ pub async fn import_users(
     if count == 0 {
         return Ok(Enveloped(report, Meta::at(state.applied())));
     }
-    let act = Act::new("local_user.import", "local_user")
+    let audit = AuditEvent::new("local_user.import", "local_user")
         .after(json!({ "added": report.added, "changed": report.changed }));
-    let committed = api.commit(&(&caller).into(), command, act).await?;
-    end_all(&api, customers::session_ids(&state, plan.suspended).await?).await?;
+    let committed = api.commit(&(&caller).into(), command, audit).await?;
+    disconnect_all(&api, customers::session_ids(&state, plan.suspended).await?).await?;
     Ok(Enveloped(report, Meta::at(committed.revision)))
 }
 
 pub(super) fn routes() -> Routes {
-    routes![import_users].layer(DefaultBodyLimit::max(FILE_OCTETS_MAX))
+    routes![import_users].layer(DefaultBodyLimit::max(FILE_BYTES_MAX))
 }

@@ -1,7 +1,7 @@
-//! What customers have carried, and who was refused.
+//! Daily usage of customers, and rejected logins.
 
 use super::page_size;
-use crate::http::extract::{Answer, Enveloped, Read, check_limit};
+use crate::http::extract::{ApiResult, Enveloped, Read, check_limit};
 use crate::http::routes::{Routes, routes};
 use api::ApiError;
 use api::types::local_user::{
@@ -25,16 +25,16 @@ use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// How long another node may take to tell whom it has refused.
+/// Timeout for another node to report its rejected logins.
 const ASK_WITHIN: Duration = Duration::from_millis(500);
-/// Milliseconds of a day.
+/// Milliseconds per day.
 const DAY_MS: u64 = 86_400_000;
 
-/// The day that a text names.
+/// Parses a date into days since the Unix epoch.
 fn day(field: &str, text: Option<&str>) -> Result<Option<u32>, ApiError> {
     let Some(text) = text else { return Ok(None) };
     let at = parse_timestamp(text).filter(|_| text.trim().len() == 10);
-    let at = at.ok_or_else(|| ApiError::invalid(field, "is no day such as 2026-12-24"))?;
+    let at = at.ok_or_else(|| ApiError::invalid(field, "must be a date such as 2026-12-24"))?;
     Ok(u32::try_from(at.0 / DAY_MS).ok())
 }
 
@@ -42,11 +42,12 @@ fn day_text(day: u32) -> String {
     timestamp(UnixMs(u64::from(day) * DAY_MS)).chars().take(10).collect()
 }
 
-/// What sessions that go on have carried since they were counted last, by user.
+/// Returns the usage of active sessions since their last checkpoint, by user.
 fn open_usage(
     state: &raft_store::State,
     traffic: &Traffic,
-    (now, today): (UnixMs, u32),
+    now: UnixMs,
+    today: u32,
     is_wanted: impl Fn(&str) -> bool,
 ) -> BTreeMap<String, DayUsage> {
     let mut open = BTreeMap::new();
@@ -59,9 +60,9 @@ fn open_usage(
     open
 }
 
-/// The days of one user, with what is not in the book yet.
-fn with_open(kept: &[DayUsage], open: Option<&DayUsage>) -> Vec<DayUsage> {
-    let mut days = kept.to_vec();
+/// Adds the usage of active sessions to a user's stored days.
+fn with_open(stored: &[DayUsage], open: Option<&DayUsage>) -> Vec<DayUsage> {
+    let mut days = stored.to_vec();
     if let Some(open) = open {
         match days.iter_mut().find(|day| day.day == open.day) {
             Some(today) => today.add(open),
@@ -71,24 +72,25 @@ fn with_open(kept: &[DayUsage], open: Option<&DayUsage>) -> Vec<DayUsage> {
     days
 }
 
-/// The customers that are asked for, with their days.
+/// Returns a page of the matching customers' daily usage.
 fn page(
     state: &raft_store::State,
     traffic: &Traffic,
     query: &UsageQuery,
     wanted: &RangeInclusive<u32>,
-    now: (UnixMs, u32),
+    now: UnixMs,
+    today: u32,
 ) -> UsageList {
     let (limit, after) = (page_size(query.limit), query.after.as_deref());
-    let open = open_usage(state, traffic, now, |name| match &query.username {
+    let open = open_usage(state, traffic, now, today, |name| match &query.username {
         Some(only) => name == only,
         None => after.is_none_or(|after| name > after),
     });
     let mut names: Vec<&str> = match &query.username {
         Some(name) => vec![name.as_str()],
         None => {
-            let kept = state.usage_after(after).map(|(name, _)| name).take(limit);
-            kept.chain(open.keys().map(String::as_str).take(limit)).collect()
+            let stored = state.usage_after(after).map(|(name, _)| name).take(limit);
+            stored.chain(open.keys().map(String::as_str).take(limit)).collect()
         }
     };
     names.sort_unstable();
@@ -110,9 +112,9 @@ fn page(
     UsageList { count: days.len(), days, next }
 }
 
-/// List subscribers that were refused last
+/// List recently rejected logins
 ///
-/// From all nodes, the newest first, with the reason: a wrong password, a refusal of a RADIUS server, an address that another one has.
+/// From all nodes, newest first, with the reason, such as a wrong password, a RADIUS reject or an address conflict.
 #[utoipa::path(
     get, path = "/api/v1/subscribers/refused", tag = "subscribers", params(RefusedQuery),
     responses((status = 200, description = "Newest first", body = Envelope<RefusedList>)),
@@ -121,7 +123,7 @@ fn page(
 pub async fn refused_logins(
     State(api): State<Arc<Api>>,
     Read { query, .. }: Read<RefusedQuery>,
-) -> Answer<RefusedList> {
+) -> ApiResult<RefusedList> {
     check_limit(query.limit, LocalUserQuery::LIMIT_MAX)?;
     let member = api.member()?;
     let local = &member.local;
@@ -133,7 +135,7 @@ pub async fn refused_logins(
         } else {
             local.ask(node.id, &peer::Request::Refused, ASK_WITHIN).await.unwrap_or_default()
         };
-        let shown = |refused: Refused| RefusedLogin {
+        let to_info = |refused: Refused| RefusedLogin {
             at: refused.at.as_secs(),
             times: refused.times,
             username: refused.username,
@@ -143,7 +145,7 @@ pub async fn refused_logins(
             reason: refused.reason,
             node: node.name.clone(),
         };
-        refused.into_iter().map(shown).collect::<Vec<_>>()
+        refused.into_iter().map(to_info).collect::<Vec<_>>()
     });
     let mut refused = join_all(lists).await.concat();
     if let Some(wanted) = query.search.map(|text| text.to_lowercase()) {
@@ -158,18 +160,19 @@ pub async fn refused_logins(
     Ok(Enveloped(RefusedList { count: refused.len(), refused }, Meta::at(state.applied())))
 }
 
-/// Show what customers have carried
+/// Show daily customer usage
 ///
-/// Octets and time for each customer and day, over all sessions and takeovers, for the last 63 days on which it carried anything.
+/// Bytes and online time per customer and day, summed over all sessions and failovers, for the last 63 days with
+/// traffic.
 #[utoipa::path(
     get, path = "/api/v1/subscribers/usage", tag = "subscribers", params(UsageQuery),
-    responses((status = 200, description = "By name, then by day", body = Envelope<UsageList>)),
+    responses((status = 200, description = "Sorted by name, then by day", body = Envelope<UsageList>)),
     security(("jwt" = ["subscribers:read"])),
 )]
 pub async fn subscriber_usage(
     State(api): State<Arc<Api>>,
     Read { level, query }: Read<UsageQuery>,
-) -> Answer<UsageList> {
+) -> ApiResult<UsageList> {
     check_limit(query.limit, LocalUserQuery::LIMIT_MAX)?;
     let state = api.read(level).await?;
     let member = api.member()?;
@@ -178,10 +181,10 @@ pub async fn subscriber_usage(
     let from = day("from", query.from.as_deref())?.unwrap_or(0);
     let to = day("to", query.to.as_deref())?.unwrap_or(u32::MAX);
     if from > to {
-        return Err(ApiError::invalid("to", "comes before from"));
+        return Err(ApiError::invalid("to", "is earlier than from"));
     }
     let (meta, traffic) = (Meta::at(state.applied()), member.traffic.clone());
-    let list = scan(move || page(&state, &traffic, &query, &(from..=to), (now, today))).await?;
+    let list = scan(move || page(&state, &traffic, &query, &(from..=to), now, today)).await?;
     Ok(Enveloped(list, meta))
 }
 

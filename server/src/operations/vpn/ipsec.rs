@@ -1,9 +1,9 @@
-//! Tunnels of IPsec.
+//! IPsec tunnels.
 
-use super::{Unknown, new_key};
-use crate::http::extract::{Answer, Body, Enveloped, NoQuery, PathArg, Read};
+use super::{NotFound, new_key};
+use crate::http::extract::{ApiResult, Body, Enveloped, NoQuery, PathArg, Read};
 use crate::http::routes::{Routes, routes};
-use crate::operations::config::Refusals;
+use crate::operations::config::WriteErrors;
 use crate::operations::dhcp::caught_up;
 use crate::operations::items::Items;
 use crate::operations::services::ask_all;
@@ -25,10 +25,13 @@ use std::sync::Arc;
 const TUNNELS: Items<IpsecTunnelConfig> =
     Items { at: &["vpn", "ipsec", "tunnels"], of: |all| &all.vpn.ipsec.tunnels };
 
-async fn shown(api: &Api, state: &raft_store::State) -> Result<Vec<IpsecTunnel>, ApiError> {
+async fn list_with_status(
+    api: &Api,
+    state: &raft_store::State,
+) -> Result<Vec<IpsecTunnel>, ApiError> {
     let told = ask_all::<BTreeMap<String, IpsecState>>(api, &Request::Ipsec).await?;
     let mut states: Vec<_> = told.into_iter().filter_map(|(_, states)| states).flatten().collect();
-    // A former owner keeps its tunnels for some seconds, behind its fence.
+    // The previous active node keeps its tunnels for a few seconds while fenced; prefer the current one.
     let owns = |node: &String| {
         state.nodes().any(|n| n.name == *node && state.groups().any(|g| g.owner == Some(n.id)))
     };
@@ -44,35 +47,35 @@ async fn shown(api: &Api, state: &raft_store::State) -> Result<Vec<IpsecTunnel>,
     Ok(TUNNELS.all(state).into_iter().map(one).collect())
 }
 
-/// A tunnel as a change has left it.
-async fn changed(api: &Api, id: &str, meta: Meta) -> Answer<IpsecTunnel> {
-    let all = shown(api, &*caught_up(api, meta).await?).await?;
+/// Returns a tunnel once the change in `meta` is applied locally.
+async fn changed(api: &Api, id: &str, meta: Meta) -> ApiResult<IpsecTunnel> {
+    let all = list_with_status(api, &*caught_up(api, meta).await?).await?;
     let one = all.into_iter().find(|one| one.id == id);
     Ok(Enveloped(one.ok_or_else(|| ApiError::not_found(format!("tunnel {id}")))?, meta))
 }
 
-/// List the tunnels of IPsec
+/// List IPsec tunnels
 #[utoipa::path(
     get, path = "/api/v1/vpn/ipsec", tag = "vpn",
-    responses((status = 200, description = "All of them, and how they are", body = Envelope<IpsecTunnelList>)),
+    responses((status = 200, description = "All tunnels with their status", body = Envelope<IpsecTunnelList>)),
     security(("jwt" = ["vpn:read"])),
 )]
 pub async fn list_ipsec_tunnels(
     State(api): State<Arc<Api>>,
     Read { level, .. }: Read<NoQuery>,
-) -> Answer<IpsecTunnelList> {
+) -> ApiResult<IpsecTunnelList> {
     let state = api.read(level).await?;
-    let tunnels = shown(&api, &state).await?;
+    let tunnels = list_with_status(&api, &state).await?;
     Ok(Enveloped(IpsecTunnelList { count: tunnels.len(), tunnels }, meta_of_running(&state)))
 }
 
-/// Make a tunnel of IPsec
+/// Create an IPsec tunnel
 ///
-/// It gets a key unless it brings one. Its end here is `vpn.address` of the configuration.
+/// A preshared key is generated unless the body has one. The local endpoint is `vpn.address`.
 #[utoipa::path(
     post, path = "/api/v1/vpn/ipsec", tag = "vpn",
     request_body = IpsecTunnelConfig,
-    responses((status = 201, description = "The tunnel", body = Envelope<IpsecTunnel>), Refusals),
+    responses((status = 201, description = "The tunnel", body = Envelope<IpsecTunnel>), WriteErrors),
     security(("jwt" = ["vpn:write"])),
 )]
 pub async fn create_ipsec_tunnel(
@@ -87,14 +90,14 @@ pub async fn create_ipsec_tunnel(
     Ok((StatusCode::CREATED, changed(&api, &id, meta).await?))
 }
 
-/// Change a tunnel of IPsec
+/// Replace an IPsec tunnel
 ///
-/// The body takes the place of what is there. The key stays unless the body has one.
+/// The key is kept unless the body has one.
 #[utoipa::path(
     put, path = "/api/v1/vpn/ipsec/{id}", tag = "vpn",
-    params(("id" = String, Path, description = "Its id")),
+    params(("id" = String, Path, description = "Object ID")),
     request_body = IpsecTunnelConfig,
-    responses((status = 200, description = "As it is now", body = Envelope<IpsecTunnel>), Unknown, Refusals),
+    responses((status = 200, description = "The updated object", body = Envelope<IpsecTunnel>), NotFound, WriteErrors),
     security(("jwt" = ["vpn:write"])),
 )]
 pub async fn update_ipsec_tunnel(
@@ -102,49 +105,51 @@ pub async fn update_ipsec_tunnel(
     State(api): State<Arc<Api>>,
     PathArg(id): PathArg<String>,
     Body(new): Body<IpsecTunnelConfig>,
-) -> Answer<IpsecTunnel> {
+) -> ApiResult<IpsecTunnel> {
     let edit = |tunnel: &mut IpsecTunnelConfig| {
         let preshared_key = new.preshared_key.clone().or(tunnel.preshared_key.take());
         *tunnel = IpsecTunnelConfig { preshared_key, ..new.clone() };
         Ok(())
     };
-    changed(&api, &id, TUNNELS.edit(&api, &id, &caller, edit).await?).await
+    changed(&api, &id, TUNNELS.edit(&api, &id, &caller, &edit).await?).await
 }
 
-/// Remove a tunnel of IPsec
+/// Delete an IPsec tunnel
 #[utoipa::path(
     delete, path = "/api/v1/vpn/ipsec/{id}", tag = "vpn",
-    params(("id" = String, Path, description = "Its id")),
-    responses((status = 200, description = "It is gone", body = Envelope<Deleted>), Unknown, Refusals),
+    params(("id" = String, Path, description = "Object ID")),
+    responses((status = 200, description = "Deleted", body = Envelope<Deleted>), NotFound, WriteErrors),
     security(("jwt" = ["vpn:write"])),
 )]
 pub async fn delete_ipsec_tunnel(
     caller: Caller,
     State(api): State<Arc<Api>>,
     PathArg(id): PathArg<String>,
-) -> Answer<Deleted> {
+) -> ApiResult<Deleted> {
     let meta = TUNNELS.remove(&api, &id, &caller).await?;
     Ok(Enveloped(Deleted { id }, meta))
 }
 
-/// The file for the other end of a tunnel of IPsec
+/// Get the configuration file for an IPsec tunnel's remote end
 ///
-/// It has the key, so it needs the permission to write.
+/// It contains the key, so write permission is required.
 #[utoipa::path(
     get, path = "/api/v1/vpn/ipsec/{id}/config", tag = "vpn",
-    params(("id" = String, Path, description = "Its id")),
-    responses((status = 200, description = "The file", body = Envelope<IpsecFile>), Unknown),
+    params(("id" = String, Path, description = "Object ID")),
+    responses((status = 200, description = "The file", body = Envelope<IpsecFile>), NotFound),
     security(("jwt" = ["vpn:write"])),
 )]
 pub async fn ipsec_file(
     State(api): State<Arc<Api>>,
     PathArg(id): PathArg<String>,
     Read { level, .. }: Read<NoQuery>,
-) -> Answer<IpsecFile> {
+) -> ApiResult<IpsecFile> {
     let state = api.read(level).await?;
     let tunnel = TUNNELS.one(&state, &id)?;
     let own = running(&state).config.vpn.address;
-    let own = own.ok_or_else(|| ApiError::conflict("vpn.address is missing: the peer dials it"))?;
+    let own = own.ok_or_else(|| {
+        ApiError::conflict("vpn.address is not set: it is the endpoint that the peer connects to")
+    })?;
     let listed = |all: Vec<_>| all.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ");
     let [ours, theirs] = tunnel.networks(own).map(listed);
     let key = hex::encode(tunnel.preshared_key.as_ref().map_or("", Secret::expose));

@@ -1,9 +1,9 @@
-//! Who may connect to a tunnel, and the files that they need.
+//! WireGuard peers and their client configuration files.
 
-use super::{TUNNELS, Unknown, new_key, public_key};
-use crate::http::extract::{Answer, Body, Enveloped, NoQuery, PathArg, Read};
+use super::{NotFound, TUNNELS, new_key, public_key};
+use crate::http::extract::{ApiResult, Body, Enveloped, NoQuery, PathArg, Read};
 use crate::http::routes::{Routes, routes};
-use crate::operations::config::Refusals;
+use crate::operations::config::WriteErrors;
 use crate::operations::dhcp::caught_up;
 use crate::operations::items::new_id;
 use api::ApiError;
@@ -21,10 +21,10 @@ use model::Secret;
 use std::net::{IpAddr, Ipv4Addr};
 use std::sync::Arc;
 
-/// Seconds between a peer's packets that keep its way through NAT open, where nobody has said.
+/// Default persistent keepalive, which keeps a peer's NAT mapping open.
 const KEEPALIVE_S: u16 = 25;
 
-fn shown((id, peer): (String, PeerConfig)) -> Peer {
+fn to_info((id, peer): (String, PeerConfig)) -> Peer {
     let has_preshared_key = peer.preshared_key.is_some();
     Peer {
         id,
@@ -38,11 +38,11 @@ fn unknown(peer: &str) -> ApiError {
 }
 
 fn one(state: &raft_store::State, id: &str, peer: &str) -> Result<Peer, ApiError> {
-    TUNNELS.one(state, id)?.peers.remove_entry(peer).map(shown).ok_or_else(|| unknown(peer))
+    TUNNELS.one(state, id)?.peers.remove_entry(peer).map(to_info).ok_or_else(|| unknown(peer))
 }
 
-/// A peer as a change has left it.
-async fn changed(api: &Api, id: &str, peer: &str, meta: Meta) -> Answer<Peer> {
+/// Returns a peer once the change in `meta` is applied locally.
+async fn changed(api: &Api, id: &str, peer: &str, meta: Meta) -> ApiResult<Peer> {
     Ok(Enveloped(one(&*caught_up(api, meta).await?, id, peer)?, meta))
 }
 
@@ -52,8 +52,8 @@ fn free(tunnel: &TunnelConfig) -> Result<IpAddr, ApiError> {
         .ok_or_else(|| ApiError::conflict(format!("{} has no free address", tunnel.address)))
 }
 
-/// The file of a peer that reaches these networks through the tunnel. See wg-quick(8).
-fn file(tunnel: &TunnelConfig, peer: &PeerConfig, dialled: Ipv4Addr, reached: &[IpNet]) -> Secret {
+/// Renders a peer's configuration file, which routes `allowed_ips` through the tunnel. See wg-quick(8).
+fn file(tunnel: &TunnelConfig, peer: &PeerConfig, endpoint: Ipv4Addr, routed: &[IpNet]) -> Secret {
     fn list<T: ToString>(all: impl IntoIterator<Item = T>) -> Option<String> {
         let all: Vec<_> = all.into_iter().map(|one| one.to_string()).collect();
         (!all.is_empty()).then(|| all.join(", "))
@@ -75,8 +75,8 @@ fn file(tunnel: &TunnelConfig, peer: &PeerConfig, dialled: Ipv4Addr, reached: &[
     let gateway = section(&[
         ("PublicKey", Some(public_key(tunnel.private_key.as_ref()))),
         ("PresharedKey", secret(&peer.preshared_key)),
-        ("Endpoint", Some(format!("{dialled}:{}", tunnel.listen_port))),
-        ("AllowedIPs", list(reached)),
+        ("Endpoint", Some(format!("{endpoint}:{}", tunnel.listen_port))),
+        ("AllowedIPs", list(routed)),
         ("PersistentKeepalive", Some(peer.keepalive.unwrap_or(KEEPALIVE_S).to_string())),
     ]);
     Secret::new(format!("[Interface]\n{interface}\n[Peer]\n{gateway}"))
@@ -85,28 +85,28 @@ fn file(tunnel: &TunnelConfig, peer: &PeerConfig, dialled: Ipv4Addr, reached: &[
 /// List the peers of a tunnel
 #[utoipa::path(
     get, path = "/api/v1/vpn/wg/{id}/peers", tag = "vpn",
-    params(("id" = String, Path, description = "Device of the tunnel")),
-    responses((status = 200, description = "All of them", body = Envelope<PeerList>), Unknown),
+    params(("id" = String, Path, description = "Interface name of the tunnel")),
+    responses((status = 200, description = "The complete list", body = Envelope<PeerList>), NotFound),
     security(("jwt" = ["vpn:read"])),
 )]
 pub async fn list_peers(
     State(api): State<Arc<Api>>,
     PathArg(id): PathArg<String>,
     Read { level, .. }: Read<NoQuery>,
-) -> Answer<PeerList> {
+) -> ApiResult<PeerList> {
     let state = api.read(level).await?;
-    let peers: Vec<_> = TUNNELS.one(&state, &id)?.peers.into_iter().map(shown).collect();
+    let peers: Vec<_> = TUNNELS.one(&state, &id)?.peers.into_iter().map(to_info).collect();
     Ok(Enveloped(PeerList { count: peers.len(), peers }, meta_of_running(&state)))
 }
 
-/// Let a peer connect
+/// Create a peer
 ///
-/// Without `public_key` it gets a pair of keys, without `allowed_ips` the next free address.
+/// Without `public_key`, a key pair is generated. Without `allowed_ips`, the peer gets the next free address.
 #[utoipa::path(
     post, path = "/api/v1/vpn/wg/{id}/peers", tag = "vpn",
-    params(("id" = String, Path, description = "Device of the tunnel")),
+    params(("id" = String, Path, description = "Interface name of the tunnel")),
     request_body = PeerConfig,
-    responses((status = 201, description = "The peer", body = Envelope<Peer>), Unknown, Refusals),
+    responses((status = 201, description = "The peer", body = Envelope<Peer>), NotFound, WriteErrors),
     security(("jwt" = ["vpn:write"])),
 )]
 pub async fn create_peer(
@@ -129,22 +129,22 @@ pub async fn create_peer(
         tunnel.peers.insert(peer.clone(), new);
         Ok(())
     };
-    let meta = TUNNELS.edit(&api, &id, &caller, edit).await?;
+    let meta = TUNNELS.edit(&api, &id, &caller, &edit).await?;
     Ok((StatusCode::CREATED, changed(&api, &id, &peer, meta).await?))
 }
 
-/// Show the address that the next peer would get
+/// Show the next free peer address
 #[utoipa::path(
     get, path = "/api/v1/vpn/wg/{id}/peers/next-ip", tag = "vpn",
-    params(("id" = String, Path, description = "Device of the tunnel")),
-    responses((status = 200, description = "The address", body = Envelope<FreeAddress>), Unknown, (status = 409, description = "None is free", body = ErrorBody)),
+    params(("id" = String, Path, description = "Interface name of the tunnel")),
+    responses((status = 200, description = "The address", body = Envelope<FreeAddress>), NotFound, (status = 409, description = "No address is free", body = ErrorBody)),
     security(("jwt" = ["vpn:read"])),
 )]
 pub async fn free_peer_address(
     State(api): State<Arc<Api>>,
     PathArg(id): PathArg<String>,
     Read { level, .. }: Read<NoQuery>,
-) -> Answer<FreeAddress> {
+) -> ApiResult<FreeAddress> {
     let state = api.read(level).await?;
     Ok(Enveloped(
         FreeAddress { address: free(&TUNNELS.one(&state, &id)?)? },
@@ -156,32 +156,32 @@ pub async fn free_peer_address(
 #[utoipa::path(
     get, path = "/api/v1/vpn/wg/{id}/peers/{peer}", tag = "vpn",
     params(
-        ("id" = String, Path, description = "Device of the tunnel"),
-        ("peer" = String, Path, description = "Id of the peer"),
+        ("id" = String, Path, description = "Interface name of the tunnel"),
+        ("peer" = String, Path, description = "ID of the peer"),
     ),
-    responses((status = 200, description = "The peer", body = Envelope<Peer>), Unknown),
+    responses((status = 200, description = "The peer", body = Envelope<Peer>), NotFound),
     security(("jwt" = ["vpn:read"])),
 )]
 pub async fn show_peer(
     State(api): State<Arc<Api>>,
     PathArg((id, peer)): PathArg<(String, String)>,
     Read { level, .. }: Read<NoQuery>,
-) -> Answer<Peer> {
+) -> ApiResult<Peer> {
     let state = api.read(level).await?;
     Ok(Enveloped(one(&state, &id, &peer)?, meta_of_running(&state)))
 }
 
-/// Change a peer
+/// Replace a peer
 ///
-/// The body takes the place of what is there. Keys that it leaves off stay; an empty `preshared_key` removes that one.
+/// Omitted keys are kept; an empty `preshared_key` removes the preshared key.
 #[utoipa::path(
     put, path = "/api/v1/vpn/wg/{id}/peers/{peer}", tag = "vpn",
     params(
-        ("id" = String, Path, description = "Device of the tunnel"),
-        ("peer" = String, Path, description = "Id of the peer"),
+        ("id" = String, Path, description = "Interface name of the tunnel"),
+        ("peer" = String, Path, description = "ID of the peer"),
     ),
     request_body = PeerConfig,
-    responses((status = 200, description = "As it is now", body = Envelope<Peer>), Unknown, Refusals),
+    responses((status = 200, description = "The updated object", body = Envelope<Peer>), NotFound, WriteErrors),
     security(("jwt" = ["vpn:write"])),
 )]
 pub async fn update_peer(
@@ -189,7 +189,7 @@ pub async fn update_peer(
     State(api): State<Arc<Api>>,
     PathArg((id, peer)): PathArg<(String, String)>,
     Body(new): Body<PeerConfig>,
-) -> Answer<Peer> {
+) -> ApiResult<Peer> {
     let edit = |tunnel: &mut TunnelConfig| {
         let old = tunnel.peers.remove(&peer).ok_or_else(|| unknown(&peer))?;
         let mut new = new.clone();
@@ -201,59 +201,60 @@ pub async fn update_peer(
         tunnel.peers.insert(peer.clone(), new);
         Ok(())
     };
-    let meta = TUNNELS.edit(&api, &id, &caller, edit).await?;
+    let meta = TUNNELS.edit(&api, &id, &caller, &edit).await?;
     changed(&api, &id, &peer, meta).await
 }
 
-/// Take a peer's right away
+/// Delete a peer
 #[utoipa::path(
     delete, path = "/api/v1/vpn/wg/{id}/peers/{peer}", tag = "vpn",
     params(
-        ("id" = String, Path, description = "Device of the tunnel"),
-        ("peer" = String, Path, description = "Id of the peer"),
+        ("id" = String, Path, description = "Interface name of the tunnel"),
+        ("peer" = String, Path, description = "ID of the peer"),
     ),
-    responses((status = 200, description = "It is gone", body = Envelope<Deleted>), Unknown, Refusals),
+    responses((status = 200, description = "Deleted", body = Envelope<Deleted>), NotFound, WriteErrors),
     security(("jwt" = ["vpn:write"])),
 )]
 pub async fn delete_peer(
     caller: Caller,
     State(api): State<Arc<Api>>,
     PathArg((id, peer)): PathArg<(String, String)>,
-) -> Answer<Deleted> {
+) -> ApiResult<Deleted> {
     let edit = |tunnel: &mut TunnelConfig| {
         tunnel.peers.remove(&peer).map(drop).ok_or_else(|| unknown(&peer))
     };
-    let meta = TUNNELS.edit(&api, &id, &caller, edit).await?;
+    let meta = TUNNELS.edit(&api, &id, &caller, &edit).await?;
     Ok(Enveloped(Deleted { id: peer }, meta))
 }
 
-/// Get the files that a peer needs
+/// Get a peer's configuration files
 ///
-/// They have its keys, so this needs the right to write.
+/// They contain the peer's keys, so write permission is required.
 #[utoipa::path(
     get, path = "/api/v1/vpn/wg/{id}/peers/{peer}/config", tag = "vpn",
     params(
-        ("id" = String, Path, description = "Device of the tunnel"),
-        ("peer" = String, Path, description = "Id of the peer"),
+        ("id" = String, Path, description = "Interface name of the tunnel"),
+        ("peer" = String, Path, description = "ID of the peer"),
     ),
-    responses((status = 200, description = "The files", body = Envelope<PeerFiles>), Unknown, (status = 409, description = "`vpn.address` is not set", body = ErrorBody)),
+    responses((status = 200, description = "The files", body = Envelope<PeerFiles>), NotFound, (status = 409, description = "`vpn.address` is not set", body = ErrorBody)),
     security(("jwt" = ["vpn:write"])),
 )]
 pub async fn peer_files(
     State(api): State<Arc<Api>>,
     PathArg((id, peer)): PathArg<(String, String)>,
     Read { level, .. }: Read<NoQuery>,
-) -> Answer<PeerFiles> {
+) -> ApiResult<PeerFiles> {
     let state = api.read(level).await?;
     let tunnel = TUNNELS.one(&state, &id)?;
     let peer = tunnel.peers.get(&peer).ok_or_else(|| unknown(&peer))?;
-    let unset = || ApiError::conflict("vpn.address is not set: it is what peers dial");
-    let dialled = running(&state).config.vpn.address.ok_or_else(unset)?;
+    let unset =
+        || ApiError::conflict("vpn.address is not set: it is the endpoint that peers connect to");
+    let endpoint = running(&state).config.vpn.address.ok_or_else(unset)?;
     let routes = tunnel.split_routes.iter().filter_map(|text| network(text.trim()));
     let split: Vec<_> = tunnel.own().into_iter().chain(routes).map(|net| net.trunc()).collect();
     let all = [IpNet::V4(ipnet::Ipv4Net::default()), IpNet::V6(ipnet::Ipv6Net::default())];
     let [full_tunnel, split_tunnel] =
-        [&all[..], &split].map(|reached| file(&tunnel, peer, dialled, reached));
+        [&all[..], &split].map(|routed| file(&tunnel, peer, endpoint, routed));
     Ok(Enveloped(PeerFiles { full_tunnel, split_tunnel }, meta_of_running(&state)))
 }
 

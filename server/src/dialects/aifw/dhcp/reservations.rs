@@ -1,7 +1,7 @@
-//! Addresses that are reserved for a client.
+//! DHCP reservations.
 
-use crate::dialects::aifw::rules::given;
-use crate::dialects::aifw::{Answer, Created, Data, Done, Json, Wrong, read, refused};
+use crate::dialects::aifw::rules::non_empty;
+use crate::dialects::aifw::{AifwError, AifwResult, Created, Data, Done, Json, bad_request, read};
 use crate::http::extract::{Body, Enveloped, NoQuery, PathArg};
 use crate::http::router::App;
 use crate::operations::dhcp;
@@ -20,13 +20,13 @@ use std::sync::Arc;
 struct Record {
     id: String,
     subnet_id: String,
-    /// Empty where the client is known by something else.
+    /// Empty if the client is identified by client ID or circuit ID.
     mac_address: String,
     ip_address: Ipv4Addr,
     hostname: Option<String>,
     client_id: Option<String>,
     description: Option<String>,
-    /// Nobody keeps it.
+    /// Not stored; always empty.
     created_at: &'static str,
 }
 
@@ -37,9 +37,9 @@ impl From<DhcpReservation> for Record {
             subnet_id: reservation.subnet_id,
             mac_address: reservation.mac_address.unwrap_or_default(),
             ip_address: reservation.ip_address,
-            hostname: given(reservation.hostname),
+            hostname: non_empty(reservation.hostname),
             client_id: reservation.client_id,
-            description: given(reservation.description),
+            description: non_empty(reservation.description),
             created_at: "",
         }
     }
@@ -56,20 +56,20 @@ struct Form {
 }
 
 impl Form {
-    /// What is left off is cleared.
-    fn request(self) -> Result<DhcpReservationRequest, Wrong> {
-        let mac_address = match given(self.mac_address) {
+    /// Converts the form. Omitted fields are cleared.
+    fn request(self) -> Result<DhcpReservationRequest, AifwError> {
+        let mac_address = match non_empty(self.mac_address) {
             None => None,
             Some(text) => {
                 let mac = text.parse::<MacAddr>();
-                Some(mac.map_err(|_| refused(format!("{text:?} is no hardware address")))?)
+                Some(mac.map_err(|_| bad_request(format!("{text:?} is not a MAC address")))?)
             }
         };
         Ok(DhcpReservationRequest {
-            subnet_id: self.subnet_id.and_then(given),
+            subnet_id: self.subnet_id.and_then(non_empty),
             ip_address: self.ip_address,
             mac_address,
-            client_id: self.client_id.and_then(given),
+            client_id: self.client_id.and_then(non_empty),
             circuit_id: None,
             hostname: self.hostname.unwrap_or_default(),
             description: self.description.unwrap_or_default(),
@@ -77,7 +77,7 @@ impl Form {
     }
 }
 
-async fn list(api: State<Arc<Api>>) -> Answer<Data<Vec<Record>>> {
+async fn list(api: State<Arc<Api>>) -> AifwResult<Data<Vec<Record>>> {
     let Enveloped(list, _) = dhcp::list_reservations(api, read(NoQuery {})).await?;
     Ok(Data(list.reservations.into_iter().map(Into::into).collect()))
 }
@@ -86,10 +86,10 @@ async fn add(
     caller: Caller,
     api: State<Arc<Api>>,
     Json(form): Json<Form>,
-) -> Answer<Created<Record>> {
+) -> AifwResult<Created<Record>> {
     let request = Body(form.request()?);
-    let (_, Enveloped(made, _)) = dhcp::create_reservation(caller, api, request).await?;
-    Ok(Created(made.into()))
+    let (_, Enveloped(created, _)) = dhcp::create_reservation(caller, api, request).await?;
+    Ok(Created(created.into()))
 }
 
 async fn change(
@@ -97,15 +97,15 @@ async fn change(
     api: State<Arc<Api>>,
     id: PathArg<Ipv4Addr>,
     Json(form): Json<Form>,
-) -> Answer<Data<Record>> {
+) -> AifwResult<Data<Record>> {
     let request = Body(form.request()?);
-    let Enveloped(now, _) = dhcp::update_reservation(caller, api, id, request).await?;
-    Ok(Data(now.into()))
+    let Enveloped(current, _) = dhcp::update_reservation(caller, api, id, request).await?;
+    Ok(Data(current.into()))
 }
 
-async fn remove(caller: Caller, api: State<Arc<Api>>, id: PathArg<Ipv4Addr>) -> Answer<Done> {
-    let Enveloped(gone, _) = dhcp::delete_reservation(caller, api, id).await?;
-    Ok(Done(format!("{} is no longer reserved", gone.id)))
+async fn remove(caller: Caller, api: State<Arc<Api>>, id: PathArg<Ipv4Addr>) -> AifwResult<Done> {
+    let Enveloped(deleted, _) = dhcp::delete_reservation(caller, api, id).await?;
+    Ok(Done(format!("Reservation {} deleted", deleted.id)))
 }
 
 pub(super) fn routes() -> Router<App> {

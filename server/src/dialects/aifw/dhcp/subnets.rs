@@ -1,7 +1,7 @@
-//! Pools of DHCP.
+//! DHCP pools, which AiFw calls subnets.
 
-use crate::dialects::aifw::rules::{address, given};
-use crate::dialects::aifw::{Answer, Created, Data, Done, Json, read};
+use crate::dialects::aifw::rules::{address, non_empty};
+use crate::dialects::aifw::{AifwResult, Created, Data, Done, Json, read};
 use crate::http::extract::{Body, Enveloped, NoQuery, PathArg};
 use crate::http::router::App;
 use crate::operations::dhcp;
@@ -26,7 +26,7 @@ struct Record {
     dns_servers: Option<String>,
     domain_name: Option<String>,
     lease_time: u32,
-    /// What follows from the lease time is `null`: the form would send it back beside another one.
+    /// Timers derived from the lease time are `null`; otherwise the form would send them back with a new lease time.
     max_lease_time: Option<u32>,
     renewal_time: Option<u32>,
     rebinding_time: Option<u32>,
@@ -38,12 +38,12 @@ struct Record {
     trusted_relays: Vec<String>,
     ntp_servers: Option<String>,
     options: Vec<DhcpOption>,
-    /// Nobody keeps it.
+    /// Not stored; always empty.
     created_at: &'static str,
 }
 
 fn joined(servers: &[Ipv4Addr]) -> Option<String> {
-    given(servers.iter().map(ToString::to_string).collect::<Vec<_>>().join(","))
+    non_empty(servers.iter().map(ToString::to_string).collect::<Vec<_>>().join(","))
 }
 
 impl From<DhcpSubnet> for Record {
@@ -56,7 +56,7 @@ impl From<DhcpSubnet> for Record {
             pool_end: subnet.pool_end,
             gateway: subnet.gateway,
             dns_servers: joined(&subnet.dns_servers),
-            domain_name: subnet.domain_name.and_then(given),
+            domain_name: subnet.domain_name.and_then(non_empty),
             lease_time: subnet.lease_time,
             max_lease_time: None,
             renewal_time: Some(subnet.renewal_time).filter(|s| *s != renewal),
@@ -65,7 +65,7 @@ impl From<DhcpSubnet> for Record {
             subnet_type: subnet.subnet_type,
             delegated_length: None,
             enabled: subnet.enabled,
-            description: given(subnet.description),
+            description: non_empty(subnet.description),
             trusted_relays: subnet.trusted_relays,
             ntp_servers: joined(&subnet.ntp_servers),
             options: subnet.options,
@@ -94,13 +94,13 @@ struct Form {
     trusted_relays: Option<Vec<String>>,
     ntp_servers: Option<Vec<Ipv4Addr>>,
     options: Option<Vec<DhcpOption>>,
-    /// Not AiFw's: a new pool needs it where several groups serve DHCP.
+    /// An extension to AiFw: required for a new pool if several groups serve DHCP.
     group: Option<String>,
 }
 
 impl Form {
-    /// What is left off is as for all pools, or cleared.
-    async fn request(self, api: State<Arc<Api>>) -> Answer<DhcpSubnetRequest> {
+    /// Converts the form. Omitted fields take the common setting or are cleared.
+    async fn request(self, api: State<Arc<Api>>) -> AifwResult<DhcpSubnetRequest> {
         let Enveloped(all, _) = dhcp::dhcp_config(api, read(NoQuery {})).await?;
         Ok(DhcpSubnetRequest {
             name: None,
@@ -127,7 +127,7 @@ impl Form {
     }
 }
 
-async fn list(api: State<Arc<Api>>) -> Answer<Data<Vec<Record>>> {
+async fn list(api: State<Arc<Api>>) -> AifwResult<Data<Vec<Record>>> {
     let Enveloped(list, _) = dhcp::list_subnets(api, read(NoQuery {})).await?;
     Ok(Data(list.subnets.into_iter().map(Into::into).collect()))
 }
@@ -136,10 +136,10 @@ async fn add(
     caller: Caller,
     api: State<Arc<Api>>,
     Json(form): Json<Form>,
-) -> Answer<Created<Record>> {
+) -> AifwResult<Created<Record>> {
     let request = Body(form.request(api.clone()).await?);
-    let (_, Enveloped(made, _)) = dhcp::create_subnet(caller, api, request).await?;
-    Ok(Created(made.into()))
+    let (_, Enveloped(created, _)) = dhcp::create_subnet(caller, api, request).await?;
+    Ok(Created(created.into()))
 }
 
 async fn change(
@@ -147,15 +147,15 @@ async fn change(
     api: State<Arc<Api>>,
     id: PathArg<String>,
     Json(form): Json<Form>,
-) -> Answer<Data<Record>> {
+) -> AifwResult<Data<Record>> {
     let request = Body(form.request(api.clone()).await?);
-    let Enveloped(now, _) = dhcp::update_subnet(caller, api, id, request).await?;
-    Ok(Data(now.into()))
+    let Enveloped(current, _) = dhcp::update_subnet(caller, api, id, request).await?;
+    Ok(Data(current.into()))
 }
 
-async fn remove(caller: Caller, api: State<Arc<Api>>, id: PathArg<String>) -> Answer<Done> {
-    let Enveloped(gone, _) = dhcp::delete_subnet(caller, api, id).await?;
-    Ok(Done(format!("DHCP pool {} is removed", gone.id)))
+async fn remove(caller: Caller, api: State<Arc<Api>>, id: PathArg<String>) -> AifwResult<Done> {
+    let Enveloped(deleted, _) = dhcp::delete_subnet(caller, api, id).await?;
+    Ok(Done(format!("DHCP pool {} deleted", deleted.id)))
 }
 
 pub(super) fn routes() -> Router<App> {

@@ -1,7 +1,7 @@
-//! Names that the name service blocks: lists of others, and single domains.
+//! DNS blocklists, custom blocks and the allowlist.
 
-use crate::dialects::aifw::forms::{Form, taken};
-use crate::dialects::aifw::{Answer, Bare, Json, read, refused};
+use crate::dialects::aifw::forms::{Form, extract};
+use crate::dialects::aifw::{AifwResult, Bare, Json, bad_request, read};
 use crate::http::extract::{Body, Enveloped, NoQuery, PathArg};
 use crate::http::router::App;
 use crate::operations::dns::{self, blocklists};
@@ -19,7 +19,7 @@ use std::sync::Arc;
 
 const LIST: [&str; 7] = ["name", "category", "url", "format", "action", "redirect_ip", "enabled"];
 
-/// A list. None is built in.
+/// A blocklist. There are no built-in ones.
 #[derive(Serialize)]
 struct Source {
     #[serde(flatten)]
@@ -32,15 +32,15 @@ fn source(list: Blocklist) -> Source {
 }
 
 #[derive(Deserialize)]
-struct Wanted {
+struct ListFilter {
     category: Option<String>,
     enabled: Option<bool>,
 }
 
 async fn lists(
     api: State<Arc<Api>>,
-    Query(Wanted { category, enabled }): Query<Wanted>,
-) -> Answer<Bare<Vec<Source>>> {
+    Query(ListFilter { category, enabled }): Query<ListFilter>,
+) -> AifwResult<Bare<Vec<Source>>> {
     let Enveloped(all, _) = blocklists::list_blocklists(api, read(NoQuery {})).await?;
     let all = all.blocklists.into_iter().filter(|list| {
         category.as_ref().is_none_or(|category| *category == list.config.category)
@@ -49,45 +49,53 @@ async fn lists(
     Ok(Bare(all.map(source).collect()))
 }
 
-async fn show(api: State<Arc<Api>>, id: PathArg<String>) -> Answer<Bare<Source>> {
+async fn show(api: State<Arc<Api>>, id: PathArg<String>) -> AifwResult<Bare<Source>> {
     let Enveloped(list, _) = blocklists::show_blocklist(api, id, read(NoQuery {})).await?;
     Ok(Bare(source(list)))
 }
 
-async fn add(caller: Caller, api: State<Arc<Api>>, Json(form): Json<Form>) -> Answer<Bare<Source>> {
-    let request = Body(taken(form, &LIST)?);
+async fn add(
+    caller: Caller,
+    api: State<Arc<Api>>,
+    Json(form): Json<Form>,
+) -> AifwResult<Bare<Source>> {
+    let request = Body(extract(form, &LIST)?);
     let (_, Enveloped(list, _)) = blocklists::create_blocklist(caller, api, request).await?;
     Ok(Bare(source(list)))
 }
 
-/// Changes what a form names; the rest stays.
+/// Updates the fields that the form contains and keeps the rest.
 async fn change(
     caller: Caller,
     api: State<Arc<Api>>,
     PathArg(id): PathArg<String>,
     Json(form): Json<Form>,
-) -> Answer<Bare<Source>> {
-    let now = blocklists::show_blocklist(api.clone(), PathArg(id.clone()), read(NoQuery {}));
-    let Enveloped(Blocklist { config, .. }, _) = now.await?;
-    let mut all = super::shown(&config, &LIST, Form::new());
+) -> AifwResult<Bare<Source>> {
+    let current = blocklists::show_blocklist(api.clone(), PathArg(id.clone()), read(NoQuery {}));
+    let Enveloped(Blocklist { config, .. }, _) = current.await?;
+    let mut all = super::to_form(&config, &LIST, Form::new());
     all.extend(form);
-    let request = Body(taken(all, &LIST)?);
+    let request = Body(extract(all, &LIST)?);
     let Enveloped(list, _) =
         blocklists::update_blocklist(caller, api, PathArg(id), request).await?;
     Ok(Bare(source(list)))
 }
 
-async fn remove(caller: Caller, api: State<Arc<Api>>, id: PathArg<String>) -> Answer<StatusCode> {
+async fn remove(
+    caller: Caller,
+    api: State<Arc<Api>>,
+    id: PathArg<String>,
+) -> AifwResult<StatusCode> {
     blocklists::delete_blocklist(caller, api, id).await?;
     Ok(StatusCode::NO_CONTENT)
 }
 
-async fn refresh(api: State<Arc<Api>>, id: PathArg<String>) -> Answer<Bare<BlocklistOutcome>> {
+async fn refresh(api: State<Arc<Api>>, id: PathArg<String>) -> AifwResult<Bare<BlocklistOutcome>> {
     let Enveloped(outcome, _) = blocklists::refresh_blocklist(api, id).await?;
     Ok(Bare(outcome))
 }
 
-async fn refresh_all(api: State<Arc<Api>>) -> Answer<Bare<Vec<BlocklistOutcome>>> {
+async fn refresh_all(api: State<Arc<Api>>) -> AifwResult<Bare<Vec<BlocklistOutcome>>> {
     let Enveloped(all, _) = blocklists::refresh_blocklists(api).await?;
     Ok(Bare(all.outcomes))
 }
@@ -101,13 +109,13 @@ async fn switch(
     caller: Caller,
     api: State<Arc<Api>>,
     Json(Switch { enabled }): Json<Switch>,
-) -> Answer<Bare<BlocklistsEnabled>> {
-    let wanted = Body(BlocklistsEnabled { enabled });
-    let Enveloped(now, _) = blocklists::set_blocking(caller, api, wanted).await?;
-    Ok(Bare(now))
+) -> AifwResult<Bare<BlocklistsEnabled>> {
+    let requested = Body(BlocklistsEnabled { enabled });
+    let Enveloped(current, _) = blocklists::set_blocking(caller, api, requested).await?;
+    Ok(Bare(current))
 }
 
-/// When lists are fetched, in the form of cron with seconds.
+/// Refresh schedule, as a cron expression with a seconds field.
 #[derive(Serialize, Deserialize)]
 struct Schedule {
     cron: String,
@@ -122,7 +130,7 @@ fn cron(hours: u32) -> String {
     if hours < 24 { format!("0 0 */{hours} * * *") } else { format!("0 0 0 */{} * *", hours / 24) }
 }
 
-/// The hours between two looks that a schedule means.
+/// Converts a cron expression to an interval in hours; `None` if it is not a simple interval.
 fn hours(cron: &str) -> Option<u32> {
     let words: Vec<_> = cron.split_whitespace().collect();
     let [_, _, hour, day, "*", "*"] = words.as_slice() else { return None };
@@ -137,35 +145,35 @@ fn hours(cron: &str) -> Option<u32> {
     }
 }
 
-async fn schedule(api: State<Arc<Api>>) -> Answer<Bare<Schedule>> {
-    let Enveloped(now, _) = dns::dns_config(api, read(NoQuery {})).await?;
-    let enabled = now.blocklists_enabled.unwrap_or_default();
-    let cron = cron(now.refresh_hours.unwrap_or(24));
+async fn schedule(api: State<Arc<Api>>) -> AifwResult<Bare<Schedule>> {
+    let Enveloped(current, _) = dns::dns_config(api, read(NoQuery {})).await?;
+    let enabled = current.blocklists_enabled.unwrap_or_default();
+    let cron = cron(current.refresh_hours.unwrap_or(24));
     Ok(Bare(Schedule { cron, on_boot: true, concurrency: 1, enabled }))
 }
 
 async fn set_schedule(
     caller: Caller,
     api: State<Arc<Api>>,
-    Json(wanted): Json<Schedule>,
-) -> Answer<Bare<Schedule>> {
-    let refresh_hours = hours(&wanted.cron).ok_or_else(|| {
-        refused("Lists are fetched every so many hours or days, such as 0 0 */6 * * *")
+    Json(requested): Json<Schedule>,
+) -> AifwResult<Bare<Schedule>> {
+    let refresh_hours = hours(&requested.cron).ok_or_else(|| {
+        bad_request("The schedule must be an interval of hours or days, such as 0 0 */6 * * *")
     })?;
     let request = DnsSettings {
         refresh_hours: Some(refresh_hours),
-        blocklists_enabled: Some(wanted.enabled),
+        blocklists_enabled: Some(requested.enabled),
         ..DnsSettings::default()
     };
     dns::set_dns_config(caller, api.clone(), Body(request)).await?;
     schedule(api).await
 }
 
-fn pattern(form: Form) -> Answer<Body<DnsPatternRequest>> {
-    Ok(Body(taken(form, &["pattern", "note"])?))
+fn pattern(form: Form) -> AifwResult<Body<DnsPatternRequest>> {
+    Ok(Body(extract(form, &["pattern", "note"])?))
 }
 
-async fn blocked(api: State<Arc<Api>>) -> Answer<Bare<Vec<DnsPattern>>> {
+async fn blocked(api: State<Arc<Api>>) -> AifwResult<Bare<Vec<DnsPattern>>> {
     let Enveloped(list, _) = blocklists::list_customblocks(api, read(NoQuery {})).await?;
     Ok(Bare(list.patterns))
 }
@@ -174,17 +182,21 @@ async fn block(
     caller: Caller,
     api: State<Arc<Api>>,
     Json(form): Json<Form>,
-) -> Answer<Bare<DnsPattern>> {
-    let made = blocklists::create_customblock(caller, api, pattern(form)?).await?;
-    Ok(Bare(made.1.0))
+) -> AifwResult<Bare<DnsPattern>> {
+    let created = blocklists::create_customblock(caller, api, pattern(form)?).await?;
+    Ok(Bare(created.1.0))
 }
 
-async fn unblock(caller: Caller, api: State<Arc<Api>>, id: PathArg<String>) -> Answer<StatusCode> {
+async fn unblock(
+    caller: Caller,
+    api: State<Arc<Api>>,
+    id: PathArg<String>,
+) -> AifwResult<StatusCode> {
     blocklists::delete_customblock(caller, api, id).await?;
     Ok(StatusCode::NO_CONTENT)
 }
 
-async fn allowed(api: State<Arc<Api>>) -> Answer<Bare<Vec<DnsPattern>>> {
+async fn allowed(api: State<Arc<Api>>) -> AifwResult<Bare<Vec<DnsPattern>>> {
     let Enveloped(list, _) = blocklists::list_allowed_domains(api, read(NoQuery {})).await?;
     Ok(Bare(list.patterns))
 }
@@ -193,12 +205,16 @@ async fn allow(
     caller: Caller,
     api: State<Arc<Api>>,
     Json(form): Json<Form>,
-) -> Answer<Bare<DnsPattern>> {
-    let made = blocklists::create_allowed_domain(caller, api, pattern(form)?).await?;
-    Ok(Bare(made.1.0))
+) -> AifwResult<Bare<DnsPattern>> {
+    let created = blocklists::create_allowed_domain(caller, api, pattern(form)?).await?;
+    Ok(Bare(created.1.0))
 }
 
-async fn forget(caller: Caller, api: State<Arc<Api>>, id: PathArg<String>) -> Answer<StatusCode> {
+async fn remove_allowed(
+    caller: Caller,
+    api: State<Arc<Api>>,
+    id: PathArg<String>,
+) -> AifwResult<StatusCode> {
     blocklists::delete_allowed_domain(caller, api, id).await?;
     Ok(StatusCode::NO_CONTENT)
 }
@@ -214,7 +230,7 @@ pub(super) fn routes() -> Router<App> {
         .route("/api/v1/dns/customblocks", get(blocked).post(block))
         .route("/api/v1/dns/customblocks/{id}", delete(unblock))
         .route("/api/v1/dns/whitelist", get(allowed).post(allow))
-        .route("/api/v1/dns/whitelist/{id}", delete(forget))
+        .route("/api/v1/dns/whitelist/{id}", delete(remove_allowed))
 }
 
 #[cfg(test)]

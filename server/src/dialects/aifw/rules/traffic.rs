@@ -1,12 +1,12 @@
-//! What a rule matches, between the words of AiFw and those of the configuration.
+//! Conversion of rule match criteria between AiFw's syntax and ours.
 
-use crate::dialects::aifw::{Wrong, refused};
+use crate::dialects::aifw::{AifwError, bad_request};
 use api::types::firewall::{RuleMatchRequest, RuleProtocol};
 use ipnet::Ipv4Net;
 use serde::{Deserialize, Serialize};
 use std::fmt;
 
-/// A port, or the alias of a rule that was not made by AiFw's clients.
+/// A port number, or a port alias in a rule that was not created through AiFw.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(untagged, expecting = "a port is a number up to 65535")]
 pub(crate) enum Port {
@@ -30,7 +30,7 @@ pub(crate) struct Ports {
 }
 
 impl Ports {
-    /// From the text of the configuration.
+    /// Parses a port, range or alias in configuration syntax.
     pub(crate) fn of(text: &str) -> Self {
         let number = |text: &str| text.trim().parse().ok().map(Port::Number);
         let (start, end) = text.split_once('-').unwrap_or((text, text));
@@ -41,7 +41,7 @@ impl Ports {
     }
 }
 
-/// Ports in the text of the configuration, where none are empty.
+/// Formats a port range in configuration syntax; empty means any port.
 pub(crate) fn ports(start: Option<&Port>, end: Option<&Port>) -> String {
     match (start, end) {
         (Some(start), Some(end)) if start != end => format!("{start}-{end}"),
@@ -50,9 +50,9 @@ pub(crate) fn ports(start: Option<&Port>, end: Option<&Port>) -> String {
     }
 }
 
-/// Both ends of what a rule matches, as forms have them.
+/// Source and destination fields of a rule form.
 #[derive(Deserialize)]
-pub(crate) struct Ends {
+pub(crate) struct Endpoints {
     src_addr: Option<String>,
     src_port_start: Option<Port>,
     src_port_end: Option<Port>,
@@ -61,8 +61,8 @@ pub(crate) struct Ends {
     dst_port_end: Option<Port>,
 }
 
-impl Ends {
-    /// What is left off means any.
+impl Endpoints {
+    /// Converts the fields. An omitted field means any.
     pub(crate) fn request(&self) -> RuleMatchRequest {
         RuleMatchRequest {
             src_addr: Some(address(self.src_addr.as_deref())),
@@ -73,7 +73,7 @@ impl Ends {
     }
 }
 
-/// An address of a form. An alias stands in angle brackets there, and bits behind the prefix length do not count.
+/// Converts an address from a form: strips an alias's angle brackets and clears a network's host bits.
 pub(crate) fn address(text: Option<&str>) -> String {
     let text = text.unwrap_or_default().trim();
     let alias = text.strip_prefix('<').and_then(|text| text.strip_suffix('>'));
@@ -86,13 +86,13 @@ pub(crate) fn address(text: Option<&str>) -> String {
     }
 }
 
-/// The other way round.
-pub(crate) fn shown_address(text: String) -> String {
+/// Converts an address to AiFw's syntax.
+pub(crate) fn aifw_address(text: String) -> String {
     let is_alias = text.starts_with(|c: char| c.is_ascii_alphabetic()) && !text.contains(':');
     if is_alias && text != "any" && text != "self" { format!("<{text}>") } else { text }
 }
 
-pub(crate) fn protocol(text: &str) -> Result<RuleProtocol, Wrong> {
+pub(crate) fn protocol(text: &str) -> Result<RuleProtocol, AifwError> {
     Ok(match text.to_lowercase().as_str() {
         "any" | "*" => RuleProtocol::Any,
         "tcp" => RuleProtocol::Tcp,
@@ -103,18 +103,18 @@ pub(crate) fn protocol(text: &str) -> Result<RuleProtocol, Wrong> {
         "esp" => RuleProtocol::Esp,
         "ah" => RuleProtocol::Ah,
         "gre" => RuleProtocol::Gre,
-        _ => return Err(refused(format!("{text:?} is no protocol of a rule"))),
+        _ => return Err(bad_request(format!("{text:?} is not a supported protocol"))),
     })
 }
 
-/// Whether `now` is `before`, or the first port of that range.
-pub(crate) fn begins(before: Option<&String>, now: Option<&String>) -> bool {
-    match (before, now) {
-        (Some(before), Some(now)) => {
-            let rest = before.strip_prefix(now.as_str());
+/// Returns whether `current` equals `before` or is the first port of that range.
+pub(crate) fn is_same_or_first_port(before: Option<&String>, current: Option<&String>) -> bool {
+    match (before, current) {
+        (Some(before), Some(current)) => {
+            let rest = before.strip_prefix(current.as_str());
             rest.is_some_and(|rest| rest.is_empty() || rest.starts_with('-'))
         }
-        (before, now) => before == now,
+        (before, current) => before == current,
     }
 }
 
@@ -124,8 +124,8 @@ mod tests {
     use serde_json::{Value, json};
 
     #[test]
-    fn addresses_and_ports_are_written_as_the_interface_has_them() {
-        for (form, ours, shown) in [
+    fn addresses_and_ports_convert_to_and_from_aifw_syntax() {
+        for (form, ours, rendered) in [
             ("", "any", "any"),
             ("Interface address", "any", "any"),
             ("<web>", "web", "<web>"),
@@ -135,15 +135,15 @@ mod tests {
             ("self", "self", "self"),
         ] {
             assert_eq!(address(Some(form)), ours);
-            assert_eq!(shown_address(ours.to_owned()), shown);
+            assert_eq!(aifw_address(ours.to_owned()), rendered);
         }
         for (text, start, end) in [
             ("443", json!(443), json!(443)),
             ("8000-8100", json!(8000), json!(8100)),
             ("web-1", json!("web-1"), json!("web-1")),
         ] {
-            let shown = serde_json::to_value(Ports::of(text)).unwrap();
-            assert_eq!(shown, json!({ "start": start, "end": end }));
+            let rendered = serde_json::to_value(Ports::of(text)).unwrap();
+            assert_eq!(rendered, json!({ "start": start, "end": end }));
             let port = |value: &Value| serde_json::from_value::<Port>(value.clone()).unwrap();
             assert_eq!(ports(Some(&port(&start)), Some(&port(&end))), text);
         }

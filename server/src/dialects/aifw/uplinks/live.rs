@@ -1,8 +1,8 @@
-//! Probes and flows, and the buttons for what Linux does by itself.
+//! Multi-WAN probes and flows, and stubs for AiFw actions that Linux does not need.
 
 use super::records::{mos, record};
 use super::{Id, Node, Records, items, settings};
-use crate::dialects::aifw::{Answer, Data, Done, Json, read, time};
+use crate::dialects::aifw::{AifwResult, Data, Done, Json, read, time};
 use crate::http::extract::{Body, NoQuery, Read};
 use crate::http::router::App;
 use crate::operations::uplinks;
@@ -16,10 +16,10 @@ use axum::routing::{get, post};
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// As many tables as AiFw can have; Linux has more.
+/// AiFw's maximum number of routing tables; Linux has more.
 const FIBS: u32 = 65_536;
 
-async fn sla(api: Node, id: Id, query: Read<SlaQuery>) -> Answer<Data<Vec<Value>>> {
+async fn sla(api: Node, id: Id, query: Read<SlaQuery>) -> AifwResult<Data<Vec<Value>>> {
     let gateway = id.0.clone();
     let sample = |one: GatewaySample| {
         json!({
@@ -33,7 +33,7 @@ async fn sla(api: Node, id: Id, query: Read<SlaQuery>) -> Answer<Data<Vec<Value>
     ))
 }
 
-async fn events(api: Node, id: Id) -> Answer<Data<Vec<Value>>> {
+async fn events(api: Node, id: Id) -> AifwResult<Data<Vec<Value>>> {
     let gateway = id.0.clone();
     let event = |(n, one): (usize, GatewayEvent)| {
         json!({
@@ -45,8 +45,8 @@ async fn events(api: Node, id: Id) -> Answer<Data<Vec<Value>>> {
     Ok(Data(all.into_iter().enumerate().map(event).collect()))
 }
 
-/// It probes. The result that AiFw's buttons send along is none.
-async fn probe(api: Node, id: Id) -> Answer<Data<Value>> {
+/// Runs a real probe, and ignores the result that AiFw's buttons send along.
+async fn probe(api: Node, id: Id) -> AifwResult<Data<Value>> {
     Ok(Data(record(
         "gateways",
         &uplinks::probe_gateway(api, id).await?.0,
@@ -54,7 +54,7 @@ async fn probe(api: Node, id: Id) -> Answer<Data<Value>> {
     )))
 }
 
-async fn active(api: Node, id: Id) -> Answer<Data<Value>> {
+async fn active(api: Node, id: Id) -> AifwResult<Data<Value>> {
     let is_single = settings(&api)
         .await?
         .groups
@@ -71,7 +71,7 @@ async fn active(api: Node, id: Id) -> Answer<Data<Value>> {
     Ok(Data(json!({ "selection": selection, "gateways": gateways })))
 }
 
-/// Uplinks share an interface, so the names of their gateways stand for it.
+/// Returns the names of a flow's gateways. They replace the interface name, because uplinks share one interface.
 fn names(way: &FlowWay, all: &UplinksConfig) -> Option<String> {
     let name = |id: &String| {
         all.gateways.get(id).map(|one| one.name.clone()).filter(|name| !name.is_empty())
@@ -81,7 +81,7 @@ fn names(way: &FlowWay, all: &UplinksConfig) -> Option<String> {
     (!names.is_empty()).then(|| names.join(", "))
 }
 
-async fn flows(api: Node) -> Answer<Data<Vec<Value>>> {
+async fn flows(api: Node) -> AifwResult<Data<Vec<Value>>> {
     let all = settings(&api).await?;
     let flow = |(n, one): (usize, UplinkFlow)| {
         json!({
@@ -101,7 +101,7 @@ async fn flows(api: Node) -> Answer<Data<Vec<Value>>> {
     ))
 }
 
-/// What the policies that are on say, each in a line.
+/// Formats each enabled policy as one line.
 fn lines(policies: &BTreeMap<String, UplinkPolicyConfig>) -> BTreeSet<String> {
     let line = |one: &UplinkPolicyConfig| {
         let end = |address: &str, port: &Option<String>| {
@@ -119,21 +119,21 @@ fn lines(policies: &BTreeMap<String, UplinkPolicyConfig>) -> BTreeSet<String> {
     policies.values().filter(|one| one.enabled).map(line).collect()
 }
 
-async fn preview(api: Node, Json(new): Json<Records>) -> Answer<Data<Value>> {
+async fn preview(api: Node, Json(new): Json<Records>) -> AifwResult<Data<Value>> {
     let all = settings(&api).await?;
     let policies = items("policies", &BTreeMap::new(), new.policies, None)?;
-    let (now, then) = (lines(&all.policies), lines(&policies));
+    let (current, planned) = (lines(&all.policies), lines(&policies));
     let note =
         |severity: &str, message: String| json!({ "severity": severity, "message": message });
-    let (told, mut notes) =
+    let (preview, mut notes) =
         match uplinks::preview_uplinks(api, Body(PreviewRequest { policies })).await {
             Err(error @ ApiError::Invalid { .. }) => {
                 (UplinkFlowList::default(), vec![note("error", error.to_string())])
             }
-            told => (told?.0, Vec::new()),
+            preview => (preview?.0, Vec::new()),
         };
     notes.extend(
-        told.is_partial.then(|| note("info", "More flows may move than are listed".to_owned())),
+        preview.is_partial.then(|| note("info", "More flows may move than are listed".to_owned())),
     );
     let moved = |one: &UplinkFlow| {
         json!({
@@ -142,21 +142,21 @@ async fn preview(api: Node, Json(new): Json<Records>) -> Answer<Data<Value>> {
         })
     };
     Ok(Data(json!({
-        "affected_flows": told.flows.iter().map(moved).collect::<Vec<_>>(), "would_strand_mgmt": false, "validation": notes,
-        "new_rules": Vec::from_iter(then.difference(&now)), "removed_rules": Vec::from_iter(now.difference(&then)),
+        "affected_flows": preview.flows.iter().map(moved).collect::<Vec<_>>(), "would_strand_mgmt": false, "validation": notes,
+        "new_rules": Vec::from_iter(planned.difference(&current)), "removed_rules": Vec::from_iter(current.difference(&planned)),
     })))
 }
 
-/// Nothing waits for it; it tells what a kernel has not taken.
-async fn apply(api: Node) -> Answer<Done> {
+/// Applies nothing, since changes take effect immediately, but reports a node whose kernel rejected them.
+async fn apply(api: Node) -> AifwResult<Done> {
     let nodes = uplinks::uplink_status(api, read(NoQuery {})).await?.0.nodes;
     match nodes.into_iter().find_map(|one| Some((one.node, one.problem?))) {
         Some((node, why)) => Err(ApiError::conflict(format!("node {node}: {why}")).into()),
-        None => Ok(Done("In force on every data node".to_owned())),
+        None => Ok(Done("Applied on every data node".to_owned())),
     }
 }
 
-async fn fibs(api: Node) -> Answer<Data<Value>> {
+async fn fibs(api: Node) -> AifwResult<Data<Value>> {
     let numbers = settings(&api).await?.instances.into_values().map(|one| one.fib_number);
     Ok(Data(json!({ "net_fibs": FIBS, "used": numbers.chain([0]).collect::<BTreeSet<_>>() })))
 }
@@ -164,14 +164,11 @@ async fn fibs(api: Node) -> Answer<Data<Value>> {
 pub(super) fn routes() -> Router<App> {
     let enable = async || {
         Data(
-            json!({ "message": "Linux has all routing tables", "net_fibs": FIBS, "already_enabled": true, "reboot_scheduled": false }),
+            json!({ "message": "All routing tables are always available on Linux", "net_fibs": FIBS, "already_enabled": true, "reboot_scheduled": false }),
         )
     };
     let seed = async || {
-        Done(
-            "No leak is needed: a node's own packets always take the routes of its machine"
-                .to_owned(),
-        )
+        Done("No leak is needed: a node's own traffic always uses the host's routes".to_owned())
     };
     Router::new()
         .route("/api/v1/multiwan/gateways/{id}/sla", get(sla))
@@ -179,7 +176,7 @@ pub(super) fn routes() -> Router<App> {
         .route("/api/v1/multiwan/gateways/{id}/probe-now", post(probe))
         .route("/api/v1/multiwan/groups/{id}/active", get(active))
         .route("/api/v1/multiwan/flows", get(flows))
-        // No flow is tied to the way that it began on.
+        // Flows are not pinned to their original uplink, so there is nothing to migrate.
         .route(
             "/api/v1/multiwan/flows/{label}/migrate",
             post(async || Data(json!({ "killed": 0 }))),

@@ -1,14 +1,14 @@
-//! Items of uplinks as AiFw's records, and back. Most fields have the same names.
+//! Conversion between multi-WAN settings and AiFw's records. Most fields have the same names.
 
 use crate::dialects::aifw::forms::{Form, check, fields};
-use crate::dialects::aifw::{Answer, refused, time};
+use crate::dialects::aifw::{AifwResult, bad_request, time};
 use api::types::config::{DEFAULT_INSTANCE, UplinksConfig};
 use api::types::uplinks::GatewayHealth;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
-/// Fields that the settings leave out while they say nothing, by kind.
+/// Returns the fields of `kind` that the settings omit when unset.
 fn optional(kind: &str) -> &'static [&'static str] {
     match kind {
         "gateways" => &[
@@ -25,7 +25,7 @@ fn optional(kind: &str) -> &'static [&'static str] {
     }
 }
 
-/// How a call would sound through a gateway, from 1 to 4.5: a simple form of the E-model of ITU-T G.107.
+/// Estimates the mean opinion score of a gateway, from 1 to 4.5, with a simplified E-model (ITU-T G.107).
 pub(super) fn mos(rtt_ms: Option<f64>, jitter_ms: Option<f64>, loss_pct: f64) -> Option<f64> {
     let delay = rtt_ms? / 2.0 + 2.0 * jitter_ms.unwrap_or(0.0);
     let r = (93.2
@@ -38,12 +38,12 @@ pub(super) fn mos(rtt_ms: Option<f64>, jitter_ms: Option<f64>, loss_pct: f64) ->
 
 pub(super) fn default_instance() -> Value {
     json!({
-        "id": DEFAULT_INSTANCE, "name": DEFAULT_INSTANCE, "fib_number": 0, "description": "The routes of the machine",
+        "id": DEFAULT_INSTANCE, "name": DEFAULT_INSTANCE, "fib_number": 0, "description": "The host's routes",
         "mgmt_reachable": true, "status": "active", "created_at": time(0), "updated_at": time(0),
     })
 }
 
-/// The record of an item that an operation has shown.
+/// Converts an item from a native operation to an AiFw record.
 pub(super) fn record(kind: &str, item: &impl Serialize, all: &UplinksConfig) -> Value {
     let mut record: Form =
         optional(kind).iter().map(|name| ((*name).to_owned(), Value::Null)).collect();
@@ -80,7 +80,7 @@ pub(super) fn record(kind: &str, item: &impl Serialize, all: &UplinksConfig) -> 
                 "status": status, "ip_version": version, "action_kind": action, "dscp_in": null, "geoip_country": null, "schedule_id": null,
             })
         }
-        // The interface lets nobody change an instance that reaches the management.
+        // The UI makes an instance read-only if it is marked as the management instance.
         "instances" => json!({ "status": status, "mgmt_reachable": false }),
         "groups" => json!({ "kill_states_on_failover": false }),
         _ => json!({}),
@@ -95,24 +95,24 @@ pub(super) fn record(kind: &str, item: &impl Serialize, all: &UplinksConfig) -> 
 
 const VERSIONS: [(&str, &str); 3] = [("inet", "v4"), ("inet6", "v6"), ("both", "both")];
 
-/// What a form makes of an item: what is absent stays, and what is empty goes.
+/// Merges a form into an item. Omitted fields keep their values; empty ones are cleared.
 pub(super) fn item<T: Serialize + DeserializeOwned>(
     kind: &str,
-    now: &T,
+    current: &T,
     mut form: Form,
-) -> Answer<T> {
+) -> AifwResult<T> {
     check(&form, &fields(json!({ "dscp_in": null, "geoip_country": null, "schedule_id": null })))?;
     if let Some(status) = form.get("status").and_then(Value::as_str) {
         form.insert("enabled".to_owned(), json!(status != "disabled"));
     }
     let version = VERSIONS
         .iter()
-        .find(|(_, theirs)| form.get("ip_version").is_some_and(|given| given == theirs));
+        .find(|(_, theirs)| form.get("ip_version").is_some_and(|value| value == theirs));
     form.extend(version.map(|(ours, _)| ("ip_version".to_owned(), json!(ours))));
-    let mut item = fields(json!(now));
+    let mut item = fields(json!(current));
     form.retain(|name, _| item.contains_key(name) || optional(kind).contains(&name.as_str()));
     for (name, value) in form {
-        // Fields for percent and milliseconds take fractions there.
+        // AiFw allows fractions in percent and millisecond fields; round them.
         let whole = value.as_f64().and_then(|number| format!("{number:.0}").parse::<u64>().ok());
         if value.is_null() || value == "" {
             item.remove(&name);
@@ -120,5 +120,5 @@ pub(super) fn item<T: Serialize + DeserializeOwned>(
             item.insert(name, whole.map_or(value, Value::from));
         }
     }
-    serde_json::from_value(Value::Object(item)).map_err(|error| refused(error.to_string()))
+    serde_json::from_value(Value::Object(item)).map_err(|error| bad_request(error.to_string()))
 }
