@@ -105,7 +105,7 @@ impl Actor {
     }
 
     /// Returns the revision of an earlier request with the same key that succeeded within `tries` attempts.
-    pub(super) fn original_revision(
+    pub(super) fn earlier_revision(
         &self,
         state: &State,
         audit: &AuditEvent,

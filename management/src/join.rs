@@ -83,7 +83,7 @@ pub async fn make_token(
 ///
 /// # Errors
 /// A message for the operator.
-pub(crate) async fn ticket_of(member: &Member, node: NodeId) -> Result<String, String> {
+pub(crate) async fn rejoin_token(member: &Member, node: NodeId) -> Result<String, String> {
     let state = member.local.store.state();
     let known = state.node(node).cloned().ok_or("this node is not a cluster member")?;
     if state.level() < LEVEL_OPERATIONS {

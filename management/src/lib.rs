@@ -41,7 +41,7 @@ use std::sync::Arc;
 /// Returns the handler for management requests from other nodes.
 #[must_use]
 pub fn above() -> Above {
-    Arc::new(|member, from, request| Box::pin(answer(member, from, request)))
+    Arc::new(|member, from, request| Box::pin(handle_request(member, from, request)))
 }
 
 /// Starts a member's background management tasks.
@@ -54,8 +54,12 @@ pub fn start(member: &Member) {
     tokio::spawn(machine::packages::watch(member.local.clone()));
 }
 
-#[expect(clippy::wildcard_enum_match_arm, reason = "the gateway answers all others itself")]
-async fn answer(member: Arc<Member>, from: NodeId, request: Request) -> Result<Vec<u8>, String> {
+#[expect(clippy::wildcard_enum_match_arm, reason = "the gateway handles all other requests")]
+async fn handle_request(
+    member: Arc<Member>,
+    from: NodeId,
+    request: Request,
+) -> Result<Vec<u8>, String> {
     let local = &member.local;
     let encoded = match request {
         Request::DryRun { tree, revision } => {
@@ -74,8 +78,8 @@ async fn answer(member: Arc<Member>, from: NodeId, request: Request) -> Result<V
             let list = interface_details(&local.config, &local.store.state()).await;
             serde_json::to_vec(&list.map_err(|e| e.to_string())?)
         }
-        Request::Return => serde_json::to_vec(&join::ticket_of(&member, from).await?),
-        other => return Err(format!("the gateway answers this itself: {other:?}")),
+        Request::Return => serde_json::to_vec(&join::rejoin_token(&member, from).await?),
+        other => return Err(format!("not a management request: {other:?}")),
     };
     encoded.map_err(|e| e.to_string())
 }

@@ -1,6 +1,6 @@
 //! HTTP layer: router, authentication, authorization, OpenAPI document and streams.
 
-mod access;
+pub(crate) mod access;
 pub mod extract;
 pub(crate) mod lockout;
 mod openapi;

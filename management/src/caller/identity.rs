@@ -12,7 +12,7 @@ use std::net::IpAddr;
 pub struct Origin {
     /// Address of the client.
     pub address: Option<IpAddr>,
-    /// Id of the request.
+    /// ID of the request.
     pub request_id: String,
 }
 
@@ -46,7 +46,7 @@ pub enum CredentialRef {
         username: String,
         /// The user's generation at login.
         generation: u64,
-        /// Id of the access token.
+        /// ID of the access token.
         jti: String,
         /// Refresh token family. The login lasts as long as the family does.
         family: Option<String>,
@@ -101,7 +101,7 @@ pub struct Session {
     pub permissions: PermissionSet,
     /// The user's generation.
     pub generation: u64,
-    /// Id of the access token.
+    /// ID of the access token.
     pub jti: String,
     /// Expiry of the access token, in Unix time.
     pub access_expires_at: u64,

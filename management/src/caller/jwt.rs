@@ -19,7 +19,7 @@ const TOKEN_BYTES_MAX: usize = 4096;
 /// Claims of an access token.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Claims {
-    /// Id of the user, which is its login name.
+    /// ID of the user, which is its login name.
     pub sub: String,
     /// Login name.
     pub username: String,
@@ -30,7 +30,7 @@ pub struct Claims {
     /// The user's generation at the time of issue.
     #[serde(rename = "gen")]
     pub generation: u64,
-    /// Id of the token.
+    /// ID of the token.
     pub jti: String,
     /// Refresh token family, if any.
     #[serde(default, skip_serializing_if = "Option::is_none")]

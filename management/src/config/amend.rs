@@ -143,7 +143,7 @@ impl ConfigStore {
             }
             // Detect a retried request before planning: `plan` would reject what the original already created or
             // deleted.
-            if let Some(at) = actor.original_revision(&state, &commit_event(), TRIES) {
+            if let Some(at) = actor.earlier_revision(&state, &commit_event(), TRIES) {
                 return Ok((empty_response(at.0), Meta::at(at)));
             }
             let subject = store::check_version(&state, RUNNING, actor)?;

@@ -382,8 +382,8 @@ impl ConfigStore {
         let here = host_errors(&self.local, state, compiled);
         let (responses, mut errors) = tokio::join!(others, here);
         let mut unresponsive = Vec::new();
-        for (node, answer) in nodes.iter().zip(responses) {
-            match answer {
+        for (node, response) in nodes.iter().zip(responses) {
+            match response {
                 Ok(found) => errors.extend(found.into_iter().map(|e| {
                     FieldError::new(e.path, format!("node {}: {}", node.name, e.message))
                 })),
@@ -406,8 +406,8 @@ impl ConfigStore {
         // At this feature level every member accepts a list of changes.
         if state.level() >= LEVEL_PARTS {
             let request = Request::TryChanges { changes: json!(changes), version, revision };
-            let answer = self.local.ask::<Option<_>>(node, &request, DRY_RUN_TIMEOUT).await?;
-            if let Some(errors) = answer {
+            let response = self.local.ask::<Option<_>>(node, &request, DRY_RUN_TIMEOUT).await?;
+            if let Some(errors) = response {
                 return Ok(errors);
             }
         }
@@ -466,27 +466,25 @@ pub(super) fn delete_confirm(expect: Expect) -> DocumentOp {
 }
 
 fn check_request(request: &CommitRequest) -> Result<(), ApiError> {
-    check_comment_and_timeout("comment", &request.comment, "confirm_s", request.confirm_s)
+    let timeout = request.confirm_s.and_then(|s| timeout_error("confirm_s", s));
+    reject(comment_error("comment", &request.comment).into_iter().chain(timeout))
 }
 
-/// Validates the comment and the confirmation timeout of a commit or confirmation window. The `*_field` parameters name
-/// the request's fields in errors.
-pub(super) fn check_comment_and_timeout(
-    comment_field: &str,
-    comment: &str,
-    timeout_field: &str,
-    timeout_s: Option<u32>,
-) -> Result<(), ApiError> {
-    let mut errors = Vec::new();
-    if comment.len() > COMMENT_BYTES_MAX {
-        let message = format!("must be at most {COMMENT_BYTES_MAX} bytes");
-        errors.push(FieldError::new(comment_field, message));
-    }
-    if let Some(s) = timeout_s
-        && !CONFIRM_S.contains(&s)
-    {
-        let (low, high) = CONFIRM_S.into_inner();
-        errors.push(FieldError::new(timeout_field, format!("must be {low} to {high}")));
-    }
+/// Returns an error for `field` if `comment` is too long.
+pub(super) fn comment_error(field: &str, comment: &str) -> Option<FieldError> {
+    (comment.len() > COMMENT_BYTES_MAX)
+        .then(|| FieldError::new(field, format!("must be at most {COMMENT_BYTES_MAX} bytes")))
+}
+
+/// Returns an error for `field` if the confirmation timeout is out of range.
+pub(super) fn timeout_error(field: &str, timeout_s: u32) -> Option<FieldError> {
+    let (low, high) = CONFIRM_S.into_inner();
+    (!CONFIRM_S.contains(&timeout_s))
+        .then(|| FieldError::new(field, format!("must be {low} to {high}")))
+}
+
+/// Fails with [`ApiError::Invalid`] unless `errors` is empty.
+pub(super) fn reject(errors: impl IntoIterator<Item = FieldError>) -> Result<(), ApiError> {
+    let errors = Vec::from_iter(errors);
     if errors.is_empty() { Ok(()) } else { Err(ApiError::Invalid { errors }) }
 }

@@ -2,7 +2,7 @@
 
 use super::affected::validate;
 use super::archive::tree_of;
-use super::commit::{Plan, check_comment_and_timeout, dry_run, empty_response};
+use super::commit::{Plan, comment_error, dry_run, empty_response, reject, timeout_error};
 use super::store::{ConfigStore, check_version, hash, masked_changes};
 use super::stored::{self, CANDIDATE, CONFIRM, Confirm, candidate, running_tree, unchanged_since};
 use super::tree::Tree;
@@ -140,7 +140,7 @@ impl ConfigStore {
         comment: &str,
         actor: &Actor,
     ) -> Result<(CommitResponse, Meta), ApiError> {
-        check_comment_and_timeout("comment", comment, "", None)?;
+        reject(comment_error("comment", comment))?;
         let state = self.fresh().await?;
         let subject = check_version(&state, RUNNING, actor)?;
         let running = running_tree(&state)?;
@@ -207,7 +207,8 @@ impl ConfigStore {
         actor: &Actor,
     ) -> Result<(ConfirmPending, Meta), ApiError> {
         let ArmRequest { timeout_secs, description } = request;
-        check_comment_and_timeout("description", &description, "timeout_secs", Some(timeout_secs))?;
+        let timeout = timeout_error("timeout_secs", timeout_secs);
+        reject(comment_error("description", &description).into_iter().chain(timeout))?;
         let state = self.fresh().await?;
         let subject = check_version(&state, RUNNING, actor)?;
         if let Some((unconfirmed, _)) =

@@ -45,13 +45,13 @@ pub(super) async fn missing_daemons(
         return Ok(Vec::new());
     }
     let data = state.nodes().filter(|node| node.role == NodeRole::Data);
-    let ask = async |node: &Node| {
+    let query = async |node: &Node| {
         let services: Result<Vec<ServiceInfo>, _> =
             local.ask(node.id, &Request::Services, DRY_RUN_TIMEOUT).await;
         // The commit reports an unresponsive node as unchecked.
         (node.name.clone(), services.unwrap_or_default())
     };
-    let nodes = join_all(data.map(ask)).await;
+    let nodes = join_all(data.map(query)).await;
     let mut warnings = Vec::new();
     for Change { daemon, .. } in changes {
         let (mut installed, mut missing_on) = (0, Vec::new());

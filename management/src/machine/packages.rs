@@ -49,7 +49,7 @@ pub async fn installed() -> Option<String> {
 }
 
 /// Returns the version that the last update through the API replaced, and the cluster's feature level at that time.
-pub fn former() -> Option<(String, u32)> {
+pub fn previous_version() -> Option<(String, u32)> {
     let output = jobs::output("former");
     let (version, level) = output.trim().split_once(' ')?;
     Some((version.to_owned(), level.parse().ok()?))

@@ -63,8 +63,8 @@ async fn blocker(local: &NodeContext, state: &State) -> Option<String> {
     }
     'groups: for group in state.groups().filter(|group| group.owner == Some(local.me)) {
         for node in &others {
-            let answer = local.ask_candidate(node.id, group.id, state.applied()).await;
-            if answer.is_ok_and(|answer| answer.refusal.is_none()) {
+            let response = local.ask_candidate(node.id, group.id, state.applied()).await;
+            if response.is_ok_and(|response| response.refusal.is_none()) {
                 continue 'groups;
             }
         }

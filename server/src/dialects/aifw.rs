@@ -28,6 +28,7 @@ mod vlans;
 mod vpn;
 
 use crate::dialects::declined_except;
+use crate::http::access::ExtraMethod;
 use crate::http::extract::{Body, Read};
 use crate::http::router::{self, App};
 use api::types::timestamp;
@@ -43,10 +44,10 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use tower_http::cors::{AllowHeaders, Any, CorsLayer};
 
-/// Extra methods that AiFw has on documented paths: path, method, and the documented method whose permission applies.
-pub(crate) const EXTRA_METHODS: [(&str, &str, &str); 2] = [
-    ("/api/v1/interfaces/{name}/role", "DELETE", "PUT"),
-    ("/api/v1/rules/block-logging", "POST", "PUT"),
+/// Extra methods that AiFw has on documented paths.
+pub(crate) const EXTRA_METHODS: [ExtraMethod; 2] = [
+    ExtraMethod { path: "/api/v1/interfaces/{name}/role", method: "DELETE", like: "PUT" },
+    ExtraMethod { path: "/api/v1/rules/block-logging", method: "POST", like: "PUT" },
 ];
 
 /// Paths that this dialect serves although the native API declines them.

@@ -6,7 +6,7 @@
 //! that is, on streams.
 
 use crate::http::extract::{authorization, if_match, peer, request_id, scoped_idempotency_key};
-use crate::http::lockout::brief;
+use crate::http::lockout::truncate;
 use crate::http::openapi::{is_versioned, security_of};
 use crate::http::router::{App, Shared};
 use crate::http::stream::StreamGrant;
@@ -37,6 +37,14 @@ enum Rule {
     Caller { needs: Option<Permission>, ticket: bool },
     /// The documented requirement is invalid, so all access is denied.
     DenyAll,
+}
+
+/// An undocumented method on a documented path.
+pub(crate) struct ExtraMethod {
+    pub(crate) path: &'static str,
+    pub(crate) method: &'static str,
+    /// The documented method whose access rule applies.
+    pub(crate) like: &'static str,
 }
 
 /// Access rules from the OpenAPI document, by path and method.
@@ -74,9 +82,9 @@ impl Rules {
         Self { callers, versioned }
     }
 
-    /// Adds methods to documented paths. Each `(path, method, like)` gets the rule of the method `like`.
-    pub(crate) fn with(mut self, more: &[(&str, &str, &str)]) -> Self {
-        for (path, method, like) in more {
+    /// Adds methods to documented paths.
+    pub(crate) fn with(mut self, extra: &[ExtraMethod]) -> Self {
+        for ExtraMethod { path, method, like } in extra {
             if let Some(methods) = self.callers.get_mut(*path)
                 && let Some(rule) = methods.get(*like).copied()
             {
@@ -199,7 +207,7 @@ async fn authorize(rule: Rule, shared: &Shared, parts: &mut Parts) -> Result<(),
             user = identity.username,
             role = %identity.role,
             needs = %needs,
-            path = brief(parts.uri.path()),
+            path = truncate(parts.uri.path()),
             "request denied: permission missing"
         );
         return Err(ApiError::Forbidden);

@@ -79,19 +79,19 @@ pub(crate) struct Lockout {
 }
 
 /// Truncates untrusted text for storage and logging.
-pub(crate) fn brief(text: &str) -> &str {
+pub(crate) fn truncate(text: &str) -> &str {
     &text[..text.floor_char_boundary(NAME_BYTES_MAX)]
 }
 
 fn keys(username: &str, peer: Option<IpAddr>) -> impl Iterator<Item = Key> {
     let is_loopback = peer.is_some_and(|peer| peer.is_loopback());
-    let name = Key::Name { name: brief(username).to_owned(), is_loopback };
+    let name = Key::Name { name: truncate(username).to_owned(), is_loopback };
     std::iter::once(name).chain(peer.map(Key::Peer))
 }
 
 impl Lockout {
     /// Decides whether `peer` may try `username` now.
-    pub(crate) fn look(
+    pub(crate) fn check(
         &self,
         username: &str,
         peer: Option<IpAddr>,
@@ -105,9 +105,9 @@ impl Lockout {
             if entry.failures >= limits.failures_max && !left.is_zero() {
                 return Some(left);
             }
-            let at_once = entry.failures.saturating_add(entry.pending);
+            let concurrent = entry.failures.saturating_add(entry.pending);
             let max = limits.failures_max.saturating_add(PENDING_MAX);
-            is_busy |= at_once >= max && entry.pending > 0;
+            is_busy |= concurrent >= max && entry.pending > 0;
             None
         };
         match keys(username, peer).filter_map(left).max() {
@@ -212,7 +212,7 @@ mod tests {
             now: Tick,
             limits: Limits,
         ) -> Option<Duration> {
-            match self.look(name, peer, now, limits) {
+            match self.check(name, peer, now, limits) {
                 Verdict::Locked(wait) => Some(wait),
                 Verdict::Free | Verdict::Busy => None,
             }
@@ -307,12 +307,12 @@ mod tests {
     fn concurrent_attempts_are_bounded_and_count_only_if_they_fail() {
         let mut lockout = Lockout::default();
         let mut tried = 0;
-        while lockout.look("ann", peer(1), Tick::ZERO, LIMITS) == Verdict::Free {
+        while lockout.check("ann", peer(1), Tick::ZERO, LIMITS) == Verdict::Free {
             lockout.attempt("ann", peer(1), Tick::ZERO, LIMITS);
             tried += 1;
         }
         assert_eq!(tried, 5 + PENDING_MAX);
-        assert_eq!(lockout.look("ann", peer(1), Tick::ZERO, LIMITS), Verdict::Busy);
+        assert_eq!(lockout.check("ann", peer(1), Tick::ZERO, LIMITS), Verdict::Busy);
         let mut guesses = Lockout { entries: lockout.entries.clone(), ..Lockout::default() };
         for _ in 0..tried {
             lockout.settle("ann", peer(1), Tick::ZERO, Outcome::Succeeded);

@@ -81,7 +81,7 @@ impl FromRef<App> for Arc<Api> {
     }
 }
 
-/// The id of a request.
+/// The ID of a request.
 #[derive(Clone, Debug)]
 pub(crate) struct RequestId(pub(crate) String);
 

@@ -29,7 +29,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 /// Timeout for another node to report its interfaces.
-const ANSWER: Duration = Duration::from_secs(2);
+const PEER_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Overwrites the roles and descriptions in another node's report, which may be stale, with the configured ones.
 fn relabel(list: &mut InterfaceDetailList, node: &NodeConfig) {
@@ -119,8 +119,9 @@ pub async fn list_interface_details(
     if node.id == local.me {
         return Ok(Enveloped(interface_details(&api.process.config, &state).await?, meta));
     }
-    let told = local.ask::<InterfaceDetailList>(node.id, &Request::Interfaces, ANSWER).await;
-    let mut list = told.map_err(|why| {
+    let response =
+        local.ask::<InterfaceDetailList>(node.id, &Request::Interfaces, PEER_TIMEOUT).await;
+    let mut list = response.map_err(|why| {
         ApiError::conflict(format!("node {} did not report its interfaces: {why}", node.name))
     })?;
     relabel(&mut list, &settings(&state).nodes.remove(&node.name).unwrap_or_default());

@@ -74,7 +74,7 @@ pub(crate) fn open(
         .write_buffer_size(0)
         .max_write_buffer_size(WRITE_BUFFER_BYTES_MAX);
     Ok(upgrade.on_upgrade(move |socket| async move {
-        let _held_while_the_socket_lives = slot;
+        let _held_until_the_socket_closes = slot;
         serve(socket, texts, revoked).await;
     }))
 }

@@ -25,7 +25,7 @@ use serde_json::{Value, json};
 use std::sync::Arc;
 
 /// Returns information about this node's host.
-fn machine_of(node: &Process) -> MachineInfo {
+fn host_info(node: &Process) -> MachineInfo {
     let host = host::info();
     let (disk_total, disk_free) = dataplane::host::disk(&node.config.data_dir).unwrap_or_default();
     MachineInfo {
@@ -57,7 +57,7 @@ fn machine_of(node: &Process) -> MachineInfo {
     security(("jwt" = ["settings:read"])),
 )]
 pub async fn machine_info(State(api): State<Arc<Api>>, _: Read<NoQuery>) -> Enveloped<MachineInfo> {
-    Enveloped(machine_of(&api.process), Meta::default())
+    Enveloped(host_info(&api.process), Meta::default())
 }
 
 /// Returns a string from the configuration's `system` section.
@@ -107,17 +107,13 @@ async fn check_version(api: &Api, caller: &Caller) -> Result<(), ApiError> {
 }
 
 /// Applies and audits a change of the host.
-async fn change_machine(
-    api: &Api,
-    change: &MachineChange,
-    caller: &Caller,
-) -> Result<(), ApiError> {
+async fn change_host(api: &Api, change: &MachineChange, caller: &Caller) -> Result<(), ApiError> {
     let node = &api.process.config.name;
     if !api.member()?.local.has_kernel() {
         let why = format!("node {node} is simulated, so it cannot manage its host");
         return Err(ApiError::conflict(why));
     }
-    let before = machine_of(&api.process);
+    let before = host_info(&api.process);
     let MachineChange { hostname, timezone, motd } = change;
     let audit = AuditEvent::new("machine.change", format!("machine/{node}")).before(json!({
         "hostname": before.hostname,
@@ -129,7 +125,7 @@ async fn change_machine(
 }
 
 /// Changes the host first and then the `system` section, so that a host error leaves everything unchanged.
-async fn change_both(
+async fn change_host_and_site(
     api: &Api,
     machine: &MachineChange,
     fields: &[(&'static str, Option<String>)],
@@ -146,7 +142,7 @@ async fn change_both(
     let is_changed = !machine.is_empty();
     if is_changed {
         check_version(api, caller).await?;
-        change_machine(api, machine, caller).await?;
+        change_host(api, machine, caller).await?;
     }
     let WithMessage(text, changed, meta) = change(api, &values, caller).await?;
     let text = if is_changed { format!("Host settings updated\n{text}") } else { text };
@@ -173,7 +169,7 @@ pub async fn set_general(
     State(api): State<Arc<Api>>,
     Body(request): Body<GeneralRequest>,
 ) -> Result<WithMessage<SettingsChanged>, ApiError> {
-    let machine = machine_of(&api.process);
+    let machine = host_info(&api.process);
     let new = |requested: Option<String>, current: &str| {
         requested.filter(|requested| requested != current)
     };
@@ -200,7 +196,7 @@ pub async fn set_general(
         ("system.location", request.location),
         ("system.contact", request.contact),
     ];
-    change_both(&api, &change, &fields, &caller).await
+    change_host_and_site(&api, &change, &fields, &caller).await
 }
 
 /// Show the login banner and the message of the day
@@ -236,7 +232,7 @@ pub async fn set_banner(
 ) -> Result<WithMessage<SettingsChanged>, ApiError> {
     let motd = request.motd.filter(|motd| *motd != machine::motd());
     let change = MachineChange { motd, ..MachineChange::default() };
-    change_both(&api, &change, &[("system.banner", request.login_banner)], &caller).await
+    change_host_and_site(&api, &change, &[("system.banner", request.login_banner)], &caller).await
 }
 
 /// List the host's time zones

@@ -81,7 +81,7 @@ fn active_holder(session: &Session) -> Option<NatHolder> {
     })
 }
 
-fn former_holder(record: &NatRecord) -> NatHolder {
+fn past_holder(record: &NatRecord) -> NatHolder {
     NatHolder {
         id: record.session,
         username: record.username.clone(),
@@ -172,8 +172,8 @@ pub async fn find_nat_holder(
         }) && at.is_none_or(|at| s.started_at <= at)
     };
     let active = state.sessions().filter(matches).filter_map(|s| active_holder(s));
-    let former = state.former_nat(address, query.port, at).map(former_holder);
-    let holders: Vec<_> = active.chain(former).take(NatHolders::MAX).collect();
+    let past = state.former_nat(address, query.port, at).map(past_holder);
+    let holders: Vec<_> = active.chain(past).take(NatHolders::MAX).collect();
     let known_since = state.nat_known_since().map(UnixMs::as_secs);
     let found = NatHolders { count: holders.len(), holders, known_since };
     let audit = AuditEvent::new("address.ask", format!("address/{address}"))

@@ -30,18 +30,18 @@ use std::sync::Arc;
 const PROGRAMS_TIMEOUT: std::time::Duration = std::time::Duration::from_millis(2500);
 
 /// Sends a request to every data node, including this one; returns each node's name and response.
-pub(super) async fn ask_all<T: DeserializeOwned>(
+pub(super) async fn request_all<T: DeserializeOwned>(
     api: &Api,
     request: &Request,
 ) -> Result<Vec<(String, Option<T>)>, ApiError> {
     let local = &api.member()?.local;
     let state = local.store.state();
-    let asks_others = matches!(request, Request::Services | Request::Ipsec);
-    let within = if asks_others { PROGRAMS_TIMEOUT } else { STATUS_TIMEOUT };
-    let ask =
-        async |node: &Node| (node.name.clone(), local.ask(node.id, request, within).await.ok());
+    let queries_programs = matches!(request, Request::Services | Request::Ipsec);
+    let timeout = if queries_programs { PROGRAMS_TIMEOUT } else { STATUS_TIMEOUT };
+    let send =
+        async |node: &Node| (node.name.clone(), local.ask(node.id, request, timeout).await.ok());
     let data = state.nodes().filter(|node| node.role == NodeRole::Data);
-    Ok(join_all(data.map(ask)).await)
+    Ok(join_all(data.map(send)).await)
 }
 
 /// Changes a service's settings immediately; returns warnings about nodes that lack the daemon.
@@ -106,10 +106,10 @@ pub(super) async fn restart(
     let audit = AuditEvent::new("service.restart", format!("service/{name}"));
     let pending = journal.begin(&caller.into(), audit).await;
     let request = Request::RestartService { name: name.clone() };
-    let answers = ask_all::<Option<bool>>(api, &request).await?;
+    let responses = request_all::<Option<bool>>(api, &request).await?;
     let (mut warnings, mut missing) = (Vec::new(), 0);
-    for (node, answer) in &answers {
-        match answer {
+    for (node, response) in &responses {
+        match response {
             Some(Some(false)) => {
                 missing += 1;
                 warnings.push(format!("{} is not installed on {node}", daemon.program()));
@@ -120,7 +120,7 @@ pub(super) async fn restart(
         }
     }
     journal.end(pending, "done", json!({ "warnings": warnings })).await;
-    if missing > 0 && missing == answers.len() {
+    if missing > 0 && missing == responses.len() {
         return Err(daemon.not_installed());
     }
     let meta = Meta::at(api.member()?.local.store.state().applied());
@@ -165,9 +165,9 @@ pub async fn list_services(
     State(api): State<Arc<Api>>,
     _: Read<NoQuery>,
 ) -> ApiResult<ServiceList> {
-    let answers = ask_all::<Vec<ServiceInfo>>(&api, &Request::Services).await?;
+    let responses = request_all::<Vec<ServiceInfo>>(&api, &Request::Services).await?;
     let nodes: Vec<_> =
-        answers.into_iter().map(|(node, services)| NodeServices { node, services }).collect();
+        responses.into_iter().map(|(node, services)| NodeServices { node, services }).collect();
     Ok(Enveloped(ServiceList { count: nodes.len(), nodes }, Meta::default()))
 }
 

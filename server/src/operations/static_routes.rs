@@ -24,7 +24,7 @@ const SECTION: &str = "routes";
 const DEFAULT: &str = "0.0.0.0/0";
 
 /// Converts a route ID, which has `-` for `/` to fit in a URL path, to its configuration key.
-fn key_of(id: &str) -> String {
+fn key_from_id(id: &str) -> String {
     match id.rsplit_once('-') {
         Some((address, prefix_len)) => format!("{address}/{prefix_len}"),
         None => id.to_owned(),
@@ -32,7 +32,7 @@ fn key_of(id: &str) -> String {
 }
 
 /// Returns the configuration key for a destination in a routing table. FIB 0 is `main`.
-fn key_to(destination: &str, fib: u32) -> Result<String, ApiError> {
+fn key_for_destination(destination: &str, fib: u32) -> Result<String, ApiError> {
     let text = if destination == "default" { DEFAULT } else { destination };
     let network: Result<Ipv4Net, _> = text.parse();
     let network = network.map_err(|e| ApiError::invalid("destination", e.to_string()))?;
@@ -71,7 +71,7 @@ async fn put(
     request: StaticRouteRequest,
     caller: &Caller,
 ) -> ApiResult<StaticRouteInfo> {
-    let key = key_to(&request.destination, request.fib)?;
+    let key = key_for_destination(&request.destination, request.fib)?;
     let route = RouteConfig {
         gateway: request.gateway.to_string(),
         interface: request.interface,
@@ -79,7 +79,7 @@ async fn put(
         enabled: request.enabled,
         description: request.description,
     };
-    let old = id.as_deref().map(key_of);
+    let old = id.as_deref().map(key_from_id);
     let plan = |state: &raft_store::State| {
         let existing = settings(state).routes;
         let mut amendments = Vec::new();
@@ -182,7 +182,7 @@ pub async fn delete_static_route(
     State(api): State<Arc<Api>>,
     PathArg(id): PathArg<String>,
 ) -> ApiResult<Deleted> {
-    let key = key_of(&id);
+    let key = key_from_id(&id);
     let plan = |state: &raft_store::State| {
         if !settings(state).routes.contains_key(&key) {
             return Err(ApiError::not_found(format!("route to {key}")));
@@ -225,10 +225,10 @@ mod tests {
             ("default", 0, DEFAULT),
             ("default", 100, "0.0.0.0/0@100"),
         ] {
-            assert_eq!(key_to(text, fib).expect(text), key);
+            assert_eq!(key_for_destination(text, fib).expect(text), key);
             let id = key.replace('/', "-");
-            assert_eq!((key_of(&id), key_of(key)), (key.to_owned(), key.to_owned()));
+            assert_eq!((key_from_id(&id), key_from_id(key)), (key.to_owned(), key.to_owned()));
         }
-        assert!(key_to("192.0.2.1/24", 0).is_err());
+        assert!(key_for_destination("192.0.2.1/24", 0).is_err());
     }
 }

@@ -155,7 +155,7 @@ pub async fn metric_series(
 }
 
 /// Returns a page of this node's conntrack entries, in kernel order.
-pub(crate) async fn tracked(
+pub(crate) async fn conntrack_entries(
     api: &Api,
     offset: usize,
     limit: usize,
@@ -187,7 +187,7 @@ pub async fn connections(
     }
     let number = |n: u32| usize::try_from(n).unwrap_or(usize::MAX);
     let (offset, limit) = (number(query.offset.unwrap_or(0)), number(query.limit()));
-    let connections = tracked(&api, offset, limit).await?;
+    let connections = conntrack_entries(&api, offset, limit).await?;
     let list = ConnectionList {
         node: api.process.config.name.clone(),
         count: connections.len(),

@@ -208,7 +208,7 @@ pub async fn product_status(
         running_version: env!("CARGO_PKG_VERSION").to_owned(),
         latest_version: newer.or_else(|| current_version.clone()),
         current_version,
-        backup_version: packages::former().map(|(version, _)| version),
+        backup_version: packages::previous_version().map(|(version, _)| version),
         restart_pending: packages::is_replaced(),
     };
     Ok(Enveloped(status, Meta::default()))
@@ -250,7 +250,7 @@ pub async fn install_product(caller: Caller, State(api): State<Arc<Api>>) -> Job
 pub async fn roll_product_back(caller: Caller, State(api): State<Arc<Api>>) -> JobResult {
     let level = api.read(ReadLevel::Linearizable).await?.level();
     if let Some((version, old_level)) =
-        packages::former().filter(|(_, old_level)| level > *old_level)
+        packages::previous_version().filter(|(_, old_level)| level > *old_level)
     {
         return Err(ApiError::conflict(format!(
             "the cluster is at feature level {level}, but version {version} may support only level {old_level}"

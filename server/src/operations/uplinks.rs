@@ -5,7 +5,7 @@ pub mod parts;
 
 use crate::http::extract::{ApiResult, Body, Enveloped, NoQuery, PathArg, Read};
 use crate::http::routes::{Routes, routes};
-use crate::operations::services::ask_all;
+use crate::operations::services::request_all;
 use api::types::config::UplinksConfig;
 use api::types::uplinks::{
     ActiveGateways, GatewayHistory, NodeUplinks, PreviewRequest, SlaQuery, UplinkFlowList,
@@ -28,7 +28,7 @@ use std::time::Duration;
 use utoipa::IntoResponses;
 
 /// Timeout for a node to run a probe or to list its flows.
-const SLOW: Duration = Duration::from_secs(12);
+const SLOW_REQUEST_TIMEOUT: Duration = Duration::from_secs(12);
 
 /// No such item
 #[derive(IntoResponses)]
@@ -37,17 +37,23 @@ const SLOW: Duration = Duration::from_secs(12);
 struct NotFound(ErrorBody);
 
 /// Queries the authoritative node: the active node of the first redundancy group.
-async fn seen<T: DeserializeOwned>(api: &Api, about: AboutUplinks) -> Result<T, ApiError> {
+async fn query_active<T: DeserializeOwned>(api: &Api, about: AboutUplinks) -> Result<T, ApiError> {
     let local = &api.member()?.local;
     let owner = local.store.state().groups().find_map(|group| group.owner).unwrap_or(local.me);
-    let within =
-        if matches!(about, AboutUplinks::Probe(_)) { SLOW } else { Duration::from_secs(1) };
-    local.ask(owner, &Request::Uplinks { about }, within).await.map_err(ApiError::conflict)
+    let timeout = if matches!(about, AboutUplinks::Probe(_)) {
+        SLOW_REQUEST_TIMEOUT
+    } else {
+        Duration::from_secs(1)
+    };
+    local.ask(owner, &Request::Uplinks { about }, timeout).await.map_err(ApiError::conflict)
 }
 
 async fn history(api: &Api, id: String, read: Read<SlaQuery>) -> ApiResult<GatewayHistory> {
     GATEWAYS.items.one(&*api.read(read.level).await?, &id)?;
-    Ok(Enveloped(seen(api, AboutUplinks::History(id, read.query.window)).await?, Meta::default()))
+    Ok(Enveloped(
+        query_active(api, AboutUplinks::History(id, read.query.window)).await?,
+        Meta::default(),
+    ))
 }
 
 /// Collects the flows of all active nodes.
@@ -57,11 +63,15 @@ async fn flows(api: &Api, preview: Option<PreviewRequest>) -> ApiResult<UplinkFl
         local.store.state().groups().filter_map(|group| group.owner).collect();
     let request = Request::Uplinks { about: AboutUplinks::Flows(preview) };
     let mut all = UplinkFlowList::default();
-    for told in join_all(owners.into_iter().map(|node| local.ask(node, &request, SLOW))).await {
-        let told = told.unwrap_or(UplinkFlowList { is_partial: true, ..UplinkFlowList::default() });
-        all.is_partial |= told.is_partial;
-        all.count += told.count;
-        all.flows.extend(told.flows);
+    for response in
+        join_all(owners.into_iter().map(|node| local.ask(node, &request, SLOW_REQUEST_TIMEOUT)))
+            .await
+    {
+        let response =
+            response.unwrap_or(UplinkFlowList { is_partial: true, ..UplinkFlowList::default() });
+        all.is_partial |= response.is_partial;
+        all.count += response.count;
+        all.flows.extend(response.flows);
     }
     Ok(Enveloped(all, Meta::default()))
 }
@@ -78,14 +88,16 @@ pub async fn uplink_status(
     State(api): State<Arc<Api>>,
     _: Read<NoQuery>,
 ) -> ApiResult<UplinkStatus> {
-    let told = ask_all(&api, &Request::Uplinks { about: AboutUplinks::Status }).await?;
+    let responses = request_all(&api, &Request::Uplinks { about: AboutUplinks::Status }).await?;
     let unreachable = |node| NodeUplinks {
         node,
         problem: Some("it does not respond".into()),
         ..NodeUplinks::default()
     };
-    let nodes: Vec<_> =
-        told.into_iter().map(|(node, told)| told.unwrap_or_else(|| unreachable(node))).collect();
+    let nodes: Vec<_> = responses
+        .into_iter()
+        .map(|(node, response)| response.unwrap_or_else(|| unreachable(node)))
+        .collect();
     Ok(Enveloped(UplinkStatus { count: nodes.len(), nodes }, Meta::default()))
 }
 
@@ -134,7 +146,7 @@ pub async fn probe_gateway(
 ) -> ApiResult<UplinkGateway> {
     let state = api.read(ReadLevel::Linearizable).await?;
     let config = GATEWAYS.items.one(&state, &id)?;
-    let health = seen(&api, AboutUplinks::Probe(id.clone())).await?;
+    let health = query_active(&api, AboutUplinks::Probe(id.clone())).await?;
     Ok(Enveloped(UplinkGateway { id, config, health }, meta_of_running(&state)))
 }
 
@@ -151,7 +163,7 @@ pub async fn active_gateways(
     read: Read<NoQuery>,
 ) -> ApiResult<ActiveGateways> {
     GROUPS.items.one(&*api.read(read.level).await?, &id)?;
-    let NodeUplinks { node, mut groups, .. } = seen(&api, AboutUplinks::Status).await?;
+    let NodeUplinks { node, mut groups, .. } = query_active(&api, AboutUplinks::Status).await?;
     Ok(Enveloped(
         ActiveGateways { node, gateways: groups.remove(&id).unwrap_or_default() },
         Meta::default(),

@@ -8,7 +8,7 @@ use crate::http::routes::{Routes, routes};
 use crate::operations::config::{WriteErrors, amend};
 use crate::operations::dhcp::caught_up;
 use crate::operations::items::Items;
-use crate::operations::services::ask_all;
+use crate::operations::services::request_all;
 use api::ApiError;
 use api::types::config::{TunnelConfig, wireguard_key};
 use api::types::vpn::{Tunnel, TunnelList, TunnelStatus};
@@ -225,8 +225,9 @@ pub async fn tunnel_status(
 ) -> ApiResult<TunnelStatus> {
     let state = api.read(level).await?;
     TUNNELS.one(&state, &id)?;
-    let told = ask_all::<Option<TunnelStatus>>(&api, &Request::Tunnel { name: id }).await?;
-    let status = told.into_iter().find_map(|(_, status)| status.flatten());
+    let responses =
+        request_all::<Option<TunnelStatus>>(&api, &Request::Tunnel { name: id }).await?;
+    let status = responses.into_iter().find_map(|(_, status)| status.flatten());
     Ok(Enveloped(status.unwrap_or_default(), Meta::at(state.applied())))
 }
 

@@ -190,8 +190,8 @@ async fn save(
     Json(Comment { comment }): Json<Comment>,
 ) -> AifwResult<Done> {
     let request = SaveRequest { comment: comment.unwrap_or_default() };
-    let WithMessage(text, ..) = history::save_config(caller, api, OptionalBody(request)).await?;
-    Ok(Done(text))
+    let WithMessage(message, ..) = history::save_config(caller, api, OptionalBody(request)).await?;
+    Ok(Done(message))
 }
 
 /// The export file.
@@ -257,8 +257,8 @@ async fn import(
     api: State<Arc<Api>>,
     Json(file): Json<Import>,
 ) -> AifwResult<Done> {
-    let WithMessage(text, ..) = history::import_config(caller, api, Body(file.tree()?)).await?;
-    Ok(Done(text))
+    let WithMessage(message, ..) = history::import_config(caller, api, Body(file.tree()?)).await?;
+    Ok(Done(message))
 }
 
 #[derive(Deserialize)]
@@ -274,14 +274,14 @@ async fn restore(
     Json(Restore { version, interface_map }): Json<Restore>,
 ) -> AifwResult<Done> {
     let is_unmapped = |(old, new): (&String, &Option<String>)| new.as_ref() == Some(old);
-    let WithMessage(text, ..) = if interface_map.iter().all(is_unmapped) {
+    let WithMessage(message, ..) = if interface_map.iter().all(is_unmapped) {
         let request = RestoreRequest { version, interface_map: BTreeMap::new() };
         history::restore_config(caller, api, Body(request)).await?
     } else {
         let tree = mapped(tree(api.clone(), version).await?, &interface_map);
         history::import_config(caller, api, Body(tree)).await?
     };
-    Ok(Done(text))
+    Ok(Done(message))
 }
 
 #[derive(Serialize)]
@@ -408,13 +408,13 @@ async fn open_window(
         timeout_secs: timeout_secs.unwrap_or(defaults.timeout_secs),
         description: description.unwrap_or(defaults.description),
     };
-    let WithMessage(text, ..) = confirm::open_window(caller, api, OptionalBody(request)).await?;
-    Ok(Done(text))
+    let WithMessage(message, ..) = confirm::open_window(caller, api, OptionalBody(request)).await?;
+    Ok(Done(message))
 }
 
 async fn confirm_window(caller: Caller, api: State<Arc<Api>>) -> AifwResult<Done> {
-    let WithMessage(text, ..) = confirm::confirm_window(caller, api).await?;
-    Ok(Done(text))
+    let WithMessage(message, ..) = confirm::confirm_window(caller, api).await?;
+    Ok(Done(message))
 }
 
 #[derive(Serialize)]
@@ -490,9 +490,9 @@ mod tests {
 
     #[test]
     fn firewall_sections_move_to_the_top_level() {
-        let to_form = with_rules_on_top(tree());
-        assert_eq!(to_form["rules"]["c"]["action"], "pass");
-        assert_eq!((&to_form["system"]["name"], to_form.get("firewall")), (&json!("south"), None));
+        let moved = with_rules_on_top(tree());
+        assert_eq!(moved["rules"]["c"]["action"], "pass");
+        assert_eq!((&moved["system"]["name"], moved.get("firewall")), (&json!("south"), None));
         assert_eq!(with_rules_on_top(json!({})), json!({}));
     }
 }

@@ -201,8 +201,8 @@ async fn change(caller: Caller, api: State<Arc<Api>>, Json(form): Json<Form>) ->
     check(&form, &fixed())?;
     let forwarding_servers = Forwarding::servers(&form);
     let request = DnsSettings { forwarding_servers, ..extract(form, &SETTINGS)? };
-    let WithMessage(text, ..) = dns::set_dns_config(caller, api, Body(request)).await?;
-    Ok(Done(text))
+    let WithMessage(message, ..) = dns::set_dns_config(caller, api, Body(request)).await?;
+    Ok(Done(message))
 }
 
 /// Result of a service action.
@@ -239,18 +239,18 @@ async fn apply(api: State<Arc<Api>>) -> Result<Bare<Report>, MessageError> {
 }
 
 async fn start(caller: Caller, api: State<Arc<Api>>) -> Result<Bare<Report>, MessageError> {
-    let WithMessage(text, ..) = dns::start_dns(caller, api.clone()).await?;
-    report(api, text).await
+    let WithMessage(message, ..) = dns::start_dns(caller, api.clone()).await?;
+    report(api, message).await
 }
 
 async fn stop(caller: Caller, api: State<Arc<Api>>) -> Result<Bare<Report>, MessageError> {
-    let WithMessage(text, ..) = dns::stop_dns(caller, api.clone()).await?;
-    report(api, text).await
+    let WithMessage(message, ..) = dns::stop_dns(caller, api.clone()).await?;
+    report(api, message).await
 }
 
 async fn restart(caller: Caller, api: State<Arc<Api>>) -> Result<Bare<Report>, MessageError> {
-    let WithMessage(text, ..) = dns::restart_dns(caller, api.clone()).await?;
-    report(api, text).await
+    let WithMessage(message, ..) = dns::restart_dns(caller, api.clone()).await?;
+    report(api, message).await
 }
 
 async fn log(api: State<Arc<Api>>, Query(lines): Query<Lines>) -> AifwResult<Data<Vec<String>>> {

@@ -3,14 +3,14 @@
 use super::AifwResult;
 use super::blocked::newest as newest_blocked;
 use super::interfaces::role;
-use super::status::{Status, Tracked, own_rules};
+use super::status::{ConntrackEntry, Status, own_rules};
 use super::vpn::live as tunnels;
 use crate::http::router::App;
 use crate::http::stream::StreamGrant;
 use crate::operations::auth::credentials;
 use crate::operations::live::open;
 use crate::operations::live::status;
-use crate::operations::status::tracked;
+use crate::operations::status::conntrack_entries;
 use api::Permission;
 use api::types::machine::MachineInfo;
 use api::types::network::Interface;
@@ -194,7 +194,7 @@ struct Update {
     system: System,
     /// Omitted in the history and between conntrack dumps.
     #[serde(skip_serializing_if = "Option::is_none")]
-    connections: Option<Vec<Tracked>>,
+    connections: Option<Vec<ConntrackEntry>>,
     interfaces: Vec<Port>,
     /// Empty in the history, and without the permission to view connections.
     blocked: Vec<Value>,
@@ -263,7 +263,7 @@ impl UpdateBuilder {
         let [newest, before] = self.api.process.live.newest_traces();
         let mut update = Update::of(current, DiskIo::between(&before, &newest), self.slow.clone());
         if self.sent.is_multiple_of(CONNECTIONS_PERIOD) {
-            update.connections = tracked(&self.api, 0, CONNECTIONS_MAX)
+            update.connections = conntrack_entries(&self.api, 0, CONNECTIONS_MAX)
                 .await
                 .ok()
                 .map(|all| all.into_iter().map(Into::into).collect());

@@ -201,7 +201,7 @@ async fn about(api: State<Arc<Api>>) -> AifwResult<Bare<About>> {
 
 /// A conntrack entry. Missing counters are 0, as is the age, which the kernel does not track.
 #[derive(Serialize)]
-pub(super) struct Tracked {
+pub(super) struct ConntrackEntry {
     id: u32,
     protocol: String,
     src_addr: IpAddr,
@@ -216,7 +216,7 @@ pub(super) struct Tracked {
     age_secs: u64,
 }
 
-impl From<Connection> for Tracked {
+impl From<Connection> for ConntrackEntry {
     fn from(connection: Connection) -> Self {
         Self {
             id: connection.id,
@@ -235,8 +235,8 @@ impl From<Connection> for Tracked {
     }
 }
 
-async fn connections(api: State<Arc<Api>>) -> AifwResult<Data<Vec<Tracked>>> {
-    let all = status::tracked(&api, 0, CONNECTIONS_MAX).await?;
+async fn connections(api: State<Arc<Api>>) -> AifwResult<Data<Vec<ConntrackEntry>>> {
+    let all = status::conntrack_entries(&api, 0, CONNECTIONS_MAX).await?;
     Ok(Data(all.into_iter().map(Into::into).collect()))
 }
 
@@ -290,11 +290,10 @@ async fn follow_pending(
     let event =
         Event::default().data(serde_json::to_string(&Pending::default()).unwrap_or_default());
     let events = stream::iter([Ok(event)]).chain(stream::pending()).map(move |event| {
-        let _held_while_the_stream_lives = &slot;
+        let _held_until_the_stream_ends = &slot;
         event
     });
-    Ok(Sse::new(events.take_until(app.api.process.phase.ends()))
-        .keep_alive(KeepAlive::default()))
+    Ok(Sse::new(events.take_until(app.api.process.phase.ends())).keep_alive(KeepAlive::default()))
 }
 
 async fn reload(caller: Caller, api: State<Arc<Api>>) -> AifwResult<Done> {

@@ -98,8 +98,8 @@ fn installed(result: JobResult) -> AifwResult<Bare<Value>> {
 }
 
 fn report(result: JobResult, requires_reboot: bool) -> AifwResult<Bare<Value>> {
-    let WithMessage(text, order, _) = result?;
-    let warning = (!order.is_over).then_some(text);
+    let WithMessage(message, order, _) = result?;
+    let warning = (!order.is_over).then_some(message);
     Ok(Bare(
         json!({ "ok": true, "requires_reboot": requires_reboot, "requires_service_restart": null, "warning": warning }),
     ))

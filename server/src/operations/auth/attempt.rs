@@ -1,7 +1,7 @@
 //! Guard that counts each login attempt towards the lockout.
 
 use super::records;
-use crate::http::lockout::{Limits, Outcome, Verdict, brief};
+use crate::http::lockout::{Limits, Outcome, Verdict, truncate};
 use crate::http::router::Shared;
 use api::ApiError;
 use api::types::AuthSettings;
@@ -69,7 +69,7 @@ impl<'a> Attempt<'a> {
         let limits = limits(&shared.api);
         let now = clock::now();
         let mut lockout = shared.lockout.lock().unwrap_or_else(PoisonError::into_inner);
-        match lockout.look(name, origin.address, now, limits) {
+        match lockout.check(name, origin.address, now, limits) {
             Verdict::Free => {}
             Verdict::Busy => return Ok(None),
             Verdict::Locked(wait) => {
@@ -80,7 +80,7 @@ impl<'a> Attempt<'a> {
                     let address = origin.address.map(tracing::field::display);
                     tracing::warn!(
                         event = "TANDEM-LOGIN-LOCKED",
-                        user = brief(name),
+                        user = truncate(name),
                         address,
                         retry_after_s,
                         "too many failed logins"
@@ -90,7 +90,7 @@ impl<'a> Attempt<'a> {
             }
         }
         lockout.attempt(name, origin.address, now, limits);
-        let (name, origin) = (brief(name).to_owned(), origin.clone());
+        let (name, origin) = (truncate(name).to_owned(), origin.clone());
         Ok(Some(Self { shared, name, origin, outcome: Outcome::Failed }))
     }
 

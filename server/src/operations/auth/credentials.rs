@@ -72,7 +72,7 @@ pub fn stream_permissions(
             let revoked = state.document(Collection::RefreshToken, &records::revoked_key(jti));
             // A login lasts as long as its refresh tokens, across renewals of the access token.
             let is_alive = match family {
-                Some(family) => records::family_lives(&state, family, now),
+                Some(family) => records::is_family_valid(&state, family, now),
                 None => *expires_at > now.as_secs(),
             };
             let family = family.as_deref();

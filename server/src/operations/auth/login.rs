@@ -65,7 +65,7 @@ async fn start_session(
                 %error,
                 "logged in without a refresh token: the Raft log is not writable"
             );
-            sessions::begin_short(api, user)
+            sessions::begin_unstored(api, user)
         }
         Err(refused @ WriteError::Refused(_)) => Err(refused.into()),
     }

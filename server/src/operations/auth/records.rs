@@ -192,7 +192,7 @@ pub(super) fn family_key(id: &str) -> String {
 }
 
 /// Returns whether a login can still be refreshed.
-pub(super) fn family_lives(state: &State, id: &str, now: UnixMs) -> bool {
+pub(super) fn is_family_valid(state: &State, id: &str, now: UnixMs) -> bool {
     let family = state.document(Collection::RefreshToken, &family_key(id));
     family.and_then(read::<FamilyDoc>).is_some_and(|family| family.expires_at_s > now.as_secs())
 }

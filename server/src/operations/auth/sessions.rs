@@ -87,7 +87,7 @@ fn session_of(
 }
 
 /// Starts a session without a refresh token, which needs no write.
-pub(super) fn begin_short(api: &Api, user: &ApiUser) -> Result<Session, ApiError> {
+pub(super) fn begin_unstored(api: &Api, user: &ApiUser) -> Result<Session, ApiError> {
     let state = api.member()?.local.store.state();
     Ok(session_of(&state, user, new_jti(), api.now(), None))
 }

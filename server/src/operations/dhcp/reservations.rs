@@ -130,8 +130,8 @@ pub async fn list_reservations(
 ) -> ApiResult<DhcpReservationList> {
     let state = api.read(level).await?;
     let all = pools(&state).flat_map(|pool| pool.reservations.iter().map(move |r| (pool, r)));
-    let to_info = all.map(|(pool, (address, r))| reservation(&state, pool, *address, r));
-    let reservations: Vec<_> = to_info.collect();
+    let infos = all.map(|(pool, (address, r))| reservation(&state, pool, *address, r));
+    let reservations: Vec<_> = infos.collect();
     let list = DhcpReservationList { count: reservations.len(), reservations };
     Ok(Enveloped(list, meta_of_running(&state)))
 }

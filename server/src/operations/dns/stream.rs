@@ -27,8 +27,8 @@ const BLOCKED_MAX: usize = 100;
 
 /// Parses Unbound's log line for a local zone: `info: ZONE KIND CLIENT@PORT NAME TYPE CLASS`.
 fn blocked(line: &str, ts: u64) -> Option<DnsBlocked> {
-    let message: Vec<_> = line.split_once("info: ")?.1.split(' ').collect();
-    let [zone, kind, _, name, _, _] = message[..] else { return None };
+    let fields: Vec<_> = line.split_once("info: ")?.1.split(' ').collect();
+    let [zone, kind, _, name, _, _] = fields[..] else { return None };
     let action = match kind {
         "always_nxdomain" => "nxdomain",
         "always_nodata" => "nodata",

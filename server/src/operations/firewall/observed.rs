@@ -4,7 +4,7 @@ use super::{WriteErrors, running};
 use crate::http::extract::{ApiResult, Body, Enveloped, NoQuery, Read, check_limit};
 use crate::http::routes::{Routes, routes};
 use crate::operations::config::configuration;
-use crate::operations::services::ask_all;
+use crate::operations::services::request_all;
 use api::types::Envelope;
 use api::types::firewall::{
     FirewallConfig, LoggedList, LoggedPacket, LoggedQuery, RuleHitList, StateTable,
@@ -22,12 +22,12 @@ use std::sync::Arc;
 /// Sums the hit counters of one kind of rule over all data nodes.
 async fn hits(api: &Api, kind: fn(RuleHits) -> BTreeMap<String, Hits>) -> ApiResult<RuleHitList> {
     let mut list = RuleHitList::default();
-    for (node, counted) in ask_all(api, &Request::Hits).await? {
-        let Some(counted) = counted else {
+    for (node, counters) in request_all(api, &Request::Hits).await? {
+        let Some(counters) = counters else {
             list.silent.push(node);
             continue;
         };
-        for (id, Hits { packets, octets }) in kind(counted) {
+        for (id, Hits { packets, octets }) in kind(counters) {
             let all = list.hits.entry(id).or_default();
             all.packets = all.packets.saturating_add(packets);
             all.bytes = all.bytes.saturating_add(octets);
@@ -71,7 +71,7 @@ pub async fn logged_packets(
 ) -> ApiResult<LoggedList> {
     check_limit(query.limit, LoggedQuery::LIMIT_MAX)?;
     let limit = query.limit.unwrap_or(LoggedQuery::LIMIT_DEFAULT) as usize;
-    let lists = ask_all::<Vec<LoggedPacket>>(&api, &Request::Logged { limit }).await?;
+    let lists = request_all::<Vec<LoggedPacket>>(&api, &Request::Logged { limit }).await?;
     let mut packets: Vec<_> = lists.into_iter().filter_map(|(_, list)| list).flatten().collect();
     packets.sort_by_key(|packet| Reverse(packet.at_ms));
     packets.truncate(limit);

@@ -1,6 +1,6 @@
 //! CRUD operations for the five kinds of objects in the `uplinks` section.
 
-use super::{NotFound, seen};
+use super::{NotFound, query_active};
 use crate::http::extract::{ApiResult, Body, Enveloped, NoQuery, PathArg, Read};
 use crate::http::routes::{Routes, routes};
 use crate::operations::config::WriteErrors;
@@ -39,7 +39,7 @@ impl<T: Clone + Serialize + Send + Sync, V> Kind<T, V> {
             return NodeUplinks::default();
         }
         // Return the settings even if the probing node does not respond.
-        seen(api, AboutUplinks::Status).await.unwrap_or_default()
+        query_active(api, AboutUplinks::Status).await.unwrap_or_default()
     }
 
     pub(super) async fn all(&self, api: &Api, state: &raft_store::State) -> Vec<V> {

@@ -26,7 +26,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 /// Timeout for another node to report its rejected logins.
-const ASK_WITHIN: Duration = Duration::from_millis(500);
+const PEER_TIMEOUT: Duration = Duration::from_millis(500);
 /// Milliseconds per day.
 const DAY_MS: u64 = 86_400_000;
 
@@ -133,7 +133,7 @@ pub async fn refused_logins(
         let refused = if node.id == local.me {
             member.counters.refused.list()
         } else {
-            local.ask(node.id, &peer::Request::Refused, ASK_WITHIN).await.unwrap_or_default()
+            local.ask(node.id, &peer::Request::Refused, PEER_TIMEOUT).await.unwrap_or_default()
         };
         let to_info = |refused: Refused| RefusedLogin {
             at: refused.at.as_secs(),

@@ -6,7 +6,7 @@ use crate::http::routes::{Routes, routes};
 use crate::operations::config::WriteErrors;
 use crate::operations::dhcp::caught_up;
 use crate::operations::items::Items;
-use crate::operations::services::ask_all;
+use crate::operations::services::request_all;
 use api::ApiError;
 use api::types::config::IpsecTunnelConfig;
 use api::types::vpn::{IpsecFile, IpsecState, IpsecTunnel, IpsecTunnelList};
@@ -29,8 +29,9 @@ async fn list_with_status(
     api: &Api,
     state: &raft_store::State,
 ) -> Result<Vec<IpsecTunnel>, ApiError> {
-    let told = ask_all::<BTreeMap<String, IpsecState>>(api, &Request::Ipsec).await?;
-    let mut states: Vec<_> = told.into_iter().filter_map(|(_, states)| states).flatten().collect();
+    let responses = request_all::<BTreeMap<String, IpsecState>>(api, &Request::Ipsec).await?;
+    let mut states: Vec<_> =
+        responses.into_iter().filter_map(|(_, states)| states).flatten().collect();
     // The previous active node keeps its tunnels for a few seconds while fenced; prefer the current one.
     let owns = |node: &String| {
         state.nodes().any(|n| n.name == *node && state.groups().any(|g| g.owner == Some(n.id)))
