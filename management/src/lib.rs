@@ -1,4 +1,5 @@
-//! What operators and their programs touch: the HTTP server, and what each operation does.
+//! Management plane: configuration store, audit log, events and webhooks, dynamic DNS, host management and telemetry.
+//! The `server` crate exposes it over HTTP.
 
 pub mod audit;
 pub mod blocklists;
@@ -16,7 +17,6 @@ pub mod join;
 pub mod live;
 pub mod machine;
 pub mod metrics;
-pub mod moves;
 mod outbound;
 pub mod password;
 pub mod phase;
@@ -25,6 +25,7 @@ pub mod process;
 pub mod radius;
 pub mod secret;
 pub mod service;
+pub mod switchover;
 pub mod telemetry;
 pub mod version;
 pub mod view;
@@ -37,13 +38,13 @@ use gateway::peer::Request;
 use model::NodeId;
 use std::sync::Arc;
 
-/// What other nodes are answered about operators' requests.
+/// Returns the handler for management requests from other nodes.
 #[must_use]
 pub fn above() -> Above {
-    Arc::new(|member, from, request| Box::pin(answer(member, from, request)))
+    Arc::new(|member, from, request| Box::pin(handle_request(member, from, request)))
 }
 
-/// Starts what a member does for operators beside answering them.
+/// Starts a member's background management tasks.
 pub fn start(member: &Member) {
     tokio::spawn(config::watch(member.local.clone()));
     tokio::spawn(webhook::run(member.local.clone()));
@@ -53,8 +54,12 @@ pub fn start(member: &Member) {
     tokio::spawn(machine::packages::watch(member.local.clone()));
 }
 
-#[expect(clippy::wildcard_enum_match_arm, reason = "the gateway answers all others itself")]
-async fn answer(member: Arc<Member>, from: NodeId, request: Request) -> Result<Vec<u8>, String> {
+#[expect(clippy::wildcard_enum_match_arm, reason = "the gateway handles all other requests")]
+async fn handle_request(
+    member: Arc<Member>,
+    from: NodeId,
+    request: Request,
+) -> Result<Vec<u8>, String> {
     let local = &member.local;
     let encoded = match request {
         Request::DryRun { tree, revision } => {
@@ -73,8 +78,8 @@ async fn answer(member: Arc<Member>, from: NodeId, request: Request) -> Result<V
             let list = interface_details(&local.config, &local.store.state()).await;
             serde_json::to_vec(&list.map_err(|e| e.to_string())?)
         }
-        Request::Return => serde_json::to_vec(&join::ticket_of(&member, from).await?),
-        other => return Err(format!("the gateway answers this itself: {other:?}")),
+        Request::Return => serde_json::to_vec(&join::rejoin_token(&member, from).await?),
+        other => return Err(format!("not a management request: {other:?}")),
     };
     encoded.map_err(|e| e.to_string())
 }
