@@ -1,0 +1,162 @@
+//! Ways back after disks, nodes or the majority are lost, with real stores.
+
+use crate::cluster::events::dial;
+use crate::support::trio::{Machine, Trio, client, config, eventually, join};
+use api::types::LoginRequest;
+use api::types::operations::{RecoverRequest, RejoinRequest};
+use gateway::member::Member;
+use model::{Epoch, NodeRole, Secret, SessionId};
+use node::daemon::DaemonError;
+use raft_store::State;
+use std::io::Write as _;
+use std::sync::Arc;
+
+const KEY: &str =
+    "tandem-backup-key-1:00112233445566778899aabbccddeeff00112233445566778899aabbccddeeff";
+
+fn sessions(member: &Member) -> Vec<SessionId> {
+    member.local.store.state().sessions().map(|s| s.id).collect()
+}
+
+async fn log_in(daemon: &node::daemon::Daemon) -> api::Client {
+    let client = client(daemon, None);
+    let login = LoginRequest { username: "admin".into(), password: Secret::new("test-password") };
+    let token = client.login(&login).await.unwrap().data.access_token;
+    client.with_token(token)
+}
+
+/// Waits until a node serves the group with its fence open.
+async fn serves(member: &Arc<Member>) -> Epoch {
+    eventually("it serves the group", || {
+        let open = member.local.lease.status().borrow().open.clone();
+        open.into_values().next()
+    })
+    .await
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_backup_becomes_a_new_cluster_once_the_old_one_is_silent() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut trio = Trio::start(dir.path()).await;
+    let ids = dial(&trio, 1..5).await;
+    let before = trio.any().local.store.state();
+    let old_epoch = before.group(trio.group()).unwrap().epoch;
+
+    let mut download = trio.client(2).backup(Secret::new(KEY)).await.unwrap();
+    let path = dir.path().join("backup");
+    let mut file = std::fs::File::create(&path).unwrap();
+    while let Some(octets) = download.next().await.unwrap() {
+        file.write_all(&octets).unwrap();
+    }
+    assert!(download.info.revision >= before.applied());
+    let text = std::fs::read(&path).unwrap();
+    let holds = |secret: &[u8]| text.windows(secret.len()).any(|window| window == secret);
+    let jwt = before.jwt_secret().unwrap().expose().as_bytes();
+    assert!(!holds(jwt) && !holds(b"user1") && holds(download.info.cluster_id.0.as_bytes()));
+    assert_eq!(trio.client(0).backup(Secret::new("x")).await.unwrap_err().code(), Some("invalid"));
+
+    let fresh = Machine::start(config("n9", NodeRole::Data, dir.path())).await;
+    let (c, token) = (client(&fresh.daemon, None), fresh.daemon.bootstrap.clone());
+    let open = || std::fs::File::open(&path).unwrap();
+    let refused = c.restore(open(), &Secret::new(KEY), false, &token).await.unwrap_err();
+    assert!(refused.to_string().contains("still run"), "{refused}");
+    let wrong = Secret::new(KEY.replace("00", "11"));
+    let refused = c.restore(open(), &wrong, true, &token).await.unwrap_err();
+    assert_eq!(refused.code(), Some("invalid"), "{refused}");
+
+    for _ in 0..3 {
+        trio.crash(0).await;
+    }
+    let made = c.restore(open(), &Secret::new(KEY), false, &token).await.unwrap().data;
+    assert_eq!((made.sessions, &made.former_id), (4, &download.info.cluster_id));
+    assert_ne!(made.cluster_id, made.former_id);
+    let member = fresh.daemon.member.get().unwrap();
+    assert_eq!(sessions(member), ids);
+    assert!(serves(member).await.0 > old_epoch.0 + State::STEP_ANEW);
+    log_in(&fresh.daemon).await.cluster().await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn one_survivor_goes_on_alone_and_what_comes_back_stays_silent() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut trio = Trio::start(dir.path()).await;
+    let ids = dial(&trio, 1..5).await;
+    let group = trio.group();
+    let old_epoch = trio.any().local.store.state().group(group).unwrap().epoch;
+    let cluster_id = trio.any().identity.cluster_id.clone();
+    let local = trio.daemons[0].bootstrap.clone();
+    let recover = RecoverRequest { cluster_id };
+    let refused = trio.client(0).recover(&recover, &local).await.unwrap_err();
+    assert!(refused.to_string().contains("has a quorum"), "{refused}");
+
+    // All of it has to be on the survivor, which a follower hears a moment later.
+    eventually("the survivor has all sessions", || (sessions(trio.any()) == ids).then_some(()))
+        .await;
+    let other = trio.crash(1).await;
+    trio.crash(1).await;
+    let wrong = RecoverRequest { cluster_id: model::ClusterId("another".into()) };
+    assert_eq!(trio.client(0).recover(&wrong, &local).await.unwrap_err().code(), Some("invalid"));
+    let stranger = Secret::new("guess");
+    let refused = trio.client(0).recover(&recover, &stranger).await.unwrap_err();
+    assert_eq!(refused.code(), Some("unauthorized"));
+    let done = trio.client(0).recover(&recover, &local).await.unwrap().data;
+    assert_eq!(done.lost, ["n2", "n3"]);
+    let ended = trio.machine(0).ended().await;
+    assert!(matches!(ended, Err(DaemonError::Again(_))), "{ended:?}");
+    let survivor = trio.crash(0).await;
+    trio.start_again(survivor).await;
+    let member = eventually("it is a member again", || trio.daemons[0].member.get().cloned()).await;
+    assert_eq!(sessions(&member), ids);
+    assert!(serves(&member).await.0 > old_epoch.0 + State::STEP_ANEW);
+    let admin = log_in(&trio.daemons[0]).await;
+    let nodes = admin.members().await.unwrap().data.members;
+    assert_eq!(nodes.iter().map(|n| n.name.as_str()).collect::<Vec<_>>(), ["n1"]);
+
+    // One of the dead comes back with its old disk, hears it from the survivor, and serves nobody.
+    trio.start_again(other).await;
+    let ended = trio.machine(1).ended().await;
+    assert!(matches!(ended, Err(DaemonError::Again(_))), "{ended:?}");
+    let other = trio.crash(1).await;
+    trio.start_again(other).await;
+    eventually("it is out of service", || trio.daemons[1].out_of_service()).await;
+    assert!(trio.daemons[1].member.get().is_none());
+
+    // New nodes make it a cluster again.
+    let fresh = Machine::start(config("n5", NodeRole::Witness, dir.path())).await;
+    join(&admin, &fresh).await;
+    eventually("the new node votes", || {
+        let voters = member.local.store.status().borrow().membership.voters.clone();
+        (voters.len() == 1 && voters[0].len() == 2).then_some(())
+    })
+    .await;
+    assert_eq!(sessions(fresh.daemon.member.get().unwrap()), ids);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_node_with_a_damaged_store_comes_back_as_another_one() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut trio = Trio::start(dir.path()).await;
+    let ids = dial(&trio, 1..5).await;
+    let (first, old) = (trio.any().clone(), trio.daemons[1].member.get().unwrap().local.me);
+    let local = trio.daemons[1].bootstrap.clone();
+    let sound = trio.client(1).rejoin(&RejoinRequest::default(), &local).await.unwrap_err();
+    assert!(sound.to_string().contains("does not have to rejoin"), "{sound}");
+
+    let damaged = trio.crash(1).await;
+    // What says which votes and entries this node has acknowledged is gone.
+    std::fs::remove_file(damaged.data_dir.join("raft/mark")).unwrap();
+    trio.start_again(damaged).await;
+    let reason = eventually("it is out of service", || trio.daemons[2].out_of_service()).await;
+    assert!(reason.contains("cannot be trusted"), "{reason}");
+    let health = trio.client(2).health().await.unwrap().data;
+    assert!(health.initialised && !health.has_leader);
+    assert_eq!(trio.client(2).cluster().await.unwrap_err().code(), Some("out_of_service"));
+
+    let joined = trio.client(2).rejoin(&RejoinRequest::default(), &local).await.unwrap().data;
+    assert_ne!(joined.node_id, old);
+    trio.all_vote().await;
+    let state = first.local.store.state();
+    assert!(state.is_retired(old) && state.node(joined.node_id).is_some_and(|n| n.name == "n2"));
+    let back = trio.daemons[2].member.get().unwrap();
+    eventually("it has the sessions", || (sessions(back) == ids).then_some(())).await;
+}

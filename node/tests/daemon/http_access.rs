@@ -1,0 +1,12 @@
+//! Who may do what at a node: credentials, permissions, versions, logins, streams.
+
+mod credentials;
+mod events;
+mod two_factor;
+mod lockout;
+mod openapi;
+mod permissions;
+mod refusals;
+mod sockets;
+mod stock;
+mod versions;

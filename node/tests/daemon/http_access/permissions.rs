@@ -1,0 +1,162 @@
+//! What the document says of every operation: the credential that it takes, and the permission that its caller has.
+
+use crate::support::operations::{Operation, operations};
+use crate::support::site::Answer;
+use crate::http_access::stock::{Stock, in_order, refusal};
+use api::{Permission, PermissionSet};
+use serde_json::{Value, json};
+use std::collections::{BTreeMap, BTreeSet};
+
+/// Operations that need no credential but are not about bootstrap.
+const OPEN: [&str; 9] = [
+    "GET /metrics",
+    "GET /api/v1/health",
+    "POST /api/v1/auth/login",
+    "POST /api/v1/auth/totp/login",
+    "POST /api/v1/auth/refresh",
+    "POST /api/v1/auth/register",
+    "POST /api/v1/cluster/admit",
+    "GET /api/v1/auth/oauth/{provider}/authorize",
+    "GET /api/v1/auth/oauth/{provider}/callback",
+];
+
+/// Operations for everybody with a credential, because they are about the caller only.
+const ANYBODY: [&str; 6] = [
+    "GET /api/v1/auth/me",
+    "POST /api/v1/auth/logout",
+    "POST /api/v1/auth/ws-ticket",
+    "POST /api/v1/auth/totp/setup",
+    "POST /api/v1/auth/totp/verify",
+    "POST /api/v1/auth/totp/disable",
+];
+
+/// What a caller who may do it is told all the same, by a node that is alone and has just been started.
+const REFUSED: [(&str, u16, &str); 10] = [
+    ("POST /api/v1/services/{name}/restart", 409, "nothing to restart"),
+    ("GET /api/v1/dns/stream", 400, "WebSocket"),
+    ("POST /api/v1/ddns/records/{id}/update", 409, "switched off"),
+    ("PUT /api/v1/dhcp/ha/config", 409, "all members"),
+    ("POST /api/v1/auth/api-keys", 403, "needs the access token of a login"),
+    ("POST /api/v1/system/config/commit", 409, "nothing to commit"),
+    ("POST /api/v1/groups/{name}/failover", 409, ""),
+    ("POST /api/v1/cluster/leader", 409, "no other member"),
+    ("DELETE /api/v1/cluster/members/{id}", 409, ""),
+    ("GET /api/v1/ws", 400, "WebSocket"),
+];
+
+const FORBIDDEN: (u16, &str, &str) = (403, "forbidden", "Admin role required");
+
+#[track_caller]
+pub(crate) fn is_credential_error(answer: &Answer, row: &str) {
+    let want = (401, "unauthorized", "Could not validate credentials");
+    assert_eq!(refusal(answer), want, "{row}");
+    assert_eq!(answer.headers["www-authenticate"], "Bearer", "{row}");
+}
+
+/// For each permission an API key with those that `allowed` makes of it.
+async fn keys(
+    node: &Stock,
+    allowed: impl Fn(Permission) -> PermissionSet,
+) -> BTreeMap<Permission, String> {
+    let needed: BTreeSet<_> = in_order().iter().filter_map(Operation::needs).collect();
+    let mut keys = BTreeMap::new();
+    for needs in needed {
+        let key = json!({ "name": needs.as_str(), "permissions": allowed(needs).names() });
+        let admin = [("authorization", node.admin.as_str())];
+        let made = node.send("POST", "/api/v1/auth/api-keys", &admin, &key).await;
+        keys.insert(needs, format!("ApiKey {}", made.body["data"]["key"].as_str().unwrap()));
+    }
+    keys
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn without_its_credential_and_its_permission_no_operation_is_done() {
+    let node = Stock::start().await;
+    let others = |needs| PermissionSet::all().iter().filter(|p| *p != needs).collect();
+    let keys = keys(&node, others).await;
+    let before = node.standing();
+    for operation in operations() {
+        let (row, path) = (operation.name(), node.path(&operation));
+        let ask = async |method: &str, authorization: &str| {
+            node.send(method, &path, &[("authorization", authorization)], &Value::Null).await
+        };
+        let method = operation.method.as_str();
+        let key = operation.needs().map(|needs| keys[&needs].as_str());
+        let (stranger, forged, narrow, patch) = tokio::join!(
+            ask(method, ""),
+            ask(method, "Bearer a.b.c"),
+            ask(method, key.unwrap_or_default()),
+            ask("PATCH", "")
+        );
+        let schemes: Vec<_> = operation.credentials().map(|(name, _)| name).collect();
+        match schemes.as_slice() {
+            [] => {
+                assert!(OPEN.contains(&row.as_str()), "{row} is open and not listed");
+                assert_ne!(stranger.status, 403, "{row}");
+            }
+            // Closed, each in the shape of its dialect.
+            ["purenas_key"] => {
+                for answer in [&stranger, &forged] {
+                    let want = (200, &json!({ "error": "Invalid API key" }));
+                    assert_eq!((answer.status, &answer.body), want, "{row}");
+                }
+            }
+            ["freeradius_token"] => {
+                for answer in [&stranger, &forged] {
+                    let want = (403, &json!({ "detail": "Token authentication failed" }));
+                    assert_eq!((answer.status, &answer.body), want, "{row}");
+                }
+            }
+            ["bootstrap"] => assert_eq!(refusal(&stranger).1, "already_initialised", "{row}"),
+            _ => {
+                is_credential_error(&stranger, &row);
+                is_credential_error(&forged, &row);
+                let is_for_users = schemes != ["local"];
+                assert_eq!(schemes.contains(&"api_key"), is_for_users, "{row}");
+                let any = is_for_users && key.is_none();
+                assert_eq!(any, ANYBODY.contains(&row.as_str()), "{row} needs a permission");
+            }
+        }
+        if key.is_some() {
+            assert_eq!(refusal(&narrow), FORBIDDEN, "{row}");
+        }
+        let allowed = patch.headers["allow"].to_str().unwrap();
+        assert_eq!((patch.status, refusal(&patch).1), (405, "method_not_allowed"), "{row}");
+        assert!(allowed.contains(method), "{row}: {allowed}");
+    }
+    node.is_as_before(&before);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn with_nothing_but_its_permission_every_operation_is_done_and_an_operator_only_reads() {
+    let mut node = Stock::start().await;
+    let admin = [("authorization", node.admin.as_str())];
+    let roles = node.send("GET", "/api/v1/auth/roles", &admin, &Value::Null).await.body;
+    let roles = roles["data"]["roles"].as_array().unwrap();
+    let operator = roles.iter().find(|role| role["id"] == "operator").unwrap();
+    let operator = operator["permissions"].as_array().unwrap();
+    let keys = keys(&node, |needs| [needs].into_iter().collect()).await;
+    for operation in in_order() {
+        let (row, needs) = (operation.name(), operation.needs().unwrap());
+        let is_operators = operator.contains(&json!(needs.as_str()));
+        // A peer's files have its keys.
+        let reads =
+            operation.method == "GET" && !(row.contains("/vpn/") && row.ends_with("/config"));
+        assert_eq!(is_operators, reads, "{row}");
+        let done = node.perform(&operation, &keys[&needs], &[]).await;
+        if operation.is_declined() {
+            assert_eq!((done.status, refusal(&done).1), (501, "not_provided"), "{row}");
+        } else if operation.is_for_the_machine() {
+            assert!(
+                done.status == 409 && refusal(&done).2.contains("not its own"),
+                "{row}: {}",
+                done.body
+            );
+        } else if let Some((_, status, why)) = REFUSED.iter().find(|(name, ..)| *name == row) {
+            let (got, _, words) = refusal(&done);
+            assert!(got == *status && words.contains(why), "{row}: {}", done.body);
+        } else {
+            assert!(matches!(done.status, 200 | 201), "{row}: {}", done.body);
+        }
+    }
+}

@@ -1,0 +1,362 @@
+//! A node, and what each of its operations is asked with so that it finds what it is about.
+
+use crate::support::operations::{Operation, operations};
+use crate::support::site::{Answer, Site};
+use crate::support::standing::Standing;
+use api::Permission;
+use model::Collection;
+use reqwest::header::CONTENT_TYPE;
+use serde_json::{Value, json};
+use std::collections::BTreeMap;
+
+const TOKEN: &str = "165f9a790787fc38";
+/// Nobody listens there.
+pub(crate) const NOWHERE: &str = "https://127.0.0.1:1/x";
+const BACKUP_KEY: &str =
+    "tandem-backup-key-1:00112233445566778899aabbccddeeff00112233445566778899aabbccddeeff";
+
+impl Operation {
+    /// The permission that a caller must have.
+    pub(crate) fn needs(&self) -> Option<Permission> {
+        let (_, scopes) = self.credentials().find(|(name, _)| *name == "jwt")?;
+        let scopes = scopes.as_array().unwrap();
+        assert!(scopes.len() <= 1, "{}", self.name());
+        scopes.first().map(|scope| scope.as_str().unwrap().parse().unwrap())
+    }
+
+    /// Not provided: answers 501 to those who may.
+    pub(crate) fn is_declined(&self) -> bool {
+        self.document["tags"][0] == "declined"
+    }
+
+    /// Needs root on a machine, which a simulated node has none of.
+    pub(crate) fn is_for_the_machine(&self) -> bool {
+        let (method, path) = (self.method.as_str(), self.path.trim_start_matches("/api/v1/"));
+        matches!((method, path), (_, "system/ssh") | ("PUT", "system/console" | "dns"))
+            || (method == "POST" && path.starts_with("updates/"))
+    }
+
+    /// Takes a version in `If-Match`.
+    pub(crate) fn is_versioned(&self) -> bool {
+        self.document["responses"].get("412").is_some()
+    }
+}
+
+/// Those that a user or key may be allowed, in an order in which all find what they are about: things are made, changed, looked at, used, and
+/// removed.
+pub(crate) fn in_order() -> Vec<Operation> {
+    let mut all = operations();
+    let lists = all.iter().filter_map(|Operation { path, .. }| {
+        ["/{id}", "/{peer}", "/{interface}", "/{gateway}"]
+            .iter()
+            .find_map(|end| path.strip_suffix(end))
+    });
+    let lists: Vec<String> = lists.map(str::to_owned).collect();
+    all.retain(|operation| operation.needs().is_some());
+    let stage = |operation: &Operation| match operation.method.as_str() {
+        "POST" if lists.contains(&operation.path) => 0,
+        "PUT" => 1,
+        "GET" => 2,
+        "POST" => 3,
+        _ => 4,
+    };
+    all.sort_by_key(stage);
+    // A thing goes after its parts.
+    let removals = all.iter().position(|operation| stage(operation) == 4).unwrap();
+    all[removals..].reverse();
+    all.sort_by_key(|operation| (stage(operation), operation.needs()));
+    all
+}
+
+pub(crate) struct Stock {
+    pub(crate) site: Site,
+    /// The authorization of an administrator.
+    pub(crate) admin: String,
+    session: String,
+    lease: String,
+    radius_user: String,
+    /// One that the archive still has.
+    version: String,
+    /// Ids of things, by the path at which they were made.
+    made: BTreeMap<String, String>,
+}
+
+impl Stock {
+    /// With sessions, and what only programs, logins and time make.
+    pub(crate) async fn start() -> Self {
+        let zone = json!({ "dns_server": "127.0.0.1:1", "tsig_key": "k", "tsig_secret": "c2VjcmV0", "forward_zone": "example" });
+        let countries =
+            concat!(env!("CARGO_MANIFEST_DIR"), "/../gateway/src/kernel/geoip/sample.mmdb");
+        let settings = [
+            ("api.freeradius.token", json!(TOKEN)),
+            ("api.purenas.key", json!(TOKEN)),
+            ("ddns", zone),
+            ("firewall.countries_file", json!(countries)),
+            ("vpn.address", json!("198.51.100.250")),
+            ("uplinks.gateways.spare.next_hop", json!("192.0.2.9")),
+            ("uplinks.instances.blue.fib_number", json!(9)),
+        ];
+        let site = Site::start(&settings).await;
+        let token = site.token("admin", "tandem-dev").await;
+        let letter = json!({ "webhook": "a1b2c3d4", "attempts": 10, "error": "x", "event": null });
+        site.put_document(Collection::WebhookDeadLetter, "7-1", &letter).await;
+        let users =
+            json!({ "name": "wifi", "strategy": "prefix", "prefix": "wifi", "number_of_users": 1 });
+        let users = site.ask(TOKEN, "POST", "batch", &[], &users).await.body;
+        let radius_user = users["user_credentials"][0][0].as_str().unwrap().to_owned();
+        let first = async |service: &str| {
+            let path = format!("subscribers?type={service}");
+            let mut list = site.ask(&token, "GET", &path, &[], &Value::Null).await.body;
+            list["data"]["sessions"][0].take()
+        };
+        let session = first("pppoe").await["id"].to_string();
+        let lease = first("dhcp").await["ip_address"].as_str().unwrap().to_owned();
+        let spare = json!({ "name": "spare" });
+        let spare = site.ask(&token, "POST", "auth/api-keys", &[], &spare).await.body;
+        let spare = spare["data"]["id"].as_str().unwrap().to_owned();
+        let made = BTreeMap::from([("/api/v1/auth/api-keys".to_owned(), spare)]);
+        let (admin, version) = (format!("Bearer {token}"), "0".to_owned());
+        Self { site, admin, session, lease, radius_user, version, made }
+    }
+
+    pub(crate) fn standing(&self) -> Standing {
+        Standing::of(&self.site.daemon)
+    }
+
+    /// Fails unless the state is as it was.
+    #[track_caller]
+    pub(crate) fn is_as_before(&self, before: &Standing) {
+        let now = self.standing();
+        assert!(*before == now, "changed: {}", before.difference(&now));
+    }
+
+    /// The path of an operation on something that is there.
+    pub(crate) fn path(&self, operation: &Operation) -> String {
+        let path = operation.path.as_str();
+        match path {
+            "/api/v1/metrics/series" => return format!("{path}?name=traffic.bps_in"),
+            "/api/v1/config/diff" => return format!("{path}?v1={}", self.version),
+            "/api/v1/subscribers/line" => return format!("{path}?username=alice"),
+            _ => {}
+        }
+        let (list, _) = path.split_once("/{").unwrap_or((path, ""));
+        let of_list: &str = match list {
+            "/api/v1/subscribers" => &self.session,
+            "/api/v1/dhcp/v4/leases" => &self.lease,
+            "/api/v1/radius/users" => &self.radius_user,
+            "/api/v1/radius/batches" => "wifi",
+            "/api/v1/groups" => "dev",
+            "/api/v1/services" => "dns",
+            "/api/v1/geoip/lookup" => "198.51.100.7",
+            "/api/v1/interfaces" | "/api/v1/interfaces/config" => "lo",
+            "/api/v1/pools" => "dhcp",
+            "/api/v1/webhooks/dead-letters" => "7-1",
+            "/api/v1/system/config/archive" => &self.version,
+            _ => self.made.get(list).map_or("1", String::as_str),
+        };
+        let known = [
+            ("{address}", "100.65.200.1"),
+            ("{network}", "198.51.100.7"),
+            ("{peer}", self.made.get("/api/v1/vpn/wg/{id}/peers").map_or("1", String::as_str)),
+            ("{scope}", "all"),
+            ("{gateway}", "spare"),
+            ("{interface}", "eth9"),
+            ("{username}", if list.ends_with("radius/users") { of_list } else { "alice" }),
+        ];
+        let path = known.iter().fold(path.to_owned(), |path, (name, id)| path.replace(name, id));
+        let parts = path.split('/').map(|part| if part.starts_with('{') { of_list } else { part });
+        parts.collect::<Vec<_>>().join("/")
+    }
+
+    /// Does something under an authorization, and remembers what that made.
+    pub(crate) async fn perform(
+        &mut self,
+        operation: &Operation,
+        authorization: &str,
+        headers: &[(&str, &str)],
+    ) -> Answer {
+        if operation.path.contains("/config/") && operation.method == "GET" {
+            self.version = self.running().await["version"].to_string();
+        }
+        let body = self.body(operation).await;
+        let headers = [&[("authorization", authorization)][..], headers].concat();
+        let path = self.path(operation);
+        let answer = self.send(&operation.method, &path, &headers, &body).await;
+        if let Some(id) = answer.body["data"]["id"].as_str().filter(|_| operation.method == "POST")
+        {
+            self.made.insert(operation.path.clone(), id.to_owned());
+        }
+        answer
+    }
+
+    /// Asks for any path; of a stream only the head is read.
+    pub(crate) async fn send(
+        &self,
+        method: &str,
+        path: &str,
+        headers: &[(&str, &str)],
+        body: &Value,
+    ) -> Answer {
+        let url = format!("{}{path}", self.site.url);
+        let mut request = self.site.http.request(method.parse().unwrap(), url);
+        for (name, value) in headers.iter().filter(|(_, value)| !value.is_empty()) {
+            request = request.header(*name, *value);
+        }
+        request = match body {
+            Value::Null => request,
+            Value::String(text) => request.header(CONTENT_TYPE, "text/csv").body(text.clone()),
+            Value::Bool(_) | Value::Number(_) | Value::Array(_) | Value::Object(_) => {
+                request.json(body)
+            }
+        };
+        let response = request.send().await.unwrap();
+        let (status, headers) = (response.status().as_u16(), response.headers().clone());
+        let is_stream = headers.get(CONTENT_TYPE).is_some_and(|kind| kind == "text/event-stream");
+        let octets = if is_stream { vec![] } else { response.bytes().await.unwrap().to_vec() };
+        Answer { status, headers, body: serde_json::from_slice(&octets).unwrap_or_default() }
+    }
+
+    async fn running(&self) -> Value {
+        let headers = [("authorization", self.admin.as_str())];
+        self.send("GET", "/api/v1/config/version", &headers, &Value::Null).await.body["data"].take()
+    }
+
+    /// A body that the operation accepts.
+    #[expect(clippy::too_many_lines, reason = "a table")]
+    async fn body(&self, operation: &Operation) -> Value {
+        let name = operation.name();
+        let (method, path) = name.split_once(" /api/v1/").unwrap_or_default();
+        let made = |list: &str| self.made.get(&format!("/api/v1/{list}"));
+        match (method, path) {
+            ("PUT", "subscribers/{id}/rate" | "policy/subscribers/{address}/rate") => {
+                json!({ "rate_down": 5_000_000, "rate_up": 6_000_000 })
+            }
+            ("PUT", "subscribers/users/{username}") => json!({ "password": "x" }),
+            ("PUT", "subscribers/users/{username}/state") => json!({ "state": "suspended" }),
+            ("POST", "subscribers/import") => json!("username,password\nann,x\n"),
+            ("POST", "subscribers/disconnect-by-interface") => json!({ "interface": "port9" }),
+            ("POST", "auth/api-keys") => json!({ "name": "spare" }),
+            ("POST", "auth/roles") => json!({ "name": "noc", "permissions": ["users:write"] }),
+            ("PUT", "auth/roles/{id}") => json!({ "description": "x" }),
+            ("POST", "auth/users") => {
+                json!({ "username": "eve", "password": "12345678", "role": "noc" })
+            }
+            ("PUT", "auth/users/{id}") => json!({ "enabled": true }),
+            ("PUT", "auth/settings") => json!({ "max_login_attempts": 9 }),
+            ("POST", "system/config/set") => json!({ "path": "system.name", "value": "y" }),
+            ("POST", "system/config/delete") => json!({ "path": "system.name" }),
+            ("POST", "system/config/load" | "config/import" | "config/import-preview") => {
+                self.running().await["config"].take()
+            }
+            ("POST", "config/restore" | "config/restore-preview") => {
+                json!({ "version": self.running().await["version"] })
+            }
+            ("PUT", "config/retention") => json!({ "max_versions": 50 }),
+            ("PUT", "system/general") => json!({ "name": "x" }),
+            ("PUT", "system/banner") => json!({ "login_banner": "x" }),
+            ("PUT", "policy/subscribers/{address}/allowed") => json!({ "allowed": true }),
+            ("PUT", "policy/subscribers/{address}/mac") => json!({ "mac": "02:00:00:00:00:77" }),
+            ("PUT", "policy/subscribers/{address}/line") => json!({ "interface": "port1.200" }),
+            ("PUT", "radius/users/{username}") => json!({ "is_active": false }),
+            ("PUT", "dhcp/v4/config") => json!({ "default_lease_time": 600 }),
+            (_, "dhcp/v4/subnets" | "dhcp/v4/subnets/{id}") => json!({
+                "network": "100.70.0.0/24", "pool_start": "100.70.0.10",
+                "pool_end": "100.70.0.99", "gateway": "100.70.0.1"
+            }),
+            (_, "dhcp/v4/reservations" | "dhcp/v4/reservations/{id}") => {
+                json!({ "ip_address": "100.65.0.99", "mac_address": "02:00:00:00:00:63" })
+            }
+            (_, "routes" | "routes/{id}") => {
+                json!({ "destination": "192.0.2.0/24", "gateway": "10.0.0.9" })
+            }
+            (_, "vlans" | "vlans/{id}") => json!({ "vlan_id": 100, "parent": "eth2" }),
+            ("PUT", "interfaces/config/{name}") => json!({ "description": "x" }),
+            ("PUT", "interfaces/{name}/role") => json!({ "role": "management" }),
+            ("PUT", "cluster/members/{id}/drain") => json!({ "drained": false }),
+            ("POST", "cluster/backup") => json!({ "key": BACKUP_KEY }),
+            ("POST", "rules") => json!({ "action": "block", "protocol": "tcp", "dst_port": "25" }),
+            ("PUT", "rules/{id}") => json!({ "log": true }),
+            ("PUT", "rules/reorder") => json!({ "rule_ids": [made("rules"), made("geoip")] }),
+            ("PUT", "rules/block-logging") => json!({ "enabled": true }),
+            ("POST", "nat") => json!({ "nat_type": "masquerade" }),
+            ("PUT", "nat/{id}") => json!({ "label": "x" }),
+            ("PUT", "nat/reorder") => json!({ "order": [made("nat")] }),
+            ("POST", "aliases") => json!({ "name": "office", "alias_type": "host" }),
+            ("PUT", "aliases/{id}") => json!({ "entries": ["192.0.2.7"] }),
+            ("POST", "schedules") => json!({ "time_ranges": "22:00-06:00" }),
+            ("PUT", "schedules/{id}") => json!({ "days_of_week": "sat,sun" }),
+            (_, "dns/resolver/hosts" | "dns/resolver/hosts/{id}") => {
+                json!({ "hostname": "www", "domain": "isp.example", "value": "192.0.2.1" })
+            }
+            (_, "dns/resolver/domains" | "dns/resolver/domains/{id}") => {
+                json!({ "domain": "corp.example", "server": "192.0.2.53" })
+            }
+            (_, "dns/resolver/acls" | "dns/resolver/acls/{id}") => {
+                json!({ "network": "198.51.100.0/24", "action": "allow" })
+            }
+            // One that is used would be fetched, and written, at any time.
+            (_, "dns/blocklists" | "dns/blocklists/{id}") => {
+                json!({ "name": "ads", "url": NOWHERE, "enabled": false })
+            }
+            ("PUT", "dns/resolver/config" | "dns/blocklists/enabled") => json!({ "enabled": true }),
+            ("POST", "dns/customblocks" | "dns/whitelist") => json!({ "pattern": "ads.example" }),
+            (_, "time/sources" | "time/sources/{id}") => json!({ "address": "192.0.2.1" }),
+            ("PUT", "time/config") => json!({ "enabled": true }),
+            (_, "geoip" | "geoip/{id}") => json!({ "country_code": "NZ", "action": "block" }),
+            ("PUT", "settings/pf-tuning") => json!({ "max_states": 100_000 }),
+            ("PUT", "dhcp/ddns") => json!({ "ttl": 60 }),
+            ("PUT", "ddns/config") => json!({ "poll_interval_secs": 60 }),
+            // What becomes of one that is on would be written at any time.
+            (_, "ddns/records" | "ddns/records/{id}") => {
+                json!({ "hostname": "gw.example", "enabled": false })
+            }
+            (_, "vpn/wg" | "vpn/wg/{id}") => {
+                json!({ "listen_port": 51820, "address": "10.10.0.1/24" })
+            }
+            (_, "vpn/wg/{id}/peers" | "vpn/wg/{id}/peers/{peer}") => {
+                json!({ "allowed_ips": ["10.10.0.9"] })
+            }
+            (_, "vpn/ipsec" | "vpn/ipsec/{id}") => json!({ "remote_addr": "198.51.100.7" }),
+            (_, "multiwan/instances" | "multiwan/instances/{id}") => {
+                json!({ "fib_number": 7, "interfaces": ["eth9"] })
+            }
+            ("POST", "multiwan/instances/{id}/members") => json!({ "interface": "eth8" }),
+            (_, "multiwan/gateways" | "multiwan/gateways/{id}") => {
+                json!({ "next_hop": "192.0.2.1" })
+            }
+            (_, "multiwan/groups" | "multiwan/groups/{id}") => {
+                json!({ "members": { "spare": {} } })
+            }
+            ("POST", "multiwan/groups/{id}/members") => json!({ "gateway_id": "spare", "tier": 2 }),
+            (_, "multiwan/policies" | "multiwan/policies/{id}") => json!({ "target_id": "spare" }),
+            ("PUT", "multiwan/policies/reorder") => {
+                json!({ "policy_ids": [made("multiwan/policies")] })
+            }
+            ("PUT", "multiwan/policies/{id}/toggle" | "updates/schedule") => {
+                json!({ "enabled": false })
+            }
+            (_, "multiwan/leaks" | "multiwan/leaks/{id}") => {
+                json!({ "src_instance_id": "blue", "dst_instance_id": "default", "prefix": "192.0.2.0/24" })
+            }
+            ("POST", "multiwan/preview") => json!({ "policies": {} }),
+            ("POST", "multiwan/apply-yaml") => json!({ "groups": { "more": {} } }),
+            ("PUT", "system/ssh") => {
+                json!({ "enabled": true, "port": 22, "password_auth": false, "permit_root_login": false })
+            }
+            ("PUT", "system/console") => json!({ "kind": "dual", "baud": 9600 }),
+            ("PUT", "dns") => json!({ "servers": ["192.0.2.53"] }),
+            ("POST", "webhooks") => json!({ "url": NOWHERE, "events": ["session.up"] }),
+            _ => Value::Null,
+        }
+    }
+}
+
+/// Status, code and words of a refusal, whose shape is checked.
+#[track_caller]
+pub(crate) fn refusal(answer: &Answer) -> (u16, &str, &str) {
+    let body = &answer.body;
+    assert_eq!(body["status"], "error", "{}: {body}", answer.status);
+    assert!(body["message"] == body["error"] && body["message"] == body["detail"], "{body}");
+    let text = |key: &str| body[key].as_str().unwrap_or_else(|| panic!("{body}"));
+    (answer.status, text("code"), text("message"))
+}

@@ -1,0 +1,148 @@
+//! The address itself: what opens and closes it, and who may ask there.
+
+use super::{Firewall, wait_for};
+use crate::http_dialects::aifw::{ROWS, filled};
+use crate::support::ports::free;
+use futures::future::join_all;
+use serde_json::{Value, json};
+use tokio::net::{TcpListener, TcpStream};
+
+#[tokio::test(flavor = "multi_thread")]
+async fn it_moves_and_closes_with_the_configuration_and_says_when_it_cannot_open() {
+    let firewall = Firewall::start().await;
+    let old = firewall.url.trim_start_matches("http://").to_owned();
+    let warnings = async || {
+        let health = firewall.site.ask("", "GET", "health", &[], &Value::Null).await;
+        health.body["data"]["warnings"].to_string()
+    };
+    assert_eq!(warnings().await, "null");
+    let taken = TcpListener::bind(free(1)).await.unwrap();
+    let address = taken.local_addr().unwrap().to_string();
+    firewall.site.set(&[("api.aifw.address", json!(address))]).await;
+    wait_for("health names the address", async || warnings().await.contains(&address)).await;
+    assert!(TcpStream::connect(&old).await.is_err(), "the old address is closed");
+    drop(taken);
+    wait_for("it opens once it can", async || warnings().await == "null").await;
+    assert!(TcpStream::connect(&address).await.is_ok());
+
+    firewall.site.set(&[("api.aifw.tls", json!(true))]).await;
+    let ask = async |scheme: &str| {
+        let url = format!("{scheme}://{address}/api/v1/status");
+        firewall.site.http.get(url).bearer_auth(&firewall.token).send().await
+    };
+    wait_for("it speaks TLS", async || ask("https").await.is_ok()).await;
+    assert!(ask("http").await.is_err());
+    firewall.site.set(&[("api.aifw", json!({}))]).await;
+    wait_for("it closes", async || TcpStream::connect(&address).await.is_err()).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn users_permissions_and_lockout_are_those_of_the_api() {
+    let firewall = Firewall::start().await;
+    let (nobody, none) = ("", Value::Null);
+    for (token, want) in [(nobody, 401), ("nonsense", 401), (&firewall.token, 200)] {
+        let told = firewall.ask_as(token, "GET", "auth/users", &none).await;
+        assert_eq!(told.status, want, "{told:?}");
+    }
+    let viewer = json!({ "username": "vera", "password": "Correct1horse", "role": "viewer" });
+    firewall.done("POST", "auth/users", &viewer).await;
+    let vera = firewall.log_in("vera", "Correct1horse").await;
+    let rule = json!({ "action": "block", "direction": "in", "protocol": "tcp" });
+    assert_eq!(firewall.ask_as(&vera, "POST", "rules", &rule).await.status, 403);
+    // A token of one address is good at the other.
+    let own = firewall.site.ask(&vera, "GET", "auth/me", &[], &none).await;
+    assert_eq!(own.body["data"]["username"], "vera");
+    let wrong = json!({ "username": "vera", "password": "Wrong1horse" });
+    for _ in 0..5 {
+        assert_eq!(firewall.ask_as(nobody, "POST", "auth/login", &wrong).await.status, 401);
+    }
+    let locked = firewall.site.ask(nobody, "POST", "auth/login", &[], &wrong).await;
+    assert_eq!(locked.status, 429, "{}", locked.body);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_refusal_is_a_plain_sentence_and_pages_from_elsewhere_may_read_it() {
+    let firewall = Firewall::start().await;
+    let declined = firewall.ask("GET", "ids/stats", &Value::Null).await;
+    assert_eq!(
+        (declined.status, declined.body),
+        (501, json!("Intrusion detection is not provided"))
+    );
+    for (method, path, want) in [
+        ("PUT", "acme/account", 501),
+        ("GET", "no/such/path", 404),
+        ("DELETE", "status", 405),
+        ("GET", "config/version?version=x", 400),
+    ] {
+        let told = firewall.ask(method, path, &Value::Null).await;
+        assert_eq!(told.status, want, "{method} {path}: {told:?}");
+        assert!(told.body.is_string(), "{method} {path}: {told:?}");
+    }
+    let url = format!("{}/api/v1/rules/x", firewall.url);
+    let preflight = firewall.site.http.request("OPTIONS".parse().unwrap(), url);
+    let preflight = preflight
+        .header("origin", "http://elsewhere.example")
+        .header("access-control-request-method", "PUT")
+        .header("access-control-request-headers", "authorization,content-type");
+    let allowed = preflight.send().await.unwrap();
+    assert_eq!(allowed.status(), 200);
+    assert_eq!(allowed.headers()["access-control-allow-origin"], "*");
+    assert_eq!(allowed.headers()["access-control-allow-headers"], "authorization,content-type");
+    let refused = firewall.ask_as("", "GET", "status", &Value::Null).await;
+    assert_eq!(
+        (refused.status, &refused.headers["access-control-allow-origin"]),
+        (401, &"*".parse().unwrap())
+    );
+}
+
+/// The words after the status code, which most pages of the interface show.
+#[tokio::test(flavor = "multi_thread")]
+async fn the_sentence_stands_in_the_status_line_too() {
+    use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+    let firewall = Firewall::start().await;
+    let address = firewall.url.trim_start_matches("http://");
+    let mut stream = TcpStream::connect(address).await.unwrap();
+    let request = format!(
+        "GET /api/v1/ids/stats HTTP/1.1\r\nhost: x\r\nconnection: close\r\nauthorization: Bearer {}\r\n\r\n",
+        firewall.token
+    );
+    stream.write_all(request.as_bytes()).await.unwrap();
+    let mut answer = String::new();
+    stream.read_to_string(&mut answer).await.unwrap();
+    assert!(answer.starts_with("HTTP/1.1 501 Intrusion detection is not provided\r\n"), "{answer}");
+}
+
+/// What stands in AiFw's reference and neither in its server nor in its interface.
+const IN_WORDS_ONLY: [&str; 8] = [
+    "POST /api/v1/config/restore-preview",
+    "GET /api/v1/dns/blocklists/enabled",
+    "PUT /api/v1/dns/resolver/acls/{id}",
+    "GET /api/v1/interfaces/config/{name}",
+    "GET /api/v1/interfaces/{name}/role",
+    "GET /api/v1/nat/{id}",
+    "GET /api/v1/rules/block-logging",
+    "PUT /api/v1/rules/block-logging",
+];
+
+#[tokio::test(flavor = "multi_thread")]
+async fn every_row_of_the_reference_is_served_or_declined() {
+    let firewall = Firewall::start().await;
+    let check = async |row: &&str| {
+        let (method, path) = row.split_once(' ').unwrap();
+        let url = format!("{}{}", firewall.url, filled(path, "1"));
+        let request = firewall.site.http.request(method.parse().unwrap(), url);
+        let request = request.bearer_auth(&firewall.token).json("no object");
+        let response = request.send().await.unwrap();
+        let status = response.status().as_u16();
+        // Some of the others are streams.
+        let said = if status < 400 { String::new() } else { response.text().await.unwrap() };
+        let lost = status == 405 || said == "No such path" || status == 401 || status == 403;
+        lost.then(|| (*row).to_owned())
+    };
+    let mut lost = Vec::new();
+    for together in ROWS.lines().collect::<Vec<_>>().chunks(16) {
+        lost.extend(join_all(together.iter().map(check)).await.into_iter().flatten());
+    }
+    lost.sort_by_key(|row| row.split_once(' ').map(|(_, path)| path.to_owned()));
+    assert_eq!(lost, IN_WORDS_ONLY);
+}

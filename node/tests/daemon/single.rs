@@ -1,0 +1,22 @@
+//! One node of its own, without a kernel.
+
+mod aaa;
+mod access;
+mod aifw;
+mod athena;
+mod audit;
+mod config;
+mod customers;
+mod events;
+mod firewall;
+mod growth;
+mod guide;
+mod hostile;
+mod interfaces;
+mod local_users;
+mod network;
+mod history;
+mod policy;
+mod radius;
+mod services;
+mod versions;

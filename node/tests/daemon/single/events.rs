@@ -1,0 +1,114 @@
+//! Listeners that are far behind, or want little of what happens.
+
+use crate::support::accountant::{after_at_most, eventually};
+use crate::support::receiver::{Receiver, SECRET};
+use crate::support::site::Site;
+use api::types::event::{EventId, EventKind, EventQuery, StreamItem};
+use api::types::webhook::{DeadLetterQuery, WebhookRequest};
+use api::types::{RateRequest, SubscriberQuery};
+use api::{Client, ReadLevel};
+use futures::future::join_all;
+use model::{Collection, Revision, Secret, SessionId};
+use raft_store::{Command, DocKey, DocumentBatch, DocumentOp, Expect, Store};
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+async fn a_session(client: &Client) -> SessionId {
+    let query = SubscriberQuery::default();
+    let list = client.subscribers(&query, ReadLevel::Linearizable).await.unwrap();
+    list.data.sessions[0].id
+}
+
+/// Makes an event and returns its revision.
+async fn change(client: &Client, session: SessionId, rate: u64) -> Revision {
+    let rate = RateRequest { rate_down: rate, rate_up: rate };
+    client.set_rate(session, &rate).await.unwrap().revision.unwrap()
+}
+
+/// Lets so much happen that what came after `old` is no longer kept.
+async fn bury(store: &Store, old: Revision) {
+    let op = DocumentOp::Put {
+        collection: Collection::Ticket,
+        key: DocKey::FromRevision,
+        value: vec![],
+        expect: Expect::Any,
+    };
+    let batch = DocumentBatch::from(vec![op; DocumentBatch::OPS_MAX]);
+    while store.changes(old).is_ok() {
+        let some = (0..16).map(|_| store.propose(Command::Documents(batch.clone())));
+        for outcome in join_all(some).await {
+            outcome.unwrap().accepted().unwrap();
+        }
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn who_comes_back_too_late_is_told_so_and_goes_on() {
+    let site = Site::start(&[]).await;
+    let client = site.client().await;
+    let session = a_session(&client).await;
+    let receiver = Receiver::start().await;
+    receiver.answers(503);
+    let request = WebhookRequest {
+        url: receiver.url.clone(),
+        events: vec![EventKind::SessionChanged],
+        secret: Some(Secret::new(SECRET)),
+    };
+    client.webhook_add(&request).await.unwrap();
+    let old = change(&client, session, 1_000_000).await;
+    eventually("it is refused", || (receiver.refused.load(Ordering::SeqCst) > 0).then_some(()))
+        .await;
+    let lost = change(&client, session, 2_000_000).await;
+    let store = site.daemon.member.get().unwrap().local.store.clone();
+    bury(&store, lost).await;
+
+    let last_event_id = Some(EventId::all_of(old));
+    let mut reader = client.follow_events(EventQuery { last_event_id, ..EventQuery::default() });
+    let StreamItem::Resync(resync) = reader.next().await.unwrap() else { panic!("no resync") };
+    assert!(resync.from > EventId::all_of(lost), "{resync:?}");
+    assert!(resync.message.contains("list the sessions anew"), "{resync:?}");
+
+    // The event that waited is delivered; of the next one only a dead letter can tell.
+    receiver.answers(200);
+    let dead = || store.state().document_count(Collection::WebhookDeadLetter);
+    // The pause before the next try has grown meanwhile, up to a minute.
+    after_at_most(Duration::from_secs(60), "a dead letter", || (dead() == 1).then_some(())).await;
+    let letters = client.dead_letters(&DeadLetterQuery::default()).await.unwrap().data.dead_letters;
+    assert!(letters[0].event.is_none() && letters[0].error.contains("no longer kept"));
+
+    let new = EventId::all_of(change(&client, session, 3_000_000).await);
+    let event = loop {
+        match reader.next().await.unwrap() {
+            StreamItem::Event(event) => break event,
+            StreamItem::Position(_) => {}
+            StreamItem::Resync(again) => panic!("{again:?}"),
+        }
+    };
+    assert_eq!((event.id, event.data.rate_up), (new, 3_000_000));
+    let rates = || receiver.events().iter().map(|e| e.data.rate_up).collect::<Vec<_>>();
+    eventually("it goes on", || (rates() == [1_000_000, 3_000_000]).then_some(())).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn who_wants_little_hears_how_far_it_is_though_much_happens() {
+    /// Between two places comes a quarter of a minute.
+    const TWICE: Duration = Duration::from_secs(30);
+    let site = Site::start(&[]).await;
+    let client = site.client().await;
+    let session = a_session(&client).await;
+    let query = EventQuery { username: Some("nobody".into()), ..EventQuery::default() };
+    let mut reader = client.follow_events(query);
+    let StreamItem::Position(first) = reader.next().await.unwrap() else { panic!("no place") };
+    let busy = async {
+        for rate in 1.. {
+            change(&client, session, rate).await;
+            tokio::time::sleep(Duration::from_secs(1)).await;
+        }
+    };
+    let next = tokio::select! {
+        next = tokio::time::timeout(TWICE, reader.next()) => next.expect("a word in time"),
+        () = busy => unreachable!("it goes on"),
+    };
+    let StreamItem::Position(next) = next.unwrap() else { panic!("no place") };
+    assert!(next > first, "{next} after {first}");
+}

@@ -1,0 +1,302 @@
+//! Two data nodes and a witness in one process, on loopback and without a kernel.
+
+use crate::support::ports::free;
+use api::types::{AdminInit, GroupInit, InitRequest, JoinTokenRequest, LoginRequest, PoolInit};
+use axum::extract::State;
+use gateway::clock;
+use gateway::config::{AccessConfig, Config, DataplaneConfig, Profile};
+use gateway::eligibility::Fault;
+use gateway::member::Member;
+use management::process::Membership as _;
+use management::service::Api;
+use model::{GroupId, NodeId, NodeRole, Secret};
+use node::daemon::{Daemon, DaemonError};
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::runtime::Runtime;
+use tokio::task::JoinHandle;
+
+const GROUP: &str = "g1";
+/// A condition that does not hold by then fails the test.
+pub(crate) const PATIENCE: Duration = Duration::from_secs(60);
+
+/// Waits until `check` gives something; bounded, and for a condition only.
+pub(crate) async fn eventually<T>(what: &str, mut check: impl FnMut() -> Option<T>) -> T {
+    let give_up = clock::now() + PATIENCE;
+    loop {
+        if let Some(value) = check() {
+            return value;
+        }
+        assert!(clock::now() < give_up, "not in time: {what}");
+        clock::until(Some(clock::now() + Duration::from_millis(10))).await;
+    }
+}
+
+pub(crate) fn config(name: &str, role: NodeRole, dir: &std::path::Path) -> Config {
+    let api = free(1);
+    let dataplane = DataplaneConfig {
+        simulated: true,
+        access: vec![AccessConfig {
+            interface: "sim0".into(),
+            group: GROUP.into(),
+            port: 1,
+            outer_tpid: None,
+            vlans: model::VlanSet::default(),
+        }],
+        core: None,
+        xdp: dataplane::XdpMode::Auto,
+        fast: true,
+        shaper: dataplane::Shaper::Policer,
+        frr_socket: None,
+    };
+    Config {
+        name: name.into(),
+        role,
+        data_dir: dir.join(name),
+        storage_key: dir.join(name).join("storage.key"),
+        storage_engine: raft_store::Engine::default(),
+        raft_addr: free(1),
+        lease_addr: free(1),
+        // Patient, since the machine that runs this may have other work.
+        profile: Profile::Wan,
+        disk_slow: Duration::from_secs(60),
+        api_listen: api,
+        api_addr: api,
+        api_tls: None,
+        auto_rejoin: false,
+        dataplane: (role == NodeRole::Data).then_some(dataplane),
+    }
+}
+
+pub(crate) fn init_request() -> InitRequest {
+    InitRequest {
+        config: None,
+        cluster_name: "test".into(),
+        admin: AdminInit { username: "admin".into(), password: Secret::new("test-password") },
+        groups: vec![GroupInit {
+            name: GROUP.into(),
+            vrid: 1,
+            core_address: "10.0.0.1/24".into(),
+            ac_name: "test".into(),
+            services: vec!["pppoe".into()],
+            preferred: vec![],
+        }],
+        pools: vec![PoolInit {
+            name: "p".into(),
+            group: GROUP.into(),
+            service: "pppoe".into(),
+            range: "100.64.0.2-100.64.0.254".into(),
+            prefix_len: 24,
+            gateway: "100.64.0.1".into(),
+            dns: vec![],
+            lease_s: 600,
+            nat: None,
+            rate: None,
+            ipv6: None,
+        }],
+        subscribers: vec![],
+    }
+}
+
+/// A node on a runtime of its own: what it started ends with the runtime, as with a machine that loses its power.
+pub(crate) struct Machine {
+    pub(crate) daemon: Arc<Daemon>,
+    runtime: Option<Runtime>,
+    ended: JoinHandle<Result<(), DaemonError>>,
+}
+
+impl Machine {
+    pub(crate) async fn start(config: Config) -> Self {
+        let _ = rustls::crypto::ring::default_provider().install_default();
+        if let Ok(filter) = std::env::var("RUST_LOG") {
+            let lines = tracing_subscriber::fmt().with_writer(std::io::stderr);
+            drop(lines.with_env_filter(filter).try_init());
+        }
+        let runtime = tokio::runtime::Builder::new_multi_thread();
+        let runtime = { runtime }.worker_threads(2).enable_all().build().unwrap();
+        let daemon = runtime.spawn(Daemon::prepare(config)).await.unwrap().unwrap();
+        let ended = runtime.spawn(daemon.clone().run());
+        let address = daemon.config.api_addr;
+        eventually("its API listens", || std::net::TcpStream::connect(address).ok()).await;
+        Self { daemon, runtime: Some(runtime), ended }
+    }
+
+    /// Does something where the node runs, so that what it starts belongs to the node.
+    pub(crate) async fn run<T: Send + 'static>(
+        &self,
+        work: impl Future<Output = T> + Send + 'static,
+    ) -> T {
+        self.runtime.as_ref().unwrap().spawn(work).await.unwrap()
+    }
+
+    /// How the daemon ended by itself.
+    pub(crate) async fn ended(&mut self) -> Result<(), DaemonError> {
+        tokio::time::timeout(PATIENCE, &mut self.ended).await.expect("the daemon ends").unwrap()
+    }
+
+    /// Ends it at once; its disk and addresses can be used again afterwards.
+    pub(crate) async fn crash(mut self) -> Config {
+        let config = self.daemon.config.clone();
+        self.runtime.take().unwrap().shutdown_background();
+        drop(self);
+        eventually("its addresses are free", || {
+            let tcp = [config.api_addr, config.raft_addr];
+            let free = tcp.iter().all(|addr| std::net::TcpListener::bind(addr).is_ok());
+            (free && std::net::UdpSocket::bind(config.lease_addr).is_ok()).then_some(())
+        })
+        .await;
+        config
+    }
+}
+
+impl Drop for Machine {
+    fn drop(&mut self) {
+        // Dropping a runtime waits for it, which a task must not.
+        self.runtime.take().into_iter().for_each(Runtime::shutdown_background);
+    }
+}
+
+/// The members, by id.
+pub(crate) struct Trio {
+    pub(crate) daemons: Vec<Arc<Daemon>>,
+    machines: Vec<Machine>,
+    token: Secret,
+}
+
+/// A client of one node.
+pub(crate) fn client(daemon: &Daemon, token: Option<Secret>) -> api::Client {
+    api::Client::new(api::ClientConfig {
+        urls: vec![format!("https://{}", daemon.config.api_addr)],
+        token,
+        trust: api::TlsTrust::Insecure,
+        timeout: PATIENCE,
+    })
+    .unwrap()
+}
+
+/// Lets a node that belongs to no cluster join.
+pub(crate) async fn join(client: &api::Client, machine: &Machine) {
+    let role = Some(machine.daemon.config.role);
+    let request = JoinTokenRequest { role, ..JoinTokenRequest::default() };
+    let token = client.join_token(&request).await.unwrap().data.token;
+    let (ticket, daemon) =
+        (api::JoinTicket::decode(token.expose()).unwrap(), machine.daemon.clone());
+    machine.run(async move { daemon.join(ticket).await }).await.unwrap();
+}
+
+impl Trio {
+    pub(crate) async fn start(dir: &std::path::Path) -> Self {
+        let plan = [("n1", NodeRole::Data), ("n2", NodeRole::Data), ("n3", NodeRole::Witness)];
+        let mut machines = Vec::new();
+        for (name, role) in plan {
+            machines.push(Machine::start(config(name, role, dir)).await);
+        }
+        let first = machines[0].daemon.clone();
+        let init = async move { first.init(init_request().plan().unwrap()).await };
+        machines[0].run(init).await.unwrap();
+        let client = client(&machines[0].daemon, None);
+        let login =
+            LoginRequest { username: "admin".into(), password: Secret::new("test-password") };
+        let token = client.login(&login).await.unwrap().data.access_token;
+        let client = client.with_token(token.clone());
+        for machine in &machines[1..] {
+            join(&client, machine).await;
+        }
+        let daemons = machines.iter().map(|m| m.daemon.clone()).collect();
+        let this = Self { daemons, machines, token };
+        this.all_vote().await;
+        this
+    }
+
+    pub(crate) async fn all_vote(&self) {
+        eventually("all vote", || {
+            let status = self.any().local.store.status().borrow().clone();
+            let voters = status.membership.voters;
+            (voters.len() == 1 && voters[0].len() == 3).then_some(())
+        })
+        .await;
+    }
+
+    /// Ends a node at once.
+    pub(crate) async fn crash(&mut self, index: usize) -> Config {
+        // Nobody else may hold on to what it has open.
+        self.daemons.remove(index);
+        self.machines.remove(index).crash().await
+    }
+
+    /// Starts a node that was ended, or a new one, as the last.
+    pub(crate) async fn start_again(&mut self, config: Config) {
+        let machine = Machine::start(config).await;
+        self.daemons.push(machine.daemon.clone());
+        self.machines.push(machine);
+    }
+
+    pub(crate) fn machine(&mut self, index: usize) -> &mut Machine {
+        &mut self.machines[index]
+    }
+
+    pub(crate) fn any(&self) -> &Arc<Member> {
+        self.daemons[0].member.get().unwrap()
+    }
+
+    pub(crate) fn members(&self) -> impl Iterator<Item = &Arc<Member>> {
+        self.daemons.iter().map(|d| d.member.get().unwrap())
+    }
+
+    pub(crate) fn member(&self, id: NodeId) -> &Arc<Member> {
+        self.members().find(|m| m.local.me == id).unwrap()
+    }
+
+    /// A client of one node, logged in as administrator.
+    pub(crate) fn client(&self, index: usize) -> api::Client {
+        client(&self.daemons[index], Some(self.token.clone()))
+    }
+
+    /// The same for all nodes, of which `first` is asked first.
+    pub(crate) fn client_of_all(&self, first: usize) -> api::Client {
+        let mut urls: Vec<_> =
+            self.daemons.iter().map(|d| format!("https://{}", d.config.api_addr)).collect();
+        urls.rotate_left(first);
+        let (token, trust) = (Some(self.token.clone()), api::TlsTrust::Insecure);
+        api::Client::new(api::ClientConfig { urls, token, trust, timeout: PATIENCE }).unwrap()
+    }
+
+    /// What the operations of one node work on.
+    pub(crate) fn api(&self, index: usize) -> State<Arc<Api>> {
+        State(self.daemons[index].api())
+    }
+
+    pub(crate) fn group(&self) -> GroupId {
+        self.any().local.store.state().groups().next().unwrap().id
+    }
+
+    /// The owner, once its fence is open at the epoch that the log says.
+    pub(crate) fn serving(&self) -> Option<NodeId> {
+        let state = self.any().local.store.state();
+        let group = state.groups().next()?;
+        let owner = group.owner?;
+        // One that has crashed serves nobody.
+        let member = self.members().find(|member| member.local.me == owner)?;
+        let open = member.local.lease.status().borrow().open.get(&group.id).copied();
+        (open == Some(group.epoch)).then_some(owner)
+    }
+
+    pub(crate) async fn served_by(&self, what: &str, good: impl Fn(NodeId) -> bool) -> NodeId {
+        eventually(what, || self.serving().filter(|owner| good(*owner))).await
+    }
+
+    pub(crate) fn leader(&self) -> Option<NodeId> {
+        let status = |m: &Arc<Member>| m.local.store.status().borrow().clone();
+        self.members().map(status).find(|s| s.leads_within(PATIENCE)).map(|s| s.node)
+    }
+
+    /// The other data node.
+    pub(crate) fn standby_of(&self, owner: NodeId) -> NodeId {
+        let data = self.members().filter(|m| m.local.programmed.is_some());
+        data.map(|m| m.local.me).find(|n| *n != owner).unwrap()
+    }
+
+    pub(crate) fn set(&self, node: NodeId, fault: Fault, words: Option<&str>) {
+        self.member(node).local.fitness.set(fault, words.map(str::to_owned));
+    }
+}
