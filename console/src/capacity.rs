@@ -2,10 +2,10 @@
 
 mod usage;
 
-use crate::ask::{Console, Refused, User};
+use crate::client::{Console, Refused, User};
 use crate::clock::now;
 use crate::form::Part;
-use crate::frame::{Frame, html};
+use crate::layout::{Frame, html};
 use crate::text;
 use crate::verdict::{Verdict, Worry};
 use api::Permission;

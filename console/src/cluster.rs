@@ -3,8 +3,8 @@
 mod backup;
 pub(crate) mod takeovers;
 
-use crate::ask::{Console, Refused, User};
-use crate::frame::{Frame, again, go_to, html};
+use crate::client::{Console, Refused, User};
+use crate::layout::{Frame, again, go_to, html};
 use crate::text;
 use crate::verdict::{Verdict, verdict};
 use api::Permission;

@@ -3,9 +3,9 @@
 mod tree;
 mod versions;
 
-use crate::ask::{Console, Refused, User};
+use crate::client::{Console, Refused, User};
 use crate::form::{Forms, Part, Sent, Wanted, answer, invalid};
-use crate::frame::{Frame, go_to, html};
+use crate::layout::{Frame, go_to, html};
 use crate::text::{encoded, is, things};
 use api::types::config::{
     ArchiveList, CommitRequest, CommitResponse, CompareResponse, ConfigChange, ConfigView,

@@ -1,6 +1,6 @@
 //! Files for the browser. A long one is read as it is taken, so that its length does not matter.
 
-use crate::ask::Refused;
+use crate::client::Refused;
 use crate::clock::Clock;
 use axum::body::Body;
 use axum::http::header::{CONTENT_DISPOSITION, CONTENT_TYPE};

@@ -1,7 +1,7 @@
 //! Forms: what somebody typed, and what was wrong with it. And long lists in parts.
 
-use crate::ask::Refused;
-use crate::frame::again;
+use crate::client::Refused;
+use crate::layout::again;
 use api::ApiError;
 use api::types::FieldError;
 use askama::Template;

@@ -3,36 +3,36 @@
 //! Every page is made of answers of the API, asked within the process with the login of whoever looks at it. So permissions, audit trail,
 //! lockout and the second factor are those of the API, and whatever a page shows or does, a program can have or do as well.
 
-mod access;
-mod address;
-mod ask;
+mod audit_log;
+mod cache;
 mod capacity;
 mod chart;
+mod client;
 mod clock;
 mod cluster;
 mod configuration;
-mod disturbances;
 mod download;
-mod drawing;
+mod firewall;
 mod form;
-mod frame;
-mod journal;
-mod kept;
+mod ip_lookup;
+mod layout;
 mod live;
 mod login;
+mod outages;
 mod overview;
-mod people;
 mod subscriber;
 mod subscribers;
 mod text;
+mod topology;
+mod users;
 mod verdict;
 
-use ask::Console;
 use axum::Router;
 use axum::http::header;
 use axum::middleware::from_fn;
 use axum::response::IntoResponse;
 use axum::routing::get;
+use client::Console;
 
 /// Pages made of the answers of `api`; `others` answers at all other paths.
 pub fn over(api: Router, others: Router) -> Router {
@@ -42,16 +42,16 @@ pub fn over(api: Router, others: Router) -> Router {
         .merge(overview::routes())
         .merge(subscriber::routes())
         .merge(subscribers::routes())
-        .merge(disturbances::routes())
+        .merge(outages::routes())
         .merge(cluster::routes())
         .merge(capacity::routes())
-        .merge(journal::routes())
+        .merge(audit_log::routes())
         .merge(configuration::routes())
-        .merge(access::routes())
-        .merge(address::routes())
-        .merge(people::routes())
-        .method_not_allowed_fallback(frame::only_forms)
-        .layer(from_fn(frame::guard))
+        .merge(firewall::routes())
+        .merge(ip_lookup::routes())
+        .merge(users::routes())
+        .method_not_allowed_fallback(layout::only_forms)
+        .layer(from_fn(layout::guard))
         .route("/console/style.css", get(async || asset("text/css", STYLE)))
         .route("/console/script.js", get(async || asset("text/javascript", SCRIPT)))
         .with_state(console)

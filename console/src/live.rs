@@ -1,6 +1,6 @@
 //! What moves on a page: a WebSocket sends the parts that have changed.
 
-use crate::ask::Refused;
+use crate::client::Refused;
 use crate::clock::Clock;
 use crate::verdict::Verdict;
 use askama::Template;

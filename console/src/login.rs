@@ -2,8 +2,8 @@
 //!
 //! A cookie holds the access token, another one the refresh token. Both are good on every node of the cluster, and no script can read them.
 
-use crate::ask::{Console, Refused, User};
-use crate::frame::{again, go_to, html, trouble};
+use crate::client::{Console, Refused, User};
+use crate::layout::{again, go_to, html, trouble};
 use api::types::{LoginAnswer, LoginRequest, RefreshRequest, TokenAnswer, TotpLoginRequest};
 use askama::Template;
 use axum::Form;

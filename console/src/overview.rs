@@ -1,19 +1,21 @@
 //! The first page: is everything served, would the next failure hurt, what just changed?
 
-mod day;
-mod needs;
-mod news;
-mod watched;
+mod activity;
+mod alerts;
+mod charts;
+mod websocket;
 
-use crate::ask::{Console, Refused, User};
 use crate::capacity::{almost_full, growth};
 use crate::chart::{self, Curve};
+use crate::client::{Console, Refused, User};
 use crate::clock::Clock;
 use crate::cluster::takeovers::{last, takeovers};
-use crate::drawing::{Drawing, draw};
-use crate::frame::{Frame, first_page, go_to, html};
+use crate::layout::{Frame, first_page, go_to, html};
 use crate::live::{Now, Part};
+use crate::topology::{Drawing, draw};
 use crate::verdict::{Worry, verdict};
+use activity::{News, news};
+use alerts::{Need, lacking, lost, waiting};
 use api::Permission;
 use api::types::address::PoolList;
 use api::types::history::{HistoryList, Pending};
@@ -23,9 +25,7 @@ use askama::Template;
 use axum::Router;
 use axum::response::Response;
 use axum::routing::get;
-use day::{Mark, curves, marks};
-use needs::{Need, lacking, lost, waiting};
-use news::{News, news};
+use charts::{Mark, curves, marks};
 use std::sync::Arc;
 
 /// Times that the curves can show, in seconds, and their names. A node that has just begun would have an empty day.
@@ -43,7 +43,7 @@ struct LastTakeover {
 }
 
 #[derive(Template)]
-#[template(path = "overview/drawing.html")]
+#[template(path = "overview/topology.html")]
 struct Picture {
     drawing: Drawing,
 }
@@ -55,7 +55,7 @@ struct Totals {
 }
 
 #[derive(Template)]
-#[template(path = "overview/needs.html")]
+#[template(path = "overview/alerts.html")]
 struct Needs {
     needs: Vec<Need>,
     /// Whether the sentence on top already has one.
@@ -63,7 +63,7 @@ struct Needs {
 }
 
 #[derive(Template)]
-#[template(path = "overview/recent.html")]
+#[template(path = "overview/activity.html")]
 struct Recent<'a> {
     news: Vec<News>,
     clock: &'a Clock,
@@ -141,5 +141,5 @@ async fn show(user: User) -> Result<Response, Refused> {
 }
 
 pub(crate) fn routes() -> Router<Console> {
-    Router::new().route("/", get(show)).route("/console/live", get(watched::open))
+    Router::new().route("/", get(show)).route("/console/live", get(websocket::open))
 }

@@ -3,18 +3,18 @@
 //! It goes by the name, as in tickets: a session ends with each call of the router, and the page stays.
 
 mod actions;
-mod day;
-mod deeds;
-mod facts;
-pub(crate) mod known;
-mod past;
-mod standing;
-mod watched;
+mod changes;
+mod charts;
+mod details;
+mod diagnosis;
+mod history;
+pub(crate) mod snapshot;
+mod websocket;
 
-use crate::ask::{Console, Refused, User};
 use crate::chart::Curve;
+use crate::client::{Console, Refused, User};
 use crate::form::{Forms, Sent};
-use crate::frame::{Frame, html};
+use crate::layout::{Frame, html};
 use crate::live::Now;
 use crate::text::encoded;
 use api::Permission;
@@ -25,15 +25,15 @@ use axum::Router;
 use axum::extract::{Path, Query};
 use axum::response::{Redirect, Response};
 use axum::routing::{get, post};
-use deeds::{Deed, deeds};
-use facts::{Fact, contract, ticket};
-pub(crate) use facts::{plan_rate, rates};
-use known::Known;
+use changes::{Deed, deeds};
+use details::{Fact, contract, ticket};
+pub(crate) use details::{plan_rate, rates};
+pub(crate) use history::why;
+use history::{Strip, strip};
 use model::SessionId;
-pub(crate) use past::why;
-use past::{Strip, strip};
 use serde::Deserialize;
-use watched::present;
+use snapshot::Known;
+use websocket::present;
 
 /// Refusals on the page.
 const REFUSED: usize = 10;
@@ -103,7 +103,7 @@ async fn page(user: &User, name: &str, asked: &Asked, forms: Forms) -> Result<Pa
     let known = known?;
     let now_s = frame.clock.now.as_secs();
     let (curves, days, audit) = tokio::join!(
-        day::day(user, known.account(), (now_s.saturating_sub(past::DAY_S), now_s)),
+        charts::day(user, known.account(), (now_s.saturating_sub(history::DAY_S), now_s)),
         days(user, known.account()),
         user.get::<AuditList>("/api/v1/auth/audit?limit=1000"),
     );
@@ -147,7 +147,7 @@ pub(crate) fn routes() -> Router<Console> {
     Router::new()
         .route("/subscriber/{id}", get(by_session))
         .route("/customer/{name}", get(show))
-        .route("/customer/{name}/live", get(watched::open))
+        .route("/customer/{name}/live", get(websocket::open))
         .route("/customer/{name}/disconnect", post(actions::disconnect))
         .route("/customer/{name}/rate", post(actions::set_rate))
         .route("/customer/{name}/state", post(actions::set_state))

@@ -2,15 +2,15 @@
 
 mod customers;
 mod export;
-mod found;
-mod most;
 mod refused;
+mod search;
+mod top_talkers;
 mod waiting;
 
-use crate::ask::{Console, Refused, User};
+use crate::client::{Console, Refused, User};
 use crate::form::Sent;
-use crate::frame::{Frame, go_to, html};
-use crate::subscriber::known::STILL_TRIES_S;
+use crate::layout::{Frame, go_to, html};
+use crate::subscriber::snapshot::STILL_TRIES_S;
 use crate::text::{count, encoded, is, things};
 use api::types::local_user::{RefusedList, RefusedLogin};
 use api::types::policy::WaitingList;
@@ -20,8 +20,8 @@ use axum::Router;
 use axum::extract::Query;
 use axum::response::Response;
 use axum::routing::get;
-use found::{Found, Offline};
 use model::{SessionId, UnixMs};
+use search::{Found, Offline};
 use serde::Deserialize;
 use std::collections::BTreeMap;
 
@@ -191,14 +191,14 @@ pub(crate) fn routes() -> Router<Console> {
         .route("/subscribers/export", get(export::send))
         .route("/subscribers/refused", get(refused::show))
         .route("/subscribers/waiting", get(waiting::show).post(waiting::let_in))
-        .route("/subscribers/most", get(most::show))
+        .route("/subscribers/most", get(top_talkers::show))
         .route("/subscribers/customers", get(customers::show))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::subscriber::known::example::{NOW, refusal};
+    use crate::subscriber::snapshot::example::{NOW, refusal};
 
     #[test]
     fn the_first_lines_count_who_is_online_and_who_still_wants_in() {

@@ -1,10 +1,10 @@
 //! The process: files, TLS, API listener, and what ends it.
 
 mod aifw;
-mod enter;
 mod files;
-mod found;
-mod rescue;
+mod join;
+mod recovery;
+mod restore;
 
 use crate::tls::ApiTls;
 use api::types::operations::{RecoverRequest, Recovering, Restored};
@@ -282,9 +282,10 @@ impl Daemon {
         await_address(self.config.raft_addr.ip()).await;
         let node = self.node_record(identity.node);
         let (config, who) = (self.config.clone(), identity.clone());
-        let recovered = tokio::task::spawn_blocking(move || rescue::recover(&config, &who, &node));
+        let recovered =
+            tokio::task::spawn_blocking(move || recovery::recover(&config, &who, &node));
         let recovered = recovered.await.map_err(|e| DaemonError::Store(e.to_string()))??;
-        if let Some(reason) = rescue::taken_out(&self.config) {
+        if let Some(reason) = recovery::taken_out(&self.config) {
             self.bar(reason);
             return Ok(());
         }
@@ -303,21 +304,21 @@ impl Daemon {
         self.phase.starting("opening its data plane".to_owned());
         let member = self.become_member(identity, store, packets, PacketSide::Missed).await?;
         if recovered {
-            tokio::spawn(found::record_recovery(member));
+            tokio::spawn(restore::record_recovery(member));
         }
         Ok(())
     }
 
     /// What becomes of a member whose store does not open.
     fn without_store(self: Arc<Self>, error: OpenError) -> Result<(), DaemonError> {
-        if !rescue::is_lost(&error) {
+        if !recovery::is_lost(&error) {
             return Err(MemberError::Store(error).into());
         }
         self.bar(error.to_string());
         if let Some(missing) = error.awaited() {
             // Its device may only be late.
             tokio::spawn(async move {
-                rescue::appears(missing).await;
+                recovery::appears(missing).await;
                 self.again.notify_one();
             });
         } else if self.config.auto_rejoin && matches!(error, OpenError::Corrupt { .. }) {
@@ -353,7 +354,7 @@ impl Daemon {
     /// What the end of the store means; a former member remembers that it is one.
     fn store_ended(&self, reason: String) -> DaemonError {
         if reason.starts_with(raft_store::TAKEN_OUT) {
-            return match rescue::note_taken_out(&self.config, &reason) {
+            return match recovery::note_taken_out(&self.config, &reason) {
                 Ok(()) => DaemonError::Again("the node was taken out of its cluster"),
                 Err(error) => error,
             };
@@ -444,7 +445,7 @@ impl Daemon {
         let _ = self.member.set(member.clone());
         self.phase.serving();
         let dir = self.config.data_dir.clone();
-        tokio::spawn(rescue::remember_members(member.local.clone(), dir));
+        tokio::spawn(recovery::remember_members(member.local.clone(), dir));
         tokio::spawn(compare_addresses(member.clone(), self.node_record(member.local.me)));
         Ok(member)
     }

@@ -1,8 +1,8 @@
 //! A backup of the cluster, as a file for the browser.
 
-use crate::ask::{Console, Refused, User};
+use crate::client::{Console, Refused, User};
 use crate::download;
-use crate::frame::{Frame, again, html};
+use crate::layout::{Frame, again, html};
 use api::Permission;
 use api::types::operations::BackupRequest;
 use askama::Template;

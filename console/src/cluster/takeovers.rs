@@ -1,6 +1,6 @@
 //! Takeovers and planned moves of groups, in words.
 
-use crate::ask::{Refused, User};
+use crate::client::{Refused, User};
 use crate::text;
 use api::types::past::{Takeover, TakeoverList};
 use model::UnixMs;

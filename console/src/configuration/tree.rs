@@ -1,6 +1,6 @@
 //! One place in the tree of the candidate: what stands there, what it means, and what else could.
 
-use crate::ask::Refused;
+use crate::client::Refused;
 use crate::form::{Part, Sent, invalid};
 use crate::text::{encoded, things};
 use api::types::config::{Explanation, explain, keys, path};

@@ -1,9 +1,9 @@
 //! A former version: what going back to it would change, and what it changed itself.
 
 use super::{Change, changes};
-use crate::ask::{Refused, User};
+use crate::client::{Refused, User};
 use crate::form::{Part, Wanted};
-use crate::frame::{Frame, html};
+use crate::layout::{Frame, html};
 use crate::text::things;
 use api::types::config::{ArchiveEntry, ArchiveList, CompareResponse};
 use api::types::history::DiffResponse;

@@ -1,10 +1,10 @@
 //! What can be done about a subscriber.
 
 use super::{Asked, Known, page};
-use crate::access;
-use crate::ask::{Refused, User};
+use crate::client::{Refused, User};
+use crate::firewall;
 use crate::form::{Forms, Sent, answer, invalid};
-use crate::frame::go_to;
+use crate::layout::go_to;
 use crate::text::encoded;
 use api::types::local_user::{
     LocalUser, LocalUserRequest, StateChanged, StateRequest, UserState, customer_name,
@@ -139,7 +139,7 @@ pub(super) async fn set_state(
 }
 
 async fn try_allowed(user: &User, sent: &Sent) -> Result<(), Refused> {
-    access::set_allowed(user, address(sent)?, sent.has("allowed", "yes")).await
+    firewall::set_allowed(user, address(sent)?, sent.has("allowed", "yes")).await
 }
 
 pub(super) async fn set_allowed(

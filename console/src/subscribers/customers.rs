@@ -1,9 +1,9 @@
 //! Customers that the cluster knows, online or not.
 
 use super::given;
-use crate::ask::{Refused, User};
+use crate::client::{Refused, User};
 use crate::form::Sent;
-use crate::frame::{Frame, html};
+use crate::layout::{Frame, html};
 use api::types::local_user::{LocalUser, LocalUserList, UserState};
 use askama::Template;
 use axum::extract::Query;

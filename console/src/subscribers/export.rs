@@ -1,7 +1,7 @@
 //! The list of sessions as a table for spreadsheets.
 
 use super::Asked;
-use crate::ask::{Refused, User};
+use crate::client::{Refused, User};
 use crate::clock::Clock;
 use crate::download;
 use api::types::{SubscriberList, SubscriberSummary};

@@ -1,9 +1,9 @@
 //! Who wants in and was refused, with the reason.
 
 use super::{Listed, given, still_refused};
-use crate::ask::{Refused, User};
+use crate::client::{Refused, User};
 use crate::form::{Part, Sent};
-use crate::frame::{Frame, html};
+use crate::layout::{Frame, html};
 use crate::text::encoded;
 use api::types::local_user::{RefusedList, RefusedLogin};
 use askama::Template;

@@ -1,10 +1,10 @@
 //! Devices that use an address without being subscribers, and wait until somebody lets them in.
 
 use super::Listed;
-use crate::access::set_allowed;
-use crate::ask::{Refused, User};
+use crate::client::{Refused, User};
+use crate::firewall::set_allowed;
 use crate::form::Part;
-use crate::frame::{Frame, again, go_to, html};
+use crate::layout::{Frame, again, go_to, html};
 use api::Permission;
 use api::types::policy::{WaitingList, WaitingSource};
 use askama::Template;

@@ -3,10 +3,10 @@
 mod aaa;
 mod config;
 mod events;
+mod history;
 mod maintenance;
 mod network;
 mod ownership;
-mod history;
 mod radius;
 mod recovery;
 mod trace;

@@ -2,11 +2,11 @@
 
 mod credentials;
 mod events;
-mod two_factor;
 mod lockout;
 mod openapi;
 mod permissions;
 mod refusals;
 mod sockets;
 mod stock;
+mod two_factor;
 mod versions;

@@ -1,7 +1,7 @@
 //! What AthenaBNG's readers ask for, on every node.
 
-use crate::support::call::{ann, fresh};
 use crate::cluster::events::dial;
+use crate::support::call::{ann, fresh};
 use crate::support::trio::{Trio, eventually};
 use api::types::RateRequest;
 use api::types::network::{DisconnectByInterface, PageQuery};

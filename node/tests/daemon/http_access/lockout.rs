@@ -1,7 +1,7 @@
 //! Whoever guesses is slowed down, by name and by address. How long it lasts is tried where the clock can be turned.
 
-use crate::support::site::Answer;
 use crate::http_access::stock::{Stock, refusal};
+use crate::support::site::Answer;
 use serde_json::{Value, json};
 
 /// Failures that are free.

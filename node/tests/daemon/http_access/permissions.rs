@@ -1,8 +1,8 @@
 //! What the document says of every operation: the credential that it takes, and the permission that its caller has.
 
+use crate::http_access::stock::{Stock, in_order, refusal};
 use crate::support::operations::{Operation, operations};
 use crate::support::site::Answer;
-use crate::http_access::stock::{Stock, in_order, refusal};
 use api::{Permission, PermissionSet};
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};

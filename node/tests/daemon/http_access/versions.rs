@@ -1,7 +1,7 @@
 //! `If-Match` at every operation: it is kept, or refused as without meaning.
 
-use crate::support::operations::operations;
 use crate::http_access::stock::{Stock, in_order, refusal};
+use crate::support::operations::operations;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn every_write_takes_a_version_or_says_that_it_has_none() {

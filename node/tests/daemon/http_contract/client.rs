@@ -1,7 +1,7 @@
 //! The typed client with a real node, and with servers that misbehave.
 
-use crate::support::site::Site;
 use crate::http_contract::trust;
+use crate::support::site::Site;
 use api::types::{Envelope, GroupList, RateRequest, SubscriberQuery};
 use api::{ApiError, Client, ClientConfig, ClientError, ReadLevel, TlsTrust};
 use axum::extract::Request;

@@ -1,7 +1,7 @@
 //! Every operation answers in its envelope with what is there. AthenaBNG's are in `node/tests/single/athena.rs`.
 
-use crate::support::accountant::dial;
 use crate::http_contract::https::HttpsClient;
+use crate::support::accountant::dial;
 use crate::support::site::Site;
 use model::Session;
 use serde_json::{Value, json};

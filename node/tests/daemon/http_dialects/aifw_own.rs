@@ -3,9 +3,9 @@
 mod access;
 mod address;
 mod config;
-mod geoip;
 mod ddns;
 mod dhcp;
+mod geoip;
 mod live;
 mod network;
 mod rules;

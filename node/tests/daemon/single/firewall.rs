@@ -1,7 +1,7 @@
 //! Single changes of the packet filter, beside a candidate and in the face of repetitions.
 
-use crate::support::call::{ann, fresh};
 use crate::single::config::Node;
+use crate::support::call::{ann, fresh};
 use api::ApiError;
 use api::types::firewall::{Rule, RuleAction, RuleRequest};
 use management::caller::Caller;

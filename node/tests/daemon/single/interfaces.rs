@@ -1,7 +1,7 @@
 //! Interfaces of a node, and VLAN devices, each changed in one step. A simulated node leaves the machine's kernel alone.
 
-use crate::support::call::{ann, fresh};
 use crate::single::config::running;
+use crate::support::call::{ann, fresh};
 use crate::support::site::Site;
 use api::ApiError;
 use api::types::config::{CommitRequest, SetRequest};

@@ -1,7 +1,7 @@
 //! Reservations, pools and static routes, each changed in one step.
 
-use crate::support::call::{ann, fresh};
 use crate::single::config::running;
+use crate::support::call::{ann, fresh};
 use crate::support::site::Site;
 use api::ApiError;
 use api::types::config::{CommitRequest, SetRequest};

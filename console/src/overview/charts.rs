@@ -1,0 +1,78 @@
+//! The last hours as curves, and what happened meanwhile as marks on them.
+
+use super::activity::taken;
+use crate::chart::{self, Curve};
+use crate::client::User;
+use crate::clock::Clock;
+use crate::text;
+use api::types::history::HistoryEntry;
+use api::types::past::Takeover;
+use api::types::status::Series;
+use std::cmp::Reverse;
+
+/// Something that happened at one moment of the curves. Lines and signs tell the kinds apart without colours.
+pub(super) struct Mark {
+    at_s: u64,
+    pub(super) x: u64,
+    /// For the style sheet: `commit`, or `takeover`.
+    pub(super) class: &'static str,
+    pub(super) sign: &'static str,
+    pub(super) text: String,
+}
+
+fn newest(series: &Series) -> f64 {
+    series.points.last().map_or(0.0, |point| point.v)
+}
+
+fn highest(series: &Series) -> f64 {
+    series.points.iter().map(|point| point.max).fold(0.0, f64::max)
+}
+
+/// A value of a series as a whole number, as people read it.
+#[expect(clippy::cast_possible_truncation, clippy::cast_sign_loss, reason = "a value for display")]
+fn whole(value: f64) -> u64 {
+    value.max(0.0) as u64
+}
+
+/// Writes a value of a series.
+type Say = fn(u64) -> String;
+
+pub(super) async fn curves(user: &User, span: (u64, u64)) -> Vec<Curve> {
+    let shown: [(&str, &str, Say); 3] = [
+        ("sessions", "sessions.total", text::count),
+        ("down", "traffic.bps_out", text::rate),
+        ("up", "traffic.bps_in", text::rate),
+    ];
+    let mut curves = Vec::new();
+    for (name, series, say) in shown {
+        let path = format!("/api/v1/metrics/series?name={series}&range_secs={}", span.1 - span.0);
+        let Ok(series) = user.get::<Series>(&path).await else { continue };
+        let line = chart::line(&series.points, span, u64::from(series.interval_secs));
+        let (now, most) = (say(whole(newest(&series))), say(whole(highest(&series))));
+        curves.push(Curve { name, now, most, line });
+    }
+    curves
+}
+
+/// Lays commits and takeovers on the axis of time, the newest first.
+pub(super) fn marks(
+    commits: Vec<HistoryEntry>,
+    takeovers: &[Takeover],
+    span: (u64, u64),
+    clock: &Clock,
+) -> Vec<Mark> {
+    let mark = |at_s, class, sign, what: String| {
+        let text = format!("{} {what}", clock.when(at_s));
+        Mark { at_s, x: chart::place(at_s, span), class, sign, text }
+    };
+    let commits = commits.into_iter().map(|one| {
+        let what = format!("{} committed version {}", one.created_by, one.version);
+        mark(one.created_at, "commit", "┊", what)
+    });
+    let takeovers = takeovers
+        .iter()
+        .map(|one| mark(one.at, "takeover", "┃", format!("{} {}", one.to, taken(one))));
+    let mut marks: Vec<_> = commits.chain(takeovers).filter(|mark| mark.at_s > span.0).collect();
+    marks.sort_by_key(|mark| Reverse(mark.at_s));
+    marks
+}

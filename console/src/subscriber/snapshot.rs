@@ -1,0 +1,242 @@
+//! What the cluster knows of one subscriber at a moment.
+
+use crate::client::{Refused, User};
+use crate::text::encoded;
+use api::types::local_user::{LocalUser, RefusedList, RefusedLogin, UserState};
+use api::types::past::{Disturbance, DisturbanceList, PastList, PastSession};
+use api::types::policy::{BanInfo, BanList};
+use api::types::{ClusterStatus, SessionType, SubscriberDetail, SubscriberList, SubscriberSummary};
+use model::{BanScope, Ipv4Net, SessionId};
+use std::cmp::Reverse;
+
+/// A router that was refused within this time goes on dialling, in seconds.
+pub(crate) const STILL_TRIES_S: u64 = 900;
+
+/// Its sessions, its record, and what keeps it out.
+pub(crate) struct Known {
+    pub(super) name: String,
+    /// None while it is offline.
+    pub(super) session: Option<SubscriberDetail>,
+    /// Further ones under the same name.
+    pub(super) others: Vec<SubscriberSummary>,
+    /// None when only a RADIUS server knows it, if anybody.
+    pub(super) customer: Option<LocalUser>,
+    /// Sessions that have ended, newest first.
+    pub(super) past: Vec<PastSession>,
+    /// Refused logins, newest first: under its name, and while it is offline, under any name from its router.
+    pub(super) refused: Vec<RefusedLogin>,
+    pub(super) ban: Option<BanInfo>,
+    /// Others were lost with it.
+    pub(super) disturbance: Option<Disturbance>,
+    pub(super) cluster: Option<ClusterStatus>,
+}
+
+/// Refused logins in which a text stands.
+async fn refused(user: &User, search: &str) -> Vec<RefusedLogin> {
+    let path = format!("/api/v1/subscribers/refused?limit=1000&search={}", encoded(search));
+    user.get::<RefusedList>(&path).await.map(|list| list.refused).unwrap_or_default()
+}
+
+/// Whether a session was lost in a disturbance.
+pub(crate) fn is_part(past: &PastSession, of: &Disturbance) -> bool {
+    let behind = past.interface.strip_prefix(&of.interface);
+    let is_there = behind.is_some_and(|rest| rest.is_empty() || rest.starts_with('.'));
+    is_there && (of.started_at..=of.started_at + of.seconds).contains(&past.ended_at)
+}
+
+impl Known {
+    /// Asks for all of it. Of several sessions it is about the wanted one, else the newest. Refused logins come from all nodes, and while it is
+    /// online only a page that `lists_refused` ones needs them.
+    pub(super) async fn of(
+        user: &User,
+        name: &str,
+        wanted: Option<SessionId>,
+        lists_refused: bool,
+    ) -> Result<Self, Refused> {
+        let path = format!("/api/v1/subscribers?username={}", encoded(name));
+        let mut others = user.get::<SubscriberList>(&path).await?.sessions;
+        others.sort_by_key(|one| (Some(one.id) != wanted, Reverse(one.started_at)));
+        let session = match others.first() {
+            Some(first) => user.get(&format!("/api/v1/subscribers/{}", first.id)).await.ok(),
+            None => None,
+        };
+        others.retain(|one| session.as_ref().is_some_and(|s: &SubscriberDetail| s.id != one.id));
+        let mut known = Self {
+            name: name.to_owned(),
+            session,
+            others,
+            customer: None,
+            past: Vec::new(),
+            refused: Vec::new(),
+            ban: None,
+            disturbance: None,
+            cluster: None,
+        };
+        known.ask(user, lists_refused || known.session.is_none()).await;
+        if known.session.is_none() {
+            known.ask_why_offline(user).await;
+        }
+        Ok(known)
+    }
+
+    /// What the role may not see stays unknown.
+    async fn ask(&mut self, user: &User, asks_refused: bool) {
+        let customer = format!("/api/v1/subscribers/users/{}", encoded(&self.name));
+        let past = format!("/api/v1/subscribers/past?username={}", encoded(self.account()));
+        let refused =
+            async { if asks_refused { refused(user, &self.name).await } else { Vec::new() } };
+        let (customer, past, refused, bans, cluster) = tokio::join!(
+            user.get::<LocalUser>(&customer),
+            user.get::<PastList>(&past),
+            refused,
+            user.get::<BanList>("/api/v1/policy/bans"),
+            user.get::<ClusterStatus>("/api/v1/cluster"),
+        );
+        self.customer = customer.ok();
+        self.past = past.map(|list| list.sessions).unwrap_or_default();
+        self.refused = refused;
+        self.refused.retain(|login| login.username == self.name);
+        self.cluster = cluster.ok();
+        let address = self.session.as_ref().map(|session| session.ip_address);
+        let bans = bans.into_iter().flat_map(|list| list.bans);
+        let bans = bans.filter(|ban| address.is_some_and(|address| ban.network.contains(address)));
+        self.ban = bans.max_by_key(|ban| (ban.scope == BanScope::All, ban.network.prefix_len()));
+    }
+
+    /// Its router may log in under another name since, and its neighbours may be gone as well.
+    async fn ask_why_offline(&mut self, user: &User) {
+        let Some(last) = self.past.first() else { return };
+        let mac = last.mac_address.to_string();
+        let (refused, disturbances) = tokio::join!(
+            refused(user, &mac),
+            user.get::<DisturbanceList>("/api/v1/subscribers/disturbances"),
+        );
+        let disturbances = disturbances.into_iter().flat_map(|list| list.disturbances);
+        self.disturbance = disturbances.into_iter().find(|found| is_part(last, found));
+        let is_since = |login: &RefusedLogin| login.at >= last.ended_at;
+        let is_other = |login: &RefusedLogin| login.username != self.name;
+        let others = refused.into_iter().filter(|login| is_since(login) && is_other(login));
+        self.refused.extend(others);
+        self.refused.sort_by_key(|login| Reverse(login.at));
+    }
+
+    /// What accounting and usage call it.
+    pub(super) fn account(&self) -> &str {
+        let given = self.session.as_ref().and_then(|session| session.authorisation.as_ref());
+        given.map(|given| &*given.username).filter(|name| !name.is_empty()).unwrap_or(&self.name)
+    }
+
+    pub(super) fn is_suspended(&self) -> bool {
+        self.customer.as_ref().is_some_and(|customer| customer.state == UserState::Suspended)
+    }
+
+    /// A static subscriber is no login that could be ended or suspended: its address is allowed, or not.
+    pub(super) fn is_static(&self) -> bool {
+        self.session.as_ref().is_some_and(|session| session.session_type == SessionType::Static)
+    }
+
+    /// Whether exactly its address is banned, and nobody else with it.
+    pub(super) fn is_banned_alone(&self) -> bool {
+        let address = self.session.as_ref().map(|session| Ipv4Net::host(session.ip_address));
+        let ban = self.ban.as_ref().filter(|ban| ban.scope == BanScope::All);
+        ban.is_some_and(|ban| Some(ban.network) == address)
+    }
+}
+
+/// A subscriber for tests.
+#[cfg(test)]
+pub(crate) mod example {
+    use super::*;
+    use model::UnixMs;
+    use serde_json::json;
+
+    /// 2026-12-24 14:00 UTC.
+    pub(crate) const NOW: UnixMs = UnixMs(1_798_120_800_000);
+
+    pub(crate) fn known(session: Option<SubscriberDetail>) -> Known {
+        Known {
+            name: "ann".to_owned(),
+            session,
+            others: Vec::new(),
+            customer: None,
+            past: Vec::new(),
+            refused: Vec::new(),
+            ban: None,
+            disturbance: None,
+            cluster: None,
+        }
+    }
+
+    pub(crate) fn session(state: &str, ago_s: u64) -> SubscriberDetail {
+        let session = json!({
+            "id": 7, "session_type": "PPPoE", "state": state, "username": "ann",
+            "mac_address": "02:00:00:00:00:01", "ip_address": "100.64.0.7", "gateway": "100.64.0.1",
+            "access_interface": "port1.200.20", "ppp_interface": null, "rate_down_bps": 100_000_000, "rate_up_bps": 0,
+            "overhead_profile": null, "vrf_steered": false, "acct_session_id": "tandem-1-7",
+            "started_at": NOW.as_secs() - ago_s, "bytes_in": 1000, "bytes_out": 5000, "packets_in": 1, "packets_out": 2,
+            "group": "south", "node": "n1", "pool": "home", "vlan_outer": 200, "vlan_inner": 20, "pppoe_session_id": 9,
+            "lease_expires_at": null, "hostname": null, "circuit_id": "olt1 0/3/7", "nat": null,
+            "created_revision": 1, "modified_revision": 1
+        });
+        serde_json::from_value(session).unwrap()
+    }
+
+    pub(crate) fn customer(state: UserState) -> LocalUser {
+        LocalUser { username: "ann".to_owned(), state, ..LocalUser::default() }
+    }
+
+    /// A session of an hour that ended so many seconds ago.
+    pub(crate) fn past(reason: &str, ago_s: u64) -> PastSession {
+        let ended_at = NOW.as_secs() - ago_s;
+        PastSession {
+            id: SessionId(3),
+            username: "ann".to_owned(),
+            started_at: ended_at - 3600,
+            ended_at,
+            reason: reason.to_owned(),
+            bytes_in: None,
+            bytes_out: None,
+            ip_address: [100, 64, 0, 6].into(),
+            mac_address: "02:00:00:00:00:01".parse().unwrap(),
+            interface: "port1.200.20".to_owned(),
+            circuit_id: None,
+        }
+    }
+
+    pub(crate) fn refusal(reason: &str, ago_s: u64) -> RefusedLogin {
+        RefusedLogin {
+            at: NOW.as_secs() - ago_s,
+            times: 4,
+            username: "ann".to_owned(),
+            mac_address: "02:00:00:00:00:01".parse().unwrap(),
+            interface: "port1.200.20".to_owned(),
+            circuit_id: String::new(),
+            reason: reason.to_owned(),
+            node: "n1".to_owned(),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::example::{NOW, past};
+    use super::*;
+
+    #[test]
+    fn a_neighbour_was_lost_at_the_same_place_and_time() {
+        let lost = |interface: &str, ago_s| Disturbance {
+            interface: interface.to_owned(),
+            started_at: NOW.as_secs() - ago_s,
+            seconds: 20,
+            lost: 312,
+            back: 290,
+        };
+        let last = past("lost_carrier", 100);
+        assert!(is_part(&last, &lost("port1.200", 110)) && is_part(&last, &lost("port1", 100)));
+        for other in
+            [lost("port1.20", 110), lost("port2", 110), lost("port1", 130), lost("port1", 90)]
+        {
+            assert!(!is_part(&last, &other), "{other:?}");
+        }
+    }
+}

@@ -1,0 +1,77 @@
+//! What holds for all logins: how long they last, and how often a password may be wrong.
+
+use crate::client::{Console, Refused, User};
+use crate::form::{Sent, invalid};
+use crate::layout::{Frame, again, go_to, html};
+use api::Permission;
+use api::types::{AuthSettings, AuthSettingsUpdate};
+use askama::Template;
+use axum::http::Method;
+use axum::response::Response;
+use axum::routing::get;
+use axum::{Form, Router};
+
+const PATH: &str = "/api/v1/auth/settings";
+const YES: &[(&str, &str)] = &[("false", "No"), ("true", "Yes")];
+
+#[derive(Template)]
+#[template(path = "users/login_policy.html")]
+struct Page {
+    frame: Frame,
+    form: Sent,
+    keeps: Option<String>,
+}
+
+fn form_of(settings: &AuthSettings) -> Sent {
+    Sent::from([
+        ("require_totp", settings.require_totp.to_string()),
+        ("password_min_length", settings.password_min_length.to_string()),
+        ("max_login_attempts", settings.max_login_attempts.to_string()),
+        ("lockout_duration_secs", settings.lockout_duration_secs.to_string()),
+        ("access_token_expiry_mins", settings.access_token_expiry_mins.to_string()),
+        ("refresh_token_expiry_days", settings.refresh_token_expiry_days.to_string()),
+        ("allow_registration", settings.allow_registration.to_string()),
+    ])
+}
+
+fn update(form: &Sent) -> Result<AuthSettingsUpdate, Refused> {
+    let number = |name: &str| {
+        let number = form.text(name).parse::<u32>();
+        number.map(Some).map_err(|_| invalid(name, "is a whole number"))
+    };
+    Ok(AuthSettingsUpdate {
+        require_totp: Some(form.has("require_totp", "true")),
+        password_min_length: number("password_min_length")?,
+        max_login_attempts: number("max_login_attempts")?,
+        lockout_duration_secs: number("lockout_duration_secs")?,
+        access_token_expiry_mins: number("access_token_expiry_mins")?,
+        refresh_token_expiry_days: number("refresh_token_expiry_days")?,
+        allow_registration: Some(form.has("allow_registration", "true")),
+        ..AuthSettingsUpdate::default()
+    })
+}
+
+async fn page(user: &User, form: Sent) -> Result<Page, Refused> {
+    let frame = Frame::of(user, "/people", "Rules for logins").await;
+    Ok(Page { frame, form, keeps: user.lacks(Permission::SettingsWrite) })
+}
+
+async fn show(user: User) -> Result<Response, Refused> {
+    let settings = user.get::<AuthSettings>(PATH).await?;
+    Ok(html(&page(&user, form_of(&settings)).await?))
+}
+
+async fn save(user: &User, form: &Sent) -> Result<AuthSettings, Refused> {
+    user.send(Method::PUT, PATH, Some(&update(form)?)).await
+}
+
+async fn change(user: User, Form(form): Form<Sent>) -> Result<Response, Refused> {
+    match save(&user, &form).await {
+        Ok(_) => Ok(go_to("/people#users")),
+        Err(refused) => Ok(again(&refused, &page(&user, form.refused(&refused)).await?)),
+    }
+}
+
+pub(super) fn routes() -> Router<Console> {
+    Router::new().route("/people/logins", get(show).post(change))
+}
