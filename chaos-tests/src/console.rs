@@ -1,5 +1,5 @@
-//! The console in a browser, as people use it: the support desk helps a caller, a takeover is watched while the node that served the page
-//! dies, a configuration goes back. Then what has to hold for every page.
+//! Browser test of the web console: support tasks for one caller, a failover in which the node that served the page
+//! dies, and a configuration rollback. It then checks every page for HTML injection and accessibility.
 
 mod browser;
 mod line;
@@ -21,44 +21,45 @@ use std::path::PathBuf;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-/// Subscribers who are up, and the place of one whom the cluster does not know.
+/// Number of PPPoE subscribers that log in. The next index is a subscriber that the cluster does not know.
 const PPPOE: usize = 5;
-const STRANGER: usize = PPPOE;
+const UNKNOWN_USER: usize = PPPOE;
 const DHCP: usize = 2;
-const DHCP_FIRST: usize = STRANGER + 1;
-/// Who calls the support desk.
+const DHCP_FIRST: usize = UNKNOWN_USER + 1;
+/// Index of the subscriber who calls the support desk.
 const CALLER: usize = 3;
-/// What strangers put into names: quotes, markup, and two ways to run a script.
+/// HTML injection payload appended to names: quotes, markup and two ways to run a script.
 const MARKUP: &str = "\"'><img src=x onerror=ran=1><script>ran=1</script>";
-/// What all nodes are called together.
+/// DNS name that resolves to all nodes.
 const NAME: &str = "console.test";
-/// How long the whole run may take.
-const WHOLE: Duration = Duration::from_secs(300);
-/// How long a change may take until the cluster or a subscriber shows it.
-const PATIENCE: Duration = Duration::from_secs(10);
-/// How long a node may take to come back.
-const RECOVER: Duration = Duration::from_secs(30);
+/// Timeout of the whole run.
+const RUN_TIMEOUT: Duration = Duration::from_secs(300);
+/// Timeout for a change to reach the cluster or a subscriber.
+const TIMEOUT: Duration = Duration::from_secs(10);
+/// Timeout for a node to restart.
+const RESTART_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// Flags of the scenario.
+/// Options of the scenario.
 #[derive(Clone, Debug, clap::Args)]
 pub struct ConsoleArgs {
-    /// The file `axe.min.js` of axe-core; without it nobody checks whether the pages are accessible.
+    /// Path of axe-core's `axe.min.js`. Without it the accessibility checks are skipped.
     #[arg(long)]
     pub axe: Option<PathBuf>,
-    /// Print nothing but one line of JSON at the end.
+    /// Print only one line of JSON at the end.
     #[arg(long)]
     pub json: bool,
 }
 
-/// Runs the scenario on a built network.
+/// Runs the scenario on a lab network that is already built.
 ///
 /// # Errors
-/// What failed, or how many checks did.
+/// The step that failed, or the number of failed checks.
 pub async fn run(args: ConsoleArgs) -> Result<()> {
     let mut checks = Checks::new(args.json);
     let started = boottime_now();
-    let outcome = tokio::time::timeout(WHOLE, scenario(&mut checks, &args)).await;
-    let outcome = outcome.unwrap_or_else(|_| Err(anyhow!("not within {} s", WHOLE.as_secs())));
+    let outcome = tokio::time::timeout(RUN_TIMEOUT, scenario(&mut checks, &args)).await;
+    let outcome =
+        outcome.unwrap_or_else(|_| Err(anyhow!("not within {} s", RUN_TIMEOUT.as_secs())));
     checks.note("run", "the scenario ran to its end", outcome.map(|()| String::new()));
     checks.tell(boottime_now().since(started))
 }
@@ -66,59 +67,64 @@ pub async fn run(args: ConsoleArgs) -> Result<()> {
 async fn scenario(checks: &mut Checks, args: &ConsoleArgs) -> Result<()> {
     let axe = args.axe.as_ref().map(std::fs::read_to_string).transpose()?;
     if axe.is_none() {
-        checks.skip("pages", "accessibility", "axe-core is not there");
+        checks.skip("pages", "accessibility", "axe-core is not installed");
     }
-    let lab = raise(args.json).await?;
+    let lab = start_lab(args.json).await?;
     let owner = lab.cluster.owner().await?;
     let browser = Browser::start(&hosts(&lab, owner)).await?;
     let mut site = Site { browser, lab, axe };
     site.log_in().await.context("login")?;
     let found = site.finds_caller().await;
-    checks.note("support", "a subscriber is found by half its name", found);
-    checks.note("support", "its line has traffic and echoes", site.sees_line().await);
-    checks.note("support", "its rate is changed", site.changes_rate().await);
-    checks.note("support", "it is disconnected", site.disconnects().await);
+    checks.note("support", "a subscriber is found by a username prefix", found);
+    checks.note("support", "the line history shows traffic and LCP echoes", site.sees_line().await);
+    checks.note("support", "the rate is changed", site.changes_rate().await);
+    checks.note("support", "the session is disconnected", site.disconnects().await);
     let seen = site.sees_takeover(owner).await;
-    checks.note("cluster", "a takeover is seen while the node that served the page dies", seen);
     checks.note(
         "cluster",
-        "the node that died has the line's day again",
-        site.has_day(owner).await,
+        "a failover is shown live when the node that served the page dies",
+        seen,
     );
-    checks.note("engineer", "a configuration goes back", site.rolls_back().await);
-    site.tour(checks).await
+    checks.note(
+        "cluster",
+        "the restarted node has the line history again",
+        site.has_line_history(owner).await,
+    );
+    checks.note("engineer", "a configuration is rolled back", site.rolls_back().await);
+    site.check_all_pages(checks).await
 }
 
-/// A cluster with subscribers, and with strange words wherever people or their machines can write some.
-async fn raise(quiet: bool) -> Result<Lab> {
+/// Starts a cluster with subscribers, with the injection payload in every field that users or their devices control.
+async fn start_lab(quiet: bool) -> Result<Lab> {
     let plan = Plan { suffix: MARKUP, ..Plan::new(DHCP_FIRST, DHCP) };
-    let settings = Settings { adjust, ..Settings::plain(PPPOE, 3600, "policer")? };
+    let settings = Settings { append_markup, ..Settings::plain(PPPOE, 3600, "policer")? };
     let lab = Lab::start(plan, settings, quiet).await?;
     lab.dial_in(PPPOE, DHCP, quiet).await?;
-    // Nobody asks for gaps here, and the browser needs the processors.
+    // This scenario measures no outages, and the browser needs the CPU.
     lab.subscribers.probe(false);
-    lab.subscribers.dial(STRANGER);
-    let rule = json!({"action": "block", "dst_addr": "192.0.2.1", "label": odd("label")});
+    lab.subscribers.dial(UNKNOWN_USER);
+    let rule = json!({"action": "block", "dst_addr": "192.0.2.1", "label": with_markup("label")});
     let echoes = ("pppoe.lcp_echo_interval", json!(2));
-    let good = [("system.name", json!(odd("site"))), ("firewall.rules.first", rule), echoes];
+    let good =
+        [("system.name", json!(with_markup("site"))), ("firewall.rules.first", rule), echoes];
     commit(&lab, "good", good).await?;
     commit(&lab, "bad", [("system.location", json!("nowhere"))]).await?;
     Ok(lab)
 }
 
-/// Users are called as the simulated subscribers call themselves.
-fn adjust(request: &mut InitRequest) {
+/// Appends the payload to the usernames, as the simulated subscribers do.
+fn append_markup(request: &mut InitRequest) {
     for user in &mut request.subscribers {
         user.username += MARKUP;
     }
 }
 
-/// Words with markup behind them: so they were written, and so a page has to show them.
-fn odd(words: &str) -> String {
+/// Appends the injection payload. A page must show the result as literal text.
+fn with_markup(words: &str) -> String {
     format!("{words}{MARKUP}")
 }
 
-/// Puts values into force, under a comment.
+/// Sets configuration values and commits them with a comment.
 async fn commit<const N: usize>(
     lab: &Lab,
     comment: &str,
@@ -128,12 +134,12 @@ async fn commit<const N: usize>(
         let wanted = SetRequest { path: path.to_owned(), value };
         lab.cluster.ask(async |c| c.config_set(&wanted).await).await?;
     }
-    let commit = CommitRequest { comment: odd(comment), ..CommitRequest::default() };
+    let commit = CommitRequest { comment: with_markup(comment), ..CommitRequest::default() };
     lab.cluster.ask(async |c| c.config_commit(&commit).await).await?;
     Ok(())
 }
 
-/// One name for all nodes. A browser tries them in this order, `first` first.
+/// Returns `/etc/hosts` lines that map [`NAME`] to all nodes. The browser tries them in order, starting with `first`.
 fn hosts(lab: &Lab, first: NodeName) -> String {
     let mut nodes: Vec<NodeName> = (0..lab.cluster.nodes()).map(NodeName).collect();
     nodes.sort_by_key(|node| *node != first);
@@ -141,37 +147,37 @@ fn hosts(lab: &Lab, first: NodeName) -> String {
     format!("127.0.0.1 localhost\n{}", lines.collect::<String>())
 }
 
-/// A lab, and somebody in front of its console.
+/// A lab and a browser on its console.
 struct Site {
     browser: Browser,
     lab: Lab,
-    /// The text of axe-core.
+    /// Source code of axe-core.
     axe: Option<String>,
 }
 
 impl Site {
     async fn log_in(&self) -> Result<()> {
         self.browser.open(&format!("https://{NAME}:8443/")).await?;
-        self.browser.fill("Name", ADMIN.0).await?;
+        self.browser.fill("Username", ADMIN.0).await?;
         self.browser.fill("Password", ADMIN.1).await?;
         self.browser.press("Log in").await?;
-        self.browser.reads(" answers").await
+        self.browser.wait_for_text("Connected to ").await
     }
 
-    /// Looks for somebody from any page.
+    /// Searches for a subscriber with the search box that every page has.
     async fn search(&self, words: &str) -> Result<()> {
         self.browser.fill("Find a subscriber", &format!("{words}{ENTER}")).await
     }
 
     async fn finds_caller(&self) -> Result<String> {
         self.search(&format!("user{CALLER}")).await?;
-        self.browser.reads(&odd(&user_name(CALLER))).await?;
+        self.browser.wait_for_text(&with_markup(&user_name(CALLER))).await?;
         Ok(String::new())
     }
 
-    /// The caller's session, as the cluster knows it.
+    /// Fetches the caller's session from the API.
     async fn session(&self) -> Result<SubscriberSummary> {
-        let username = Some(odd(&user_name(CALLER)));
+        let username = Some(with_markup(&user_name(CALLER)));
         let query = SubscriberQuery { username, ..SubscriberQuery::default() };
         let level = ReadLevel::Linearizable;
         let found = self.lab.cluster.ask(async |c| c.subscribers(&query, level).await).await?;
@@ -179,12 +185,12 @@ impl Site {
     }
 
     async fn changes_rate(&self) -> Result<String> {
-        self.browser.fill("Rate down", "7M").await?;
-        self.browser.fill("Rate up", "3M").await?;
-        self.browser.press("Change the rate").await?;
-        self.browser.reads("7.0 Mbit/s down, 3.0 Mbit/s up").await?;
+        self.browser.fill("Download rate", "7M").await?;
+        self.browser.fill("Upload rate", "3M").await?;
+        self.browser.press("Set rate").await?;
+        self.browser.wait_for_text("7.0 Mbit/s down, 3.0 Mbit/s up").await?;
         let SubscriberSummary { rate_down, rate_up, .. } = self.session().await?;
-        ensure!((rate_down, rate_up) == (7_000_000, 3_000_000), "it is {rate_down} and {rate_up}");
+        ensure!((rate_down, rate_up) == (7_000_000, 3_000_000), "got {rate_down}/{rate_up}");
         Ok(String::new())
     }
 
@@ -192,53 +198,57 @@ impl Site {
         let caller = &self.lab.subscribers.shared().seen[CALLER];
         let lost = caller.lost.load(Ordering::Acquire);
         self.browser.press("Disconnect").await?;
-        let question = self.browser.agree().await?;
-        ensure!(question.contains(&odd(&user_name(CALLER))), "it asks {question:?}");
-        until("the caller's router dials anew", PATIENCE, || {
-            ensure!(caller.lost.load(Ordering::Acquire) > lost, "its session goes on");
-            ensure!(caller.address().is_some(), "it has no address yet");
+        let question = self.browser.accept_dialog().await?;
+        ensure!(
+            question.contains(&with_markup(&user_name(CALLER))),
+            "the dialog reads {question:?}"
+        );
+        until("the caller's router reconnects", TIMEOUT, || {
+            ensure!(caller.lost.load(Ordering::Acquire) > lost, "the old session is still up");
+            ensure!(caller.address().is_some(), "no address yet");
             Ok(())
         })
         .await?;
         Ok(String::new())
     }
 
-    /// Kills the owner, which has served the first page, and starts it again.
+    /// Kills the active node, which also served the overview page, and restarts it.
     async fn sees_takeover(&mut self, owner: NodeName) -> Result<String> {
         self.browser.follow("Overview").await?;
-        self.browser.reads(&format!("{owner} answers")).await?;
-        self.browser.reads(&format!("{owner} serves {GROUP}")).await?;
+        self.browser.wait_for_text(&format!("Connected to {owner}")).await?;
+        self.browser.wait_for_text(&format!("{GROUP}: {owner} active, forwarding")).await?;
         self.lab.cluster.kill(owner)?;
-        let seen = self.sees_heir_of(owner).await;
+        let seen = self.sees_successor_of(owner).await;
         self.lab.cluster.spawn(owner)?;
-        self.lab.wait_ready(RECOVER).await?;
+        self.lab.wait_ready(RESTART_TIMEOUT).await?;
         seen
     }
 
-    /// The open page shows the new owner by itself, and the next one comes from there without another login.
-    async fn sees_heir_of(&self, owner: NodeName) -> Result<String> {
+    /// Checks that the open page shows the new active node without a reload, and that the next page loads from it
+    /// without a new login.
+    async fn sees_successor_of(&self, owner: NodeName) -> Result<String> {
         let killed = boottime_now();
-        let heir = (0..DATA_NODES).map(NodeName).find(|node| *node != owner);
-        let heir = heir.context("there is no second data node")?;
-        self.browser.reads(&format!("{heir} serves {GROUP}")).await?;
+        let successor = (0..DATA_NODES).map(NodeName).find(|node| *node != owner);
+        let successor = successor.context("there is no second data node")?;
+        self.browser.wait_for_text(&format!("{GROUP}: {successor} active, forwarding")).await?;
         let took = boottime_now().since(killed);
         self.browser.follow("Subscribers").await?;
-        self.browser.reads(&format!("{heir} answers")).await?;
+        self.browser.wait_for_text(&format!("Connected to {successor}")).await?;
         Ok(format!("after {} ms", took.as_millis()))
     }
 
     async fn rolls_back(&self) -> Result<String> {
         self.browser.follow("Configuration").await?;
-        self.browser.follow_row(&odd("good")).await?;
-        self.browser.press("Make it the candidate").await?;
-        self.browser.agree().await?;
-        self.browser.fill("Why", &odd("back")).await?;
+        self.browser.follow_row(&with_markup("good")).await?;
+        self.browser.press("Load as candidate").await?;
+        self.browser.accept_dialog().await?;
+        self.browser.fill("Comment", &with_markup("back")).await?;
         self.browser.press("Commit").await?;
-        self.browser.press("Keep what runs").await?;
-        eventually("the former values are back", PATIENCE, || async {
+        self.browser.press("Confirm").await?;
+        eventually("the earlier values are restored", TIMEOUT, || async {
             let config = self.lab.cluster.ask(async |c| c.config().await).await?.config;
             let system = &config["system"];
-            ensure!(*system == json!({"name": odd("site")}), "it has {system}");
+            ensure!(*system == json!({"name": with_markup("site")}), "system is {system}");
             Ok(String::new())
         })
         .await

@@ -1,14 +1,14 @@
-//! What people and machines did, in one line of time; what an event means; the same as a table for other programs.
+//! Audit log page (`/journal`): user actions and the node's log on one timeline, event descriptions, and CSV export.
 
 pub(crate) mod actions;
 mod export;
 mod guide;
 mod timeline;
 
-use crate::client::{Console, Refused, User};
+use crate::client::{Console, RequestError, User};
 use crate::clock::Clock;
-use crate::form::Sent;
-use crate::layout::{Frame, html};
+use crate::form::FormData;
+use crate::layout::{Layout, html};
 use crate::text;
 use api::types::{Member, MemberList};
 use api::{ApiError, Permission};
@@ -19,64 +19,64 @@ use axum::response::Response;
 use axum::routing::get;
 use guide::{Block, Span};
 use serde::Deserialize;
-use timeline::{Entry, Place, Show, Stretch, Wanted, blocks, read};
+use timeline::{Batch, Category, Cursor, Entry, Filter, blocks, read};
 
-/// Entries on a page.
-const PAGE: usize = 100;
-/// Records that are looked through for a page when only some are wanted.
-const SEARCHED: usize = 500;
+/// Entries per page.
+const PAGE_SIZE: usize = 100;
+/// Audit records scanned per page when a filter is set.
+const RECORDS_SCANNED: usize = 500;
 
-/// A filter, and where the page begins.
+/// Query parameters: the filter and the cursor.
 #[derive(Default, Deserialize)]
 #[serde(default)]
-struct Asked {
+struct Params {
     show: String,
     search: String,
     audit: Option<String>,
     log: Option<String>,
 }
 
-impl Asked {
-    fn wanted(&self) -> Wanted {
-        let (show, search) = (Show::read(&self.show), self.search.trim().to_lowercase());
-        let is_all = show == Show::All && search.is_empty();
-        let records = if is_all { PAGE } else { SEARCHED };
-        Wanted { show, search, records, most: PAGE }
+impl Params {
+    fn filter(&self) -> Filter {
+        let (show, search) = (Category::read(&self.show), self.search.trim().to_lowercase());
+        let is_all = show == Category::All && search.is_empty();
+        let records = if is_all { PAGE_SIZE } else { RECORDS_SCANNED };
+        Filter { show, search, records, entries_max: PAGE_SIZE }
     }
 
-    fn place(&self) -> Place {
+    fn cursor(&self) -> Cursor {
         let log = self.log.as_ref().and_then(|id| id.parse().ok());
-        Place { audit: self.audit.clone().filter(|id| !id.is_empty()), log }
+        Cursor { audit: self.audit.clone().filter(|id| !id.is_empty()), log }
     }
 
-    fn form(&self) -> Sent {
-        let show = Show::read(&self.show).name().to_owned();
+    fn form(&self) -> FormData {
+        let show = Category::read(&self.show).name().to_owned();
         [("show", show), ("search", self.search.clone())].into()
     }
 
-    /// The filter as a query.
+    /// Returns the filter as a query string.
     fn query(&self) -> String {
-        let show = Show::read(&self.show).name();
-        format!("show={show}&search={}", text::encoded(self.search.trim()))
+        let show = Category::read(&self.show).name();
+        format!("show={show}&search={}", text::url_encode(self.search.trim()))
     }
 }
 
 struct Row {
     when: String,
     entry: Entry,
-    /// Whether the documents say what the event means.
+    /// Whether the manual describes the event.
     is_explained: bool,
 }
 
-/// Things that happened shortly after each other.
-struct Rows {
-    /// Since people and the node are both in it, one may be the cause of the other.
+/// Entries that are close together in time.
+struct RowGroup {
+    /// Whether the group has both user actions and node events, which may then be related.
     is_mixed: bool,
     rows: Vec<Row>,
 }
 
-/// Another node, whose log is on its own page.
-struct Other {
+/// Another node, for a link to its own log.
+struct OtherNode {
     name: String,
     address: String,
 }
@@ -84,100 +84,103 @@ struct Other {
 #[derive(Template)]
 #[template(path = "audit_log.html")]
 struct Page {
-    frame: Frame,
-    sentence: String,
-    asked: Asked,
-    blocks: Vec<Rows>,
+    layout: Layout,
+    summary: String,
+    params: Params,
+    blocks: Vec<RowGroup>,
     older: Option<String>,
-    others: Vec<Other>,
-    sees_people: bool,
-    sees_node: bool,
+    others: Vec<OtherNode>,
+    may_read_audit: bool,
+    may_read_log: bool,
 }
 
 fn row(entry: Entry, clock: &Clock) -> Row {
-    let is_explained = !entry.is_person && guide::is_known(&entry.name);
+    let is_explained = !entry.is_user_action && guide::is_known(&entry.name);
     Row { when: clock.to_the_second(entry.at_s), entry, is_explained }
 }
 
-/// What there is of people and of the node, since when.
-fn sentence(stretch: &Stretch, frame: &Frame) -> String {
-    let Some(oldest) = stretch.entries.last() else {
-        return match stretch.next {
+/// Summarises the user actions and node events on the page.
+fn summary(batch: &Batch, layout: &Layout) -> String {
+    let Some(oldest) = batch.entries.last() else {
+        return match batch.next {
             Some(_) => {
-                "Nothing like that among the newest records; there are older ones.".to_owned()
+                "No matches among the newest records. Older records are available.".to_owned()
             }
-            None => "Nothing like that is kept.".to_owned(),
+            None => "No matching records.".to_owned(),
         };
     };
-    let count = |fits: fn(&&Entry) -> bool| stretch.entries.iter().filter(fits).count() as u64;
-    let mut told = Vec::new();
-    match count(|entry| entry.is_person) {
+    let count = |matches: fn(&&Entry) -> bool| batch.entries.iter().filter(matches).count() as u64;
+    let mut parts = Vec::new();
+    match count(|entry| entry.is_user_action) {
         0 => {}
-        acts => told.push(format!("people did {}", text::things(acts, "thing"))),
+        acts => parts.push(text::plural(acts, "user action")),
     }
-    match (count(|e| !e.is_person), count(|e| !e.is_person && e.is_trouble)) {
+    match (count(|e| !e.is_user_action), count(|e| !e.is_user_action && e.is_warning)) {
         (0, _) => {}
         (lines, warnings) => {
             let (lines, warnings) =
-                (text::things(lines, "event"), text::things(warnings, "warning"));
-            told.push(format!("{} logged {lines} with {warnings}", frame.node));
+                (text::plural(lines, "event"), text::plural(warnings, "warning"));
+            parts.push(format!("{lines} on {} ({warnings})", layout.node));
         }
     }
-    format!("Since {} {}.", frame.clock.when(oldest.at_s), told.join(", and "))
+    format!("Since {}: {}.", layout.clock.when(oldest.at_s), parts.join(" and "))
 }
 
-fn others(members: Vec<Member>, node: &str) -> Vec<Other> {
+fn others(members: Vec<Member>, node: &str) -> Vec<OtherNode> {
     let others = members.into_iter().filter(|other| other.name != node);
-    others.map(|other| Other { address: other.api_addr.to_string(), name: other.name }).collect()
+    others
+        .map(|other| OtherNode { address: other.api_addr.to_string(), name: other.name })
+        .collect()
 }
 
-async fn show(user: User, Query(asked): Query<Asked>) -> Result<Response, Refused> {
-    let wanted = asked.wanted();
-    let (stretch, frame, members) = tokio::join!(
-        read(&user, &wanted, asked.place()),
-        Frame::of(&user, "/journal", "Journal"),
+async fn show(user: User, Query(params): Query<Params>) -> Result<Response, RequestError> {
+    let filter = params.filter();
+    let (batch, layout, members) = tokio::join!(
+        read(&user, &filter, params.cursor()),
+        Layout::of(&user, "/journal", "Audit log"),
         user.get::<MemberList>("/api/v1/cluster/members"),
     );
-    let stretch = stretch?;
-    let sentence = sentence(&stretch, &frame);
-    let older = stretch.next.as_ref().map(|place| {
-        let audit = place.audit.as_deref().map(text::encoded).unwrap_or_default();
-        let log = place.log.map(|id| id.to_string()).unwrap_or_default();
-        format!("{}&audit={audit}&log={log}", asked.query())
+    let batch = batch?;
+    let summary = summary(&batch, &layout);
+    let older = batch.next.as_ref().map(|cursor| {
+        let audit = cursor.audit.as_deref().map(text::url_encode).unwrap_or_default();
+        let log = cursor.log.map(|id| id.to_string()).unwrap_or_default();
+        format!("{}&audit={audit}&log={log}", params.query())
     });
-    let block = |entries: Vec<Entry>| Rows {
-        is_mixed: entries.iter().any(|e| e.is_person) && entries.iter().any(|e| !e.is_person),
-        rows: entries.into_iter().map(|entry| row(entry, &frame.clock)).collect(),
+    let block = |entries: Vec<Entry>| RowGroup {
+        is_mixed: entries.iter().any(|e| e.is_user_action)
+            && entries.iter().any(|e| !e.is_user_action),
+        rows: entries.into_iter().map(|entry| row(entry, &layout.clock)).collect(),
     };
     Ok(html(&Page {
-        sentence,
-        blocks: blocks(stretch.entries).into_iter().map(block).collect(),
+        summary,
+        blocks: blocks(batch.entries).into_iter().map(block).collect(),
         older,
-        others: members.map(|list| others(list.members, &frame.node)).unwrap_or_default(),
-        sees_people: user.may().contains(Permission::UsersRead),
-        sees_node: user.may().contains(Permission::LogsView),
-        asked,
-        frame,
+        others: members.map(|list| others(list.members, &layout.node)).unwrap_or_default(),
+        may_read_audit: user.permissions().contains(Permission::UsersRead),
+        may_read_log: user.permissions().contains(Permission::LogsView),
+        params,
+        layout,
     }))
 }
 
 #[derive(Template)]
 #[template(path = "audit_log/event.html")]
 struct Event {
-    frame: Frame,
+    layout: Layout,
     name: String,
     meaning: Vec<Block>,
     steps: Vec<Block>,
 }
 
-/// What an event or an alarm means, and what to do about it.
-async fn explain(user: User, Path(name): Path<String>) -> Result<Response, Refused> {
+/// Shows the description and runbook entry of an event or alert.
+async fn explain(user: User, Path(name): Path<String>) -> Result<Response, RequestError> {
     let (meaning, steps) = (guide::meaning(&name), guide::steps(&name));
     if meaning.is_empty() && steps.is_empty() {
         return Err(ApiError::not_found("an event of that name").into());
     }
-    let frame = Frame::of(&user, "/journal", &*name).await;
-    Ok(html(&Event { frame, name, meaning, steps }))
+    let layout = Layout::of(&user, "/journal", &*name).await;
+    Ok(html(&Event { layout, name, meaning, steps }))
 }
 
 pub(crate) fn routes() -> Router<Console> {

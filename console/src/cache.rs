@@ -1,37 +1,38 @@
-//! What costs something to make is made once for all who may see the same, and kept for a while.
+//! Short-lived cache for expensive values, shared by users with the same permissions.
 
 use crate::clock::now;
 use api::PermissionSet;
 use tokio::sync::Mutex;
 
-/// Something with those who may see it, and the second in which it was made.
-type One<T> = (PermissionSet, u64, T);
+/// The permissions that a value was computed with, its Unix time in seconds, and the value.
+type Entry<T> = (PermissionSet, u64, T);
 
 #[derive(Debug)]
-pub(crate) struct Kept<T>(Mutex<Vec<One<T>>>);
+pub(crate) struct Cache<T>(Mutex<Vec<Entry<T>>>);
 
-impl<T> Default for Kept<T> {
+impl<T> Default for Cache<T> {
     fn default() -> Self {
         Self(Mutex::default())
     }
 }
 
-impl<T: Clone> Kept<T> {
-    /// What was made within the last `for_s` seconds, or now. Whoever comes meanwhile waits, and then has the same.
+impl<T: Clone> Cache<T> {
+    /// Returns the cached value if it is younger than `ttl_s` seconds; otherwise awaits `make`. Concurrent callers wait
+    /// and share the result.
     pub(crate) async fn get<E>(
         &self,
-        may: PermissionSet,
-        for_s: u64,
+        permissions: PermissionSet,
+        ttl_s: u64,
         make: impl Future<Output = Result<T, E>>,
     ) -> Result<T, E> {
-        let mut all = self.0.lock().await;
+        let mut entries = self.0.lock().await;
         let at_s = now().as_secs();
-        all.retain(|(_, made_s, _)| at_s.abs_diff(*made_s) < for_s);
-        if let Some((_, _, kept)) = all.iter().find(|(theirs, ..)| *theirs == may) {
-            return Ok(kept.clone());
+        entries.retain(|(_, created_s, _)| at_s.abs_diff(*created_s) < ttl_s);
+        if let Some((_, _, cached)) = entries.iter().find(|(theirs, ..)| *theirs == permissions) {
+            return Ok(cached.clone());
         }
         let made = make.await?;
-        all.push((may, at_s, made.clone()));
+        entries.push((permissions, at_s, made.clone()));
         Ok(made)
     }
 }
@@ -42,15 +43,15 @@ mod tests {
     use std::cell::Cell;
 
     #[tokio::test]
-    async fn it_is_made_once_for_all_who_may_see_the_same() {
-        let (kept, made) = (Kept::default(), Cell::new(0));
-        let get = async |may, for_s| {
+    async fn a_value_is_computed_once_per_permission_set() {
+        let (cached, made) = (Cache::default(), Cell::new(0));
+        let get = async |permissions, ttl_s| {
             let make = async { Ok::<_, ()>(made.replace(made.get() + 1)) };
-            kept.get(may, for_s, make).await
+            cached.get(permissions, ttl_s, make).await
         };
-        let all = PermissionSet::all();
-        assert_eq!([get(all, 60).await, get(all, 60).await], [Ok(0), Ok(0)]);
-        assert_eq!(get(PermissionSet::NONE, 60).await, Ok(1), "another role");
-        assert_eq!(get(all, 0).await, Ok(2), "too old");
+        let admin = PermissionSet::all();
+        assert_eq!([get(admin, 60).await, get(admin, 60).await], [Ok(0), Ok(0)]);
+        assert_eq!(get(PermissionSet::NONE, 60).await, Ok(1), "other permissions");
+        assert_eq!(get(admin, 0).await, Ok(2), "expired");
     }
 }

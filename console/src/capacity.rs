@@ -1,13 +1,13 @@
-//! What runs full and when, which port has no link, and which neighbour is down.
+//! Capacity page: pool usage and forecast, link state of ports, and BGP neighbours.
 
 mod usage;
 
-use crate::client::{Console, Refused, User};
+use crate::client::{Console, RequestError, User};
 use crate::clock::now;
-use crate::form::Part;
-use crate::layout::{Frame, html};
+use crate::form::Paged;
+use crate::layout::{Layout, html};
 use crate::text;
-use crate::verdict::{Verdict, Worry};
+use crate::verdict::{Severity, Verdict};
 use api::Permission;
 use api::types::address::{PoolInfo, PoolList};
 use api::types::interface::{InterfaceDetail, InterfaceDetailList};
@@ -25,11 +25,11 @@ use serde::Deserialize;
 use std::cmp::Reverse;
 use usage::Usage;
 
-/// Further pools that are named when they are almost full.
-const NAMED: usize = 5;
-/// For how long a growth holds, in seconds.
-const GROWTH_S: u64 = 600;
-/// The state of a neighbour with which routes are exchanged.
+/// Number of other nearly full pools that the summary names.
+const POOLS_NAMED: usize = 5;
+/// Cache lifetime of the growth rate, in seconds.
+const GROWTH_TTL_S: u64 = 600;
+/// BGP state of a working session.
 const ESTABLISHED: &str = "Established";
 
 /// An access or core port of a data node.
@@ -43,7 +43,7 @@ impl Port {
         self.port.interface.status == "up"
     }
 
-    fn faults(&self) -> u64 {
+    fn errors(&self) -> u64 {
         self.port.interface.errors_in + self.port.interface.errors_out
     }
 }
@@ -51,13 +51,13 @@ impl Port {
 #[derive(Template)]
 #[template(path = "capacity.html")]
 struct Page {
-    frame: Frame,
+    layout: Layout,
     verdict: Verdict,
-    usages: Option<Part<Usage>>,
+    usages: Option<Paged<Usage>>,
     growth: Option<f64>,
     ports: Option<Vec<Port>>,
-    /// Nodes that did not tell their ports.
-    silent: Vec<String>,
+    /// Nodes that did not report their ports.
+    unresponsive: Vec<String>,
     bgp: Option<BgpStatus>,
 }
 
@@ -65,87 +65,87 @@ fn is_up(neighbour: &BgpNeighborInfo) -> bool {
     neighbour.state == ESTABLISHED
 }
 
-/// How long a neighbour has been in its state.
+/// Formats the time that a neighbour has been in its current state.
 fn period(neighbour: &BgpNeighborInfo) -> String {
     match neighbour.uptime_s {
-        0 if !is_up(neighbour) => "always".to_owned(),
-        seconds => text::ago(seconds),
+        0 if !is_up(neighbour) => "never up".to_owned(),
+        seconds => text::duration(seconds),
     }
 }
 
-/// The fullest first.
+/// Sorts by usage, fullest first.
 fn sorted(mut usages: Vec<Usage>) -> Vec<Usage> {
     usages.sort_by(|a, b| b.percent().cmp(&a.percent()).then_with(|| a.pool.cmp(&b.pool)));
     usages
 }
 
-/// What runs full, and when.
-fn fullest(usages: &[Usage], growth: Option<f64>) -> Option<(Worry, String)> {
-    let most = usages.first()?;
+/// Describes the fullest pool and when it will be exhausted.
+fn fullest(usages: &[Usage], growth: Option<f64>) -> Option<(Severity, String)> {
+    let top = usages.first()?;
     let others = usages.iter().skip(1).filter(|usage| usage.is_almost_full());
-    let others: Vec<_> = others.take(NAMED).map(|other| other.pool.as_str()).collect();
+    let others: Vec<_> = others.take(POOLS_NAMED).map(|other| other.pool.as_str()).collect();
     let others = match others.join(", ") {
         none if none.is_empty() => none,
-        names => format!(" Almost full as well: {names}."),
+        names => format!(" Also nearly full: {names}."),
     };
-    let (pool, what) = (&most.pool, most.what);
-    let full_in = most.full_in(growth);
-    Some(match (most.free(), most.is_almost_full()) {
-        (0, _) => (Worry::Now, format!("Pool {pool} has no {what} left.{others}")),
+    let (pool, resource) = (&top.pool, top.resource);
+    let full_in = top.full_in(growth);
+    Some(match (top.free(), top.is_almost_full()) {
+        (0, _) => (Severity::Critical, format!("Pool {pool} has no {resource} left.{others}")),
         (free, true) => {
             let when = if full_in.is_empty() { full_in } else { format!(", full in {full_in}") };
             let free = text::count(free);
-            (Worry::Next, format!("Pool {pool} has {free} {what} left{when}.{others}"))
+            (Severity::Warning, format!("Pool {pool} has {free} {resource} left{when}.{others}"))
         }
         (_, false) => {
-            let most = format!("the fullest is {pool} with {} % of its {what}", most.percent());
-            (Worry::None, format!("No pool is about to run full: {most}."))
+            let top =
+                format!("the fullest is {pool} with {} % of its {resource} in use", top.percent());
+            (Severity::Ok, format!("No pool is near exhaustion: {top}."))
         }
     })
 }
 
-fn links(ports: &[Port]) -> Option<(Worry, String)> {
+fn links(ports: &[Port]) -> Option<(Severity, String)> {
     let down = ports.iter().filter(|port| !port.is_up());
-    let down: Vec<_> = down.map(|p| format!("{} of {}", p.port.interface.name, p.node)).collect();
+    let down: Vec<_> = down.map(|p| format!("{} on {}", p.port.interface.name, p.node)).collect();
     if ports.is_empty() {
         None
     } else if down.is_empty() {
-        Some((Worry::None, "All ports have a link.".to_owned()))
+        Some((Severity::Ok, "All links are up.".to_owned()))
     } else {
-        Some((Worry::Next, format!("No link: {}.", down.join(", "))))
+        Some((Severity::Warning, format!("Link down: {}.", down.join(", "))))
     }
 }
 
-fn neighbours(bgp: &BgpStatus) -> Option<(Worry, String)> {
+fn neighbours(bgp: &BgpStatus) -> Option<(Severity, String)> {
     let down = bgp.neighbors.iter().filter(|neighbour| !is_up(neighbour));
     let down: Vec<_> = down.map(|n| format!("{} ({})", n.address, period(n))).collect();
     if bgp.neighbors.is_empty() {
         None
     } else if down.is_empty() {
-        Some((Worry::None, format!("All BGP neighbours of {} are up.", bgp.node)))
+        Some((Severity::Ok, format!("All BGP neighbours of {} are up.", bgp.node)))
     } else {
         Some((
-            Worry::Next,
-            format!("BGP neighbours of {} that are down: {}.", bgp.node, down.join(", ")),
+            Severity::Warning,
+            format!("BGP neighbours down on {}: {}.", bgp.node, down.join(", ")),
         ))
     }
 }
 
-/// The worst comes first; otherwise the answers keep the order of the questions.
-fn verdict(mut answers: Vec<(Worry, String)>) -> Verdict {
-    answers.sort_by_key(|(worry, _)| Reverse(*worry));
-    let mut answers = answers.into_iter();
-    let Some((worry, sentence)) = answers.next() else {
-        let next =
-            "Pools, ports and BGP neighbours would be here, as far as your role may see them.";
-        let sentence = "Nothing to count yet.".to_owned();
-        return Verdict { worry: Worry::None, sentence, next: next.to_owned() };
+/// Combines the findings, most severe first; equally severe ones keep their order.
+fn verdict(mut findings: Vec<(Severity, String)>) -> Verdict {
+    findings.sort_by_key(|(severity, _)| Reverse(*severity));
+    let mut findings = findings.into_iter();
+    let Some((severity, summary)) = findings.next() else {
+        let detail = "There are no pools, ports or BGP neighbours that your role may see.";
+        let summary = "No capacity data yet.".to_owned();
+        return Verdict { severity: Severity::Ok, summary, detail: detail.to_owned() };
     };
-    let rest: Vec<_> = answers.map(|(_, answer)| answer).collect();
-    Verdict { worry, sentence, next: rest.join(" ") }
+    let rest: Vec<_> = findings.map(|(_, finding)| finding).collect();
+    Verdict { severity, summary, detail: rest.join(" ") }
 }
 
-/// IPv6 prefixes stand in the metrics alone. Without them the page has the rest.
+/// Reads IPv6 prefix usage, which only the metrics have; empty if they are unavailable.
 async fn prefixes(user: &User, pools: &[PoolInfo]) -> Vec<Usage> {
     usage::of_metrics(&user.metrics().await, pools)
 }
@@ -156,78 +156,78 @@ async fn usages(user: &User) -> Option<Vec<Usage>> {
     Some(sorted(own.chain(prefixes(user, &pools).await).collect()))
 }
 
-/// By which part of itself the number of sessions grows a day. A month of it is read for this, but not for everybody who looks.
+/// Returns the daily growth of the session count as a fraction. Cached, because it reads a month of samples.
 pub(crate) async fn growth(user: &User) -> Option<f64> {
     let read = async {
         let path = "/api/v1/metrics/series?name=sessions.total&range_secs=2592000";
         let sessions = user.get::<Series>(path).await?;
-        Ok::<_, Refused>(usage::growth(&sessions.points, now().as_secs()))
+        Ok::<_, RequestError>(usage::growth(&sessions.points, now().as_secs()))
     };
-    user.console.growth.get(user.may(), GROWTH_S, read).await.ok().flatten()
+    user.console.growth.get(user.permissions(), GROWTH_TTL_S, read).await.ok().flatten()
 }
 
-/// The pools that somebody has to enlarge soon, in words.
+/// Returns an alert text if a pool is nearly full.
 pub(crate) fn almost_full(pools: &[PoolInfo], growth: Option<f64>) -> Option<String> {
     let usages = sorted(pools.iter().flat_map(usage::of_pool).collect());
-    let (worry, text) = fullest(&usages, growth)?;
-    (worry != Worry::None).then(|| text.trim_end_matches('.').to_owned())
+    let (severity, text) = fullest(&usages, growth)?;
+    (severity != Severity::Ok).then(|| text.trim_end_matches('.').to_owned())
 }
 
-/// The ports of all data nodes that answer, and the names of those that do not.
+/// Returns the ports of all reachable data nodes, and the names of the nodes that did not respond.
 async fn ports(user: &User) -> Option<(Vec<Port>, Vec<String>)> {
-    if !user.may().contains(Permission::InterfacesRead) {
+    if !user.permissions().contains(Permission::InterfacesRead) {
         return None;
     }
     let status = user.get::<ClusterStatus>("/api/v1/cluster").await.ok()?;
     let one = async |node: &NodeStatus| {
-        let path = format!("/api/v1/interfaces/detailed?node={}", text::encoded(&node.name));
-        let told = user.get::<InterfaceDetailList>(&path).await;
-        told.map_err(|_| node.name.clone())
+        let path = format!("/api/v1/interfaces/detailed?node={}", text::url_encode(&node.name));
+        let response = user.get::<InterfaceDetailList>(&path).await;
+        response.map_err(|_| node.name.clone())
     };
     let data = status.nodes.iter().filter(|node| node.role == NodeRole::Data);
-    let (there, away): (Vec<_>, Vec<_>) = data.partition(|node| node.reachable);
-    let mut silent: Vec<_> = away.iter().map(|node| node.name.clone()).collect();
+    let (reachable, unreachable): (Vec<_>, Vec<_>) = data.partition(|node| node.reachable);
+    let mut unresponsive: Vec<_> = unreachable.iter().map(|node| node.name.clone()).collect();
     let mut ports = Vec::new();
-    for told in join_all(there.into_iter().map(one)).await {
-        match told {
+    for response in join_all(reachable.into_iter().map(one)).await {
+        match response {
             Ok(list) => ports.extend(list.interfaces.into_iter().filter_map(|port| {
                 let is_ours = matches!(port.interface.role.as_str(), "access" | "core");
                 is_ours.then(|| Port { node: list.node.clone(), port })
             })),
-            Err(name) => silent.push(name),
+            Err(name) => unresponsive.push(name),
         }
     }
-    Some((ports, silent))
+    Some((ports, unresponsive))
 }
 
 #[derive(Deserialize)]
-struct Asked {
+struct Params {
     page: Option<String>,
 }
 
-async fn show(user: User, Query(asked): Query<Asked>) -> Result<Response, Refused> {
-    let (frame, usages, growth, ports, bgp) = tokio::join!(
-        Frame::of(&user, "/capacity", "Capacity"),
+async fn show(user: User, Query(params): Query<Params>) -> Result<Response, RequestError> {
+    let (layout, usages, growth, ports, bgp) = tokio::join!(
+        Layout::of(&user, "/capacity", "Capacity"),
         usages(&user),
         growth(&user),
         ports(&user),
         user.get::<BgpStatus>("/api/v1/routing/bgp/summary"),
     );
     let bgp = bgp.ok();
-    let (ports, silent) = ports.unzip();
-    let answers = [
+    let (ports, unresponsive) = ports.unzip();
+    let findings = [
         usages.as_ref().and_then(|usages| fullest(usages, growth)),
         ports.as_ref().and_then(|ports| links(ports)),
         bgp.as_ref().and_then(neighbours),
     ];
-    let page = asked.page.and_then(|page| page.parse().ok());
+    let page = params.page.and_then(|page| page.parse().ok());
     Ok(html(&Page {
-        frame,
-        verdict: verdict(answers.into_iter().flatten().collect()),
-        usages: usages.map(|usages| Part::of(usages, page)),
+        layout,
+        verdict: verdict(findings.into_iter().flatten().collect()),
+        usages: usages.map(|usages| Paged::of(usages, page)),
         growth,
         ports,
-        silent: silent.unwrap_or_default(),
+        unresponsive: unresponsive.unwrap_or_default(),
         bgp,
     }))
 }
@@ -241,30 +241,27 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_fullest_pool_is_named_with_what_is_left() {
+    fn the_summary_names_the_fullest_pool_and_its_free_count() {
         let usage = |pool: &str, used, total| Usage {
             pool: pool.to_owned(),
             group: String::new(),
-            what: "addresses",
+            resource: "addresses",
             range: String::new(),
             used,
             total,
         };
-        let told = |usages| fullest(&sorted(usages), Some(0.01));
-        assert_eq!(told(vec![]), None);
-        let (worry, text) = told(vec![usage("a", 1, 10), usage("b", 5, 10)]).unwrap();
+        let describe = |usages| fullest(&sorted(usages), Some(0.01));
+        assert_eq!(describe(vec![]), None);
+        let (severity, text) = describe(vec![usage("a", 1, 10), usage("b", 5, 10)]).unwrap();
         assert_eq!(
-            (worry, text.ends_with("the fullest is b with 50 % of its addresses.")),
-            (Worry::None, true)
+            (severity, text.ends_with("the fullest is b with 50 % of its addresses in use.")),
+            (Severity::Ok, true)
         );
-        let (worry, text) = told(vec![usage("a", 95, 100), usage("b", 100, 110)]).unwrap();
-        assert_eq!(worry, Worry::Next);
-        assert_eq!(
-            text,
-            "Pool a has 5 addresses left, full in about 5 days. Almost full as well: b."
-        );
-        let (worry, text) = told(vec![usage("a", 10, 10), usage("b", 1, 10)]).unwrap();
-        assert_eq!((worry, &*text), (Worry::Now, "Pool a has no addresses left."));
+        let (severity, text) = describe(vec![usage("a", 95, 100), usage("b", 100, 110)]).unwrap();
+        assert_eq!(severity, Severity::Warning);
+        assert_eq!(text, "Pool a has 5 addresses left, full in about 5 days. Also nearly full: b.");
+        let (severity, text) = describe(vec![usage("a", 10, 10), usage("b", 1, 10)]).unwrap();
+        assert_eq!((severity, &*text), (Severity::Critical, "Pool a has no addresses left."));
     }
 
     #[test]
@@ -279,10 +276,10 @@ mod tests {
         };
         let neighbors = vec![neighbour("192.0.2.1", ESTABLISHED), neighbour("192.0.2.2", "Active")];
         let bgp = BgpStatus { node: "n1".to_owned(), neighbors, ..BgpStatus::default() };
-        let (worry, text) = neighbours(&bgp).unwrap();
+        let (severity, text) = neighbours(&bgp).unwrap();
         assert_eq!(
-            (worry, &*text),
-            (Worry::Next, "BGP neighbours of n1 that are down: 192.0.2.2 (2 hours).")
+            (severity, &*text),
+            (Severity::Warning, "BGP neighbours down on n1: 192.0.2.2 (2 hours).")
         );
         assert_eq!(neighbours(&BgpStatus::default()), None);
     }

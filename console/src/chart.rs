@@ -1,48 +1,48 @@
-//! Curves over a day, as SVG.
+//! Time series charts as SVG paths.
 
 use api::types::status::Point;
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
 
-/// Width and height of the picture that a curve fills.
+/// Width and height of a chart's view box.
 pub(crate) const WIDTH: u32 = 300;
 pub(crate) const HEIGHT: u32 = 48;
 
-/// A curve with what stands beside it.
+/// A chart with its caption values.
 pub(crate) struct Curve {
     pub(crate) name: &'static str,
     pub(crate) now: String,
-    pub(crate) most: String,
+    pub(crate) peak: String,
     /// The `d` of an SVG path; empty when there are no points.
     pub(crate) line: String,
 }
 
-/// Lays points of the time from `from` to `to`, in seconds, into the picture; gaps stay gaps. Of several points at one place the highest is
-/// drawn.
+/// Builds the SVG path for the points between `from` and `to` (Unix seconds). Gaps in the data stay gaps. If several
+/// points share an x coordinate, the highest is drawn.
 pub(crate) fn line(points: &[Point], (from, to): (u64, u64), step_s: u64) -> String {
     let points = points.iter().filter(|point| (from..=to).contains(&point.t));
-    let mut places: BTreeMap<u64, f64> = BTreeMap::new();
+    let mut columns: BTreeMap<u64, f64> = BTreeMap::new();
     for point in points {
-        let highest = places.entry(place(point.t, (from, to))).or_default();
+        let highest = columns.entry(x_of(point.t, (from, to))).or_default();
         *highest = highest.max(point.v);
     }
-    let top = places.values().copied().fold(0.0, f64::max);
+    let top = columns.values().copied().fold(0.0, f64::max);
     let scale = if top > 0.0 { f64::from(HEIGHT - 2) / top } else { 0.0 };
-    let gap = 2 + 2 * place(from + step_s, (from, to));
+    let gap = 2 + 2 * x_of(from + step_s, (from, to));
     let mut path = String::new();
     let mut last = None;
-    for (x, v) in places {
+    for (x, v) in columns {
         let y = f64::from(HEIGHT - 1) - v * scale;
-        let pen = if last.is_some_and(|last| x - last <= gap) { 'L' } else { 'M' };
-        // Writing into a text does not fail.
-        let _ = write!(path, "{pen}{x} {y:.0}");
+        let command = if last.is_some_and(|last| x - last <= gap) { 'L' } else { 'M' };
+        // Writing to a `String` cannot fail.
+        let _ = write!(path, "{command}{x} {y:.0}");
         last = Some(x);
     }
     path
 }
 
-/// Where a moment stands in the picture.
-pub(crate) fn place(at: u64, (from, to): (u64, u64)) -> u64 {
+/// Returns the x coordinate of a time.
+pub(crate) fn x_of(at: u64, (from, to): (u64, u64)) -> u64 {
     at.saturating_sub(from) * u64::from(WIDTH) / to.saturating_sub(from).max(1)
 }
 
@@ -51,11 +51,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_curve_fills_its_picture_and_breaks_where_nothing_was_recorded() {
+    fn a_curve_is_scaled_to_the_view_box_and_breaks_at_gaps() {
         let point = |t, v| Point { t, v, min: v, max: v };
         let points = [point(0, 0.0), point(10, 10.0), point(11, 4.0), point(900, 10.0)];
         assert_eq!(line(&points, (0, 1000), 10), "M0 47L3 1M270 1");
         assert_eq!(line(&[], (0, 1000), 10), "");
-        assert_eq!(line(&[point(10, 0.0)], (0, 1000), 10), "M3 47", "no division by nothing");
+        assert_eq!(line(&[point(10, 0.0)], (0, 1000), 10), "M3 47", "no division by zero");
     }
 }

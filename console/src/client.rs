@@ -1,8 +1,8 @@
-//! The API, asked within the process as the user of a browser.
+//! In-process API client, which sends requests with the credentials of the logged-in user.
 
-use crate::cache::Kept;
+use crate::cache::Cache;
 use crate::clock::{Clock, now};
-use crate::live::Now;
+use crate::live::LiveView;
 use api::types::network::SystemHealth;
 use api::types::{Envelope, ErrorBody, Me};
 use api::{Permission, PermissionSet};
@@ -19,19 +19,19 @@ use std::ops::Deref;
 use std::sync::Arc;
 use tower::ServiceExt as _;
 
-/// The longest answer that a page is made of, in octets.
-const ANSWER_OCTETS_MAX: usize = 16 << 20;
+/// Largest API response that the console reads.
+const RESPONSE_BYTES_MAX: usize = 16 << 20;
 
-/// What all pages share.
+/// State shared by all pages.
 #[derive(Clone)]
 pub(crate) struct Console(Arc<Shared>);
 
 pub(crate) struct Shared {
     api: Router,
-    /// What moves on the first page.
-    pub(crate) overview: Kept<Arc<Now>>,
-    /// How fast the number of sessions grows.
-    pub(crate) growth: Kept<Option<f64>>,
+    /// Live content of the overview page.
+    pub(crate) overview: Cache<Arc<LiveView>>,
+    /// Daily growth rate of the session count.
+    pub(crate) growth: Cache<Option<f64>>,
 }
 
 impl Deref for Console {
@@ -42,55 +42,58 @@ impl Deref for Console {
     }
 }
 
-/// Why the API gave no answer to make a page of.
+/// An error response of the API.
 #[derive(Clone, Debug, thiserror::Error)]
 #[error("{}", .body.message)]
-pub(crate) struct Refused {
+pub(crate) struct RequestError {
     pub(crate) status: StatusCode,
     pub(crate) body: Box<ErrorBody>,
 }
 
-/// A refusal of the console itself, in the words of the API.
-impl From<api::ApiError> for Refused {
+/// Represents an error of the console itself in the API's format.
+impl From<api::ApiError> for RequestError {
     fn from(error: api::ApiError) -> Self {
         Self { status: error.status_and_code().0, body: Box::new(error.body()) }
     }
 }
 
-impl Refused {
-    /// A fault of the console itself.
-    pub(crate) fn fault(cause: impl std::fmt::Display) -> Self {
-        tracing::error!(%cause, "the console could not read an answer of the API");
+impl RequestError {
+    /// Logs `cause` and returns an internal error.
+    pub(crate) fn internal(cause: impl std::fmt::Display) -> Self {
+        tracing::error!(%cause, "the console could not read an API response");
         api::ApiError::internal("").into()
     }
 }
 
 impl Console {
     pub(crate) fn new(api: Router) -> Self {
-        Self(Arc::new(Shared { api, overview: Kept::default(), growth: Kept::default() }))
+        Self(Arc::new(Shared { api, overview: Cache::default(), growth: Cache::default() }))
     }
 
-    /// Sends one request, and reads the answer; `peer` is the browser, whose failed logins count.
+    /// Sends a request and parses the JSON response. `peer` is the browser's address, which the login lockout uses.
     pub(crate) async fn send<T: DeserializeOwned>(
         &self,
         peer: Option<SocketAddr>,
         token: Option<&Secret>,
-        asked: (Method, &str),
+        method: Method,
+        path: &str,
         body: Option<&(impl Serialize + ?Sized)>,
-    ) -> Result<T, Refused> {
-        let response = self.open(peer, token, asked, body).await?;
-        let octets = to_bytes(response.into_body(), ANSWER_OCTETS_MAX).await;
-        serde_json::from_slice(&octets.map_err(Refused::fault)?).map_err(Refused::fault)
+    ) -> Result<T, RequestError> {
+        let response = self.open(peer, token, method, path, body).await?;
+        let bytes = to_bytes(response.into_body(), RESPONSE_BYTES_MAX).await;
+        serde_json::from_slice(&bytes.map_err(RequestError::internal)?)
+            .map_err(RequestError::internal)
     }
 
-    /// Sends one request, whose answer may be no JSON, or too long to be kept.
+    /// Sends a request and returns the response unread, for bodies that are large or not JSON.
     async fn open(
         &self,
         peer: Option<SocketAddr>,
         token: Option<&Secret>,
-        (method, path): (Method, &str),
+        method: Method,
+        path: &str,
         body: Option<&(impl Serialize + ?Sized)>,
-    ) -> Result<Response, Refused> {
+    ) -> Result<Response, RequestError> {
         let mut request = Request::builder().method(method).uri(path);
         if let Some(token) = token {
             request = request.header(header::AUTHORIZATION, format!("Bearer {}", token.expose()));
@@ -98,11 +101,11 @@ impl Console {
         let body = match body {
             Some(body) => {
                 request = request.header(header::CONTENT_TYPE, "application/json");
-                Body::from(serde_json::to_vec(body).map_err(Refused::fault)?)
+                Body::from(serde_json::to_vec(body).map_err(RequestError::internal)?)
             }
             None => Body::empty(),
         };
-        let mut request = request.body(body).map_err(Refused::fault)?;
+        let mut request = request.body(body).map_err(RequestError::internal)?;
         if let Some(peer) = peer {
             request.extensions_mut().insert(ConnectInfo(peer));
         }
@@ -114,96 +117,97 @@ impl Console {
         if status.is_success() {
             return Ok(response);
         }
-        let octets = to_bytes(response.into_body(), ANSWER_OCTETS_MAX).await;
-        let body = serde_json::from_slice(&octets.map_err(Refused::fault)?);
-        let body = body.map_err(Refused::fault)?;
-        Err(Refused { status, body: Box::new(body) })
+        let bytes = to_bytes(response.into_body(), RESPONSE_BYTES_MAX).await;
+        let body = serde_json::from_slice(&bytes.map_err(RequestError::internal)?);
+        let body = body.map_err(RequestError::internal)?;
+        Err(RequestError { status, body: Box::new(body) })
     }
 }
 
-/// Whoever is logged in at a browser.
+/// The logged-in user of a request.
 #[derive(Clone)]
 pub(crate) struct User {
     pub(crate) console: Console,
     pub(crate) me: Arc<Me>,
     token: Secret,
     peer: Option<SocketAddr>,
-    /// The page that a form was sent from.
+    /// The page that submitted the form.
     pub(crate) from: Option<String>,
-    /// Whether the last form was not sent on, because the login had run out.
-    pub(crate) is_undone: bool,
+    /// Whether the last form submission was discarded because the login had expired.
+    pub(crate) was_discarded: bool,
 }
 
 impl User {
-    /// The user of an access token.
+    /// Looks up the user of an access token.
     pub(crate) async fn of(
         console: Console,
         token: Secret,
         peer: Option<SocketAddr>,
-    ) -> Result<Self, Refused> {
-        let asked = (Method::GET, "/api/v1/auth/me");
-        let me: Envelope<Me> = console.send(peer, Some(&token), asked, None::<&()>).await?;
-        Ok(Self { console, me: Arc::new(me.data), token, peer, from: None, is_undone: false })
+    ) -> Result<Self, RequestError> {
+        let path = "/api/v1/auth/me";
+        let me: Envelope<Me> =
+            console.send(peer, Some(&token), Method::GET, path, None::<&()>).await?;
+        Ok(Self { console, me: Arc::new(me.data), token, peer, from: None, was_discarded: false })
     }
 
-    /// The same user, as the cluster knows it now.
-    pub(crate) async fn again(&self) -> Result<Self, Refused> {
+    /// Validates the token again and returns the user with current permissions.
+    pub(crate) async fn revalidate(&self) -> Result<Self, RequestError> {
         Self::of(self.console.clone(), self.token.clone(), self.peer).await
     }
 
-    /// What a path of the API shows.
-    pub(crate) async fn get<T: DeserializeOwned>(&self, path: &str) -> Result<T, Refused> {
+    /// Sends a GET request and returns the `data` of the response.
+    pub(crate) async fn get<T: DeserializeOwned>(&self, path: &str) -> Result<T, RequestError> {
         self.send(Method::GET, path, None::<&()>).await
     }
 
-    /// Does something; the answer is what stands in the envelope.
+    /// Sends a request and returns the `data` of the response.
     pub(crate) async fn send<T: DeserializeOwned>(
         &self,
         method: Method,
         path: &str,
         body: Option<&(impl Serialize + ?Sized)>,
-    ) -> Result<T, Refused> {
-        let sent = self.console.send(self.peer, Some(&self.token), (method, path), body);
-        sent.await.map(|answer: Envelope<T>| answer.data)
+    ) -> Result<T, RequestError> {
+        let sent = self.console.send(self.peer, Some(&self.token), method, path, body);
+        sent.await.map(|response: Envelope<T>| response.data)
     }
 
-    /// An answer as it comes: text, or a file.
+    /// Sends a request and returns the raw response, for text or a file.
     pub(crate) async fn open(
         &self,
         method: Method,
         path: &str,
         body: Option<&(impl Serialize + ?Sized)>,
-    ) -> Result<Response, Refused> {
-        self.console.open(self.peer, Some(&self.token), (method, path), body).await
+    ) -> Result<Response, RequestError> {
+        self.console.open(self.peer, Some(&self.token), method, path, body).await
     }
 
-    /// The metrics of the node that answers; none when they cannot be had.
+    /// Returns the local node's Prometheus metrics; empty if they are unavailable.
     pub(crate) async fn metrics(&self) -> String {
-        let Ok(answer) = self.open(Method::GET, "/metrics", None::<&()>).await else {
+        let Ok(response) = self.open(Method::GET, "/metrics", None::<&()>).await else {
             return String::new();
         };
-        let octets = to_bytes(answer.into_body(), ANSWER_OCTETS_MAX).await.unwrap_or_default();
-        String::from_utf8_lossy(&octets).into_owned()
+        let bytes = to_bytes(response.into_body(), RESPONSE_BYTES_MAX).await.unwrap_or_default();
+        String::from_utf8_lossy(&bytes).into_owned()
     }
 
-    pub(crate) fn may(&self) -> PermissionSet {
+    pub(crate) fn permissions(&self) -> PermissionSet {
         self.me.permissions
     }
 
-    /// What the clocks of the site show now.
+    /// Returns the current time in the site's time zone.
     pub(crate) async fn clock(&self) -> Clock {
         let health = self.get::<SystemHealth>("/api/v1/system/health").await;
         Clock::new(&health.map(|health| health.timezone).unwrap_or_default(), now())
     }
 
-    /// Whether it may do nothing before it has a second factor.
-    pub(crate) fn needs_factor(&self) -> bool {
-        self.may() == PermissionSet::NONE && !self.me.totp_enabled
+    /// Whether the user must set up 2FA before doing anything else.
+    pub(crate) fn needs_2fa(&self) -> bool {
+        self.permissions() == PermissionSet::NONE && !self.me.totp_enabled
     }
 
-    /// Why a button for which a permission is needed is greyed.
-    pub(crate) fn lacks(&self, needed: Permission) -> Option<String> {
+    /// Returns the tooltip for a disabled button if the user lacks `needed`.
+    pub(crate) fn missing_permission(&self, needed: Permission) -> Option<String> {
         let text = || format!("Your role lacks the permission {needed}");
-        (!self.may().contains(needed)).then(text)
+        (!self.permissions().contains(needed)).then(text)
     }
 }

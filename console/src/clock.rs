@@ -1,18 +1,18 @@
-//! The clocks of the site: every time on a page is what they show.
+//! Time formatting in the site's time zone, which all pages use.
 
 use api::types::timestamp;
 use api::types::zone::local;
 use model::UnixMs;
 use std::time::UNIX_EPOCH;
 
-/// The time of this machine, which each page shows as that of its making.
-#[expect(clippy::disallowed_methods, reason = "a page says when it was made")]
+/// Returns the system time.
+#[expect(clippy::disallowed_methods, reason = "pages show the time of rendering")]
 pub(crate) fn now() -> UnixMs {
     let since = std::time::SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     UnixMs(u64::try_from(since.as_millis()).unwrap_or(u64::MAX))
 }
 
-/// What the clocks show when a page is made.
+/// The site's time zone and the time at which a page is rendered.
 #[derive(Clone, Debug)]
 pub(crate) struct Clock {
     /// Empty for UTC.
@@ -25,7 +25,7 @@ impl Clock {
         Self { zone: zone.to_owned(), now }
     }
 
-    /// The same clocks a moment later.
+    /// Returns a clock with the same zone at another time.
     pub(crate) fn at(&self, now: UnixMs) -> Self {
         Self { now, ..self.clone() }
     }
@@ -34,23 +34,23 @@ impl Clock {
         if self.zone.is_empty() { "UTC" } else { &self.zone }
     }
 
-    /// Day and time to the second, such as `2026-12-24 14:03:07`.
+    /// Formats date and time, such as `2026-12-24 14:03:07`.
     pub(crate) fn exact(&self, at: UnixMs) -> String {
         timestamp(local(&self.zone, at)).replacen('T', " ", 1).chars().take(19).collect()
     }
 
-    /// Today, such as `2026-12-24`.
+    /// Returns today's date, such as `2026-12-24`.
     pub(crate) fn today(&self) -> String {
         self.exact(self.now).split(' ').next().unwrap_or_default().to_owned()
     }
 
-    /// Hours and minutes of a moment in seconds since 1970; with the day when it is another one.
+    /// Formats a Unix time as hours and minutes, with the date unless it is today.
     pub(crate) fn when(&self, at_s: u64) -> String {
         let text = self.to_the_second(at_s);
         text.rsplit_once(':').map_or_else(String::new, |(minute, _)| minute.to_owned())
     }
 
-    /// The same with seconds.
+    /// Like [`Self::when`], with seconds.
     pub(crate) fn to_the_second(&self, at_s: u64) -> String {
         let at = self.exact(UnixMs(at_s.saturating_mul(1000)));
         match at.split_once(' ') {
@@ -59,7 +59,7 @@ impl Clock {
         }
     }
 
-    /// The time now.
+    /// Formats the current time.
     pub(crate) fn time(&self) -> String {
         self.to_the_second(self.now.as_secs())
     }
@@ -70,7 +70,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_time_names_its_day_only_when_it_is_another_one() {
+    fn the_date_is_omitted_for_today() {
         let now = UnixMs(1_766_620_800_000); // 2025-12-25 00:00 UTC
         let minute_ago = now.as_secs() - 60;
         let (utc, berlin) = (Clock::new("", now), Clock::new("Europe/Berlin", now));

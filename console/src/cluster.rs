@@ -1,10 +1,10 @@
-//! Who serves which group, who could take over and what it lacks, and what the last takeovers cost.
+//! Cluster page: active and standby nodes of each group, Raft members, and recent failovers.
 
 mod backup;
 pub(crate) mod takeovers;
 
-use crate::client::{Console, Refused, User};
-use crate::layout::{Frame, again, go_to, html};
+use crate::client::{Console, RequestError, User};
+use crate::layout::{Layout, html, redirect, with_error_status};
 use crate::text;
 use crate::verdict::{Verdict, verdict};
 use api::Permission;
@@ -24,28 +24,28 @@ use model::{Fence, NodeId, NodeRole};
 use serde::Deserialize;
 use takeovers::{last, takeovers};
 
-/// Takeovers and planned moves on the page.
-const TAKEOVERS: usize = 10;
+/// Number of failovers shown, planned ones included.
+const TAKEOVERS_SHOWN: usize = 10;
 
-/// A data node in the table of a group.
-struct Place {
+/// Table row for a data node of a group.
+struct GroupNode {
     node: String,
     is_owner: bool,
-    traffic: &'static str,
+    role: &'static str,
     class: &'static str,
     ready: String,
-    behind: String,
-    /// Why the group cannot be moved here.
-    why_not: Option<String>,
+    lag: String,
+    /// The reason why the group cannot fail over to this node.
+    disabled_reason: Option<String>,
 }
 
 struct Group {
     name: String,
-    served: String,
+    state: String,
     class: &'static str,
-    /// Other routers with its router id.
-    strangers: String,
-    places: Vec<Place>,
+    /// Other routers that use the group's VRID.
+    vrid_conflicts: String,
+    nodes: Vec<GroupNode>,
 }
 
 struct Member {
@@ -54,184 +54,185 @@ struct Member {
     role: &'static str,
     state: String,
     class: &'static str,
-    behind: String,
+    lag: String,
     drained: bool,
-    leads: bool,
+    is_leader: bool,
 }
 
 #[derive(Template)]
 #[template(path = "cluster.html")]
 struct Page {
-    frame: Frame,
+    layout: Layout,
     verdict: Verdict,
-    wrong: Option<String>,
+    error: Option<String>,
     groups: Vec<Group>,
     members: Vec<Member>,
-    /// What the last one cost.
+    /// Summary of the last unplanned failover.
     last: Option<String>,
     takeovers: Vec<Takeover>,
     is_moving: bool,
-    /// Why the role may not move anything.
-    keeps: Option<String>,
-    /// Why it may not make a backup.
-    no_backup: Option<String>,
+    /// Set if the role may not change the cluster.
+    denied: Option<String>,
+    /// Set if the role may not create a backup.
+    backup_denied: Option<String>,
 }
 
-fn behind(entries: Option<u64>) -> String {
+fn lag(entries: Option<u64>) -> String {
     match entries {
-        Some(0) => "nothing".to_owned(),
-        Some(entries) => text::things(entries, "change"),
+        Some(0) => "none".to_owned(),
+        Some(entries) => text::plural(entries, "change"),
         None => "unknown".to_owned(),
     }
 }
 
-fn place(group: &GroupStatus, node: &GroupNodeStatus, keeps: Option<&String>) -> Place {
+fn group_node(group: &GroupStatus, node: &GroupNodeStatus, denied: Option<&String>) -> GroupNode {
     let is_owner = group.owner.as_ref() == Some(&node.name);
-    let (traffic, class) = match (is_owner, node.fence) {
-        (true, Some(Fence::Open)) => ("serves it", "good"),
-        (true, Some(Fence::Shut)) => ("owns it, but forwards nothing", "bad"),
-        (false, Some(Fence::Open)) => ("forwards, though it is not the owner", "bad"),
-        (false, Some(Fence::Shut)) => ("stands by", ""),
-        (_, None) => ("does not answer", "bad"),
+    let (role, class) = match (is_owner, node.fence) {
+        (true, Some(Fence::Open)) => ("Active", "good"),
+        (true, Some(Fence::Shut)) => ("Active, but fenced (not forwarding)", "bad"),
+        (false, Some(Fence::Open)) => ("Forwarding, but not the active node", "bad"),
+        (false, Some(Fence::Shut)) => ("Standby", ""),
+        (_, None) => ("Unreachable", "bad"),
     };
-    let why_not = node.reason.clone().or_else(|| (!node.eligible).then(|| "not ready".to_owned()));
-    let ready = match (&why_not, is_owner) {
-        (None, true) => "is the owner".to_owned(),
+    let disabled_reason =
+        node.reason.clone().or_else(|| (!node.eligible).then(|| "not ready".to_owned()));
+    let ready = match (&disabled_reason, is_owner) {
+        (None, true) => "already active".to_owned(),
         (None, false) => "yes".to_owned(),
         (Some(why), _) => format!("no: {why}"),
     };
     let missing = node.programmed_revision.map(|has| group.revision.0.saturating_sub(has.0));
-    Place {
+    GroupNode {
         node: node.name.clone(),
         is_owner,
-        traffic,
+        role,
         class,
         ready,
-        behind: behind(missing),
-        why_not: keeps.cloned().or(why_not),
+        lag: lag(missing),
+        disabled_reason: denied.cloned().or(disabled_reason),
     }
 }
 
-fn group(group: &GroupStatus, keeps: Option<&String>) -> Group {
+fn group(group: &GroupStatus, denied: Option<&String>) -> Group {
     let sessions = group.sessions.pppoe + group.sessions.dhcp + group.sessions.statics;
-    let sessions = text::things(sessions, "session");
-    let (served, class) = match (&group.owner, group.fence) {
-        (Some(owner), Some(Fence::Open)) => (format!("{owner} serves {sessions}"), "good"),
-        (Some(owner), _) => (format!("{owner} should serve {sessions}, but does not"), "bad"),
-        (None, _) => ("no node has it yet".to_owned(), "bad"),
+    let sessions = text::plural(sessions, "session");
+    let (state, class) = match (&group.owner, group.fence) {
+        (Some(owner), Some(Fence::Open)) => (format!("active on {owner}, {sessions}"), "good"),
+        (Some(owner), _) => (format!("assigned to {owner}, but not forwarding, {sessions}"), "bad"),
+        (None, _) => ("no active node yet".to_owned(), "bad"),
     };
-    let strangers: Vec<_> = group.strangers.iter().map(ToString::to_string).collect();
+    let vrid_conflicts: Vec<_> = group.strangers.iter().map(ToString::to_string).collect();
     Group {
         name: group.name.clone(),
-        served,
+        state,
         class,
-        strangers: strangers.join(", "),
-        places: group.nodes.iter().map(|node| place(group, node, keeps)).collect(),
+        vrid_conflicts: vrid_conflicts.join(", "),
+        nodes: group.nodes.iter().map(|node| group_node(group, node, denied)).collect(),
     }
 }
 
 fn member(node: &NodeStatus) -> Member {
-    let leads = node.raft_state == RaftState::Leader;
-    let (state, class) = match (node.reachable, leads, node.voter) {
-        (false, _, _) => ("does not answer", "bad"),
-        (true, true, _) => ("leads", "good"),
-        (true, false, true) => ("votes", "good"),
-        (true, false, false) => ("copies the data, has no vote yet", "warn"),
+    let is_leader = node.raft_state == RaftState::Leader;
+    let (state, class) = match (node.reachable, is_leader, node.voter) {
+        (false, _, _) => ("Unreachable", "bad"),
+        (true, true, _) => ("Leader", "good"),
+        (true, false, true) => ("Follower", "good"),
+        (true, false, false) => ("Learner (no vote yet)", "warn"),
     };
-    let state = if node.drained { format!("{state}; in maintenance") } else { state.to_owned() };
+    let state = if node.drained { format!("{state}, drained") } else { state.to_owned() };
     Member {
         id: node.id,
         name: node.name.clone(),
         role: match node.role {
-            NodeRole::Data => "serves subscribers",
-            NodeRole::Witness => "only votes",
+            NodeRole::Data => "Data node",
+            NodeRole::Witness => "Witness",
         },
         state,
         class: if node.drained && node.reachable { "warn" } else { class },
-        behind: behind(node.lag),
+        lag: lag(node.lag),
         drained: node.drained,
-        leads,
+        is_leader,
     }
 }
 
-/// Groups that leave a node in maintenance, because another one can take them.
+/// Returns the groups that are about to leave a drained node, because another node is eligible.
 fn leaving(status: &ClusterStatus) -> impl Iterator<Item = &GroupStatus> {
     let is_drained = |name: &String| status.nodes.iter().any(|n| n.drained && n.name == *name);
     status.groups.iter().filter(move |group| {
-        let can_go = group.nodes.iter().any(|n| n.eligible && !is_drained(&n.name));
-        can_go && group.owner.as_ref().is_some_and(is_drained)
+        let has_successor = group.nodes.iter().any(|n| n.eligible && !is_drained(&n.name));
+        has_successor && group.owner.as_ref().is_some_and(is_drained)
     })
 }
 
-/// What was done just now, for the page that follows.
+/// Query parameters that identify the action just completed, for the success message.
 #[derive(Default, Deserialize)]
-struct Done {
-    /// A group that was moved, and how long that took.
+struct Completed {
+    /// The group that failed over; `ms` is the time it took.
     moved: Option<String>,
     ms: Option<u64>,
-    /// A member whose maintenance began or ended.
+    /// The member that was drained or undrained.
     member: Option<u64>,
-    /// The lead was handed on.
+    /// Set if leadership was transferred.
     led: Option<u8>,
 }
 
-impl Done {
-    /// It in words, as the cluster is now: an address that somebody made up cannot tell tales.
-    fn words(&self, status: &ClusterStatus) -> Option<String> {
+impl Completed {
+    /// Builds the success message from the current cluster state, so that a forged URL cannot show a false one.
+    fn message(&self, status: &ClusterStatus) -> Option<String> {
         if let Some(name) = &self.moved {
             let group = status.groups.iter().find(|group| group.name == *name)?;
-            let took = self.ms.map(|ms| format!(" The move took {ms} ms.")).unwrap_or_default();
-            return Some(format!("{} serves {name} now.{took}", group.owner.as_ref()?));
+            let took = self.ms.map(|ms| format!(" The failover took {ms} ms.")).unwrap_or_default();
+            return Some(format!("{} is now active for {name}.{took}", group.owner.as_ref()?));
         }
         if let Some(id) = self.member {
             let node = status.nodes.iter().find(|node| node.id.0 == id)?;
-            let owns = status.groups.iter().filter(|g| g.owner.as_ref() == Some(&node.name));
-            let owns: Vec<_> = owns.map(|group| group.name.as_str()).collect();
-            return Some(match (node.drained, owns.is_empty()) {
-                (false, _) => format!("The maintenance of {} has ended.", node.name),
+            let active_for = status.groups.iter().filter(|g| g.owner.as_ref() == Some(&node.name));
+            let active_for: Vec<_> = active_for.map(|group| group.name.as_str()).collect();
+            return Some(match (node.drained, active_for.is_empty()) {
+                (false, _) => format!("{} is undrained.", node.name),
                 (true, true) => {
-                    format!("{} is in maintenance and serves nobody: you can stop it.", node.name)
+                    format!("{} is drained and has no active groups: you can stop it.", node.name)
                 }
                 (true, false) => {
                     format!(
-                        "{} is in maintenance, but still serves {}.",
+                        "{} is draining, but still active for {}.",
                         node.name,
-                        owns.join(", ")
+                        active_for.join(", ")
                     )
                 }
             });
         }
         self.led?;
-        Some(format!("{} leads now.", status.leader.as_ref()?))
+        Some(format!("{} is now the leader.", status.leader.as_ref()?))
     }
 }
 
-async fn page(user: &User, done: &Done, wrong: Option<String>) -> Result<Page, Refused> {
-    let (status, takeovers, frame) = tokio::join!(
+async fn page(user: &User, done: &Completed, error: Option<String>) -> Result<Page, RequestError> {
+    let (status, takeovers, layout) = tokio::join!(
         user.get::<ClusterStatus>("/api/v1/cluster"),
         takeovers(user),
-        Frame::of(user, "/cluster", "Cluster"),
+        Layout::of(user, "/cluster", "Cluster"),
     );
-    let (status, mut takeovers, mut frame) = (status?, takeovers?, frame);
-    frame.done = done.words(&status);
-    let last = last(&takeovers, frame.clock.now);
-    takeovers.truncate(TAKEOVERS);
-    let keeps = user.lacks(Permission::ClusterWrite);
+    let (status, mut takeovers, mut layout) = (status?, takeovers?, layout);
+    layout.done = done.message(&status);
+    let last = last(&takeovers, layout.clock.now);
+    takeovers.truncate(TAKEOVERS_SHOWN);
+    let denied = user.missing_permission(Permission::ClusterWrite);
     Ok(Page {
         verdict: verdict(&status),
-        wrong,
-        groups: status.groups.iter().map(|one| group(one, keeps.as_ref())).collect(),
+        error,
+        groups: status.groups.iter().map(|one| group(one, denied.as_ref())).collect(),
         members: status.nodes.iter().map(member).collect(),
         last,
         takeovers,
         is_moving: leaving(&status).next().is_some(),
-        keeps,
-        no_backup: user.lacks(Permission::HaManage),
-        frame,
+        denied,
+        backup_denied: user.missing_permission(Permission::HaManage),
+        layout,
     })
 }
 
-async fn show(user: User, Query(done): Query<Done>) -> Result<Response, Refused> {
+async fn show(user: User, Query(done): Query<Completed>) -> Result<Response, RequestError> {
     let page = page(&user, &done, None).await?;
     let mut response = html(&page);
     if page.is_moving {
@@ -240,17 +241,17 @@ async fn show(user: User, Query(done): Query<Done>) -> Result<Response, Refused>
     Ok(response)
 }
 
-/// The page after something was done, or with the reason why it was not.
+/// Redirects on success; otherwise renders the page with the error.
 async fn after(
     user: &User,
     what: &str,
-    done: Result<String, Refused>,
-) -> Result<Response, Refused> {
+    done: Result<String, RequestError>,
+) -> Result<Response, RequestError> {
     match done {
-        Ok(query) => Ok(go_to(&format!("/cluster?{query}"))),
+        Ok(query) => Ok(redirect(&format!("/cluster?{query}"))),
         Err(refused) => {
-            let wrong = Some(format!("{what}: {refused}"));
-            Ok(again(&refused, &page(user, &Done::default(), wrong).await?))
+            let error = Some(format!("{what}: {refused}"));
+            Ok(with_error_status(&refused, &page(user, &Completed::default(), error).await?))
         }
     }
 }
@@ -261,10 +262,13 @@ struct Move {
     to: String,
 }
 
-async fn move_group(user: User, Form(Move { group, to }): Form<Move>) -> Result<Response, Refused> {
-    let name = text::encoded(&group);
+async fn move_group(
+    user: User,
+    Form(Move { group, to }): Form<Move>,
+) -> Result<Response, RequestError> {
+    let name = text::url_encode(&group);
     let path = format!("/api/v1/groups/{name}/failover");
-    let what = format!("Moving {group} to {to}");
+    let what = format!("Failover of {group} to {to}");
     let request = FailoverRequest { to: Some(to) };
     let moved = user.send::<FailoverResponse>(Method::POST, &path, Some(&request)).await;
     after(&user, &what, moved.map(|moved| format!("moved={name}&ms={}", moved.took_ms))).await
@@ -279,16 +283,16 @@ struct Drain {
 async fn drain(
     user: User,
     Form(Drain { member, drained }): Form<Drain>,
-) -> Result<Response, Refused> {
+) -> Result<Response, RequestError> {
     let path = format!("/api/v1/cluster/members/{member}/drain");
     let sent = user.send::<Drained>(Method::PUT, &path, Some(&DrainRequest { drained })).await;
-    after(&user, "Maintenance", sent.map(|_| format!("member={member}"))).await
+    after(&user, "Drain", sent.map(|_| format!("member={member}"))).await
 }
 
-async fn hand_on(user: User) -> Result<Response, Refused> {
+async fn transfer_leadership(user: User) -> Result<Response, RequestError> {
     let path = "/api/v1/cluster/leader";
     let sent = user.send::<LeaderMoved>(Method::POST, path, None::<&()>).await;
-    after(&user, "Handing on the lead", sent.map(|_| "led=1".to_owned())).await
+    after(&user, "Leadership transfer", sent.map(|_| "led=1".to_owned())).await
 }
 
 pub(crate) fn routes() -> Router<Console> {
@@ -296,7 +300,7 @@ pub(crate) fn routes() -> Router<Console> {
         .route("/cluster", get(show))
         .route("/cluster/move", post(move_group))
         .route("/cluster/maintenance", post(drain))
-        .route("/cluster/lead", post(hand_on))
+        .route("/cluster/lead", post(transfer_leadership))
         .merge(backup::routes())
 }
 
@@ -305,7 +309,7 @@ mod tests {
     use super::*;
     use serde_json::{Value, json};
 
-    /// `n1` owns `south`, and `n2` may stand by.
+    /// Returns a cluster in which `n1` is active for `south`. `standby` is the reason why `n2` is ineligible, if it is.
     fn status(drained: bool, standby: Option<&str>) -> ClusterStatus {
         let node = |id: u64, name: &str, drained: bool| -> Value {
             json!({
@@ -329,31 +333,34 @@ mod tests {
     }
 
     #[test]
-    fn a_node_that_cannot_take_over_says_why_and_has_no_button_to_press() {
+    fn an_ineligible_node_shows_the_reason_and_a_disabled_button() {
         let status = status(false, Some("its link is down"));
         let south = group(&status.groups[0], None);
-        assert_eq!(south.served, "n1 serves 1 session");
-        let [owner, standby] = &south.places[..] else { panic!("two data nodes") };
-        assert_eq!((owner.traffic, owner.is_owner), ("serves it", true));
-        assert_eq!((&*standby.ready, &*standby.behind), ("no: its link is down", "2 changes"));
-        assert_eq!(standby.why_not.as_deref(), Some("its link is down"));
-        let lacks = "no permission".to_owned();
-        assert_eq!(group(&status.groups[0], Some(&lacks)).places[1].why_not, Some(lacks));
+        assert_eq!(south.state, "active on n1, 1 session");
+        let [owner, standby] = &south.nodes[..] else { panic!("two data nodes") };
+        assert_eq!((owner.role, owner.is_owner), ("Active", true));
+        assert_eq!((&*standby.ready, &*standby.lag), ("no: its link is down", "2 changes"));
+        assert_eq!(standby.disabled_reason.as_deref(), Some("its link is down"));
+        let missing_permission = "no permission".to_owned();
+        assert_eq!(
+            group(&status.groups[0], Some(&missing_permission)).nodes[1].disabled_reason,
+            Some(missing_permission)
+        );
     }
 
     #[test]
-    fn a_node_in_maintenance_may_be_stopped_once_it_serves_nobody() {
-        let done = Done { member: Some(1), ..Done::default() };
-        let words = |status: &ClusterStatus| done.words(status).unwrap();
+    fn a_drained_node_may_be_stopped_once_it_has_no_active_groups() {
+        let done = Completed { member: Some(1), ..Completed::default() };
+        let message = |status: &ClusterStatus| done.message(status).unwrap();
         let mut moving = status(true, None);
         assert_eq!(leaving(&moving).count(), 1);
-        assert_eq!(words(&moving), "n1 is in maintenance, but still serves south.");
-        assert_eq!(leaving(&status(true, Some("behind"))).count(), 0, "nobody can take it");
+        assert_eq!(message(&moving), "n1 is draining, but still active for south.");
+        assert_eq!(leaving(&status(true, Some("behind"))).count(), 0, "no node is eligible");
         moving.groups[0].owner = Some("n2".to_owned());
         assert_eq!(leaving(&moving).count(), 0);
-        assert!(words(&moving).ends_with("you can stop it."));
-        assert_eq!(words(&status(false, None)), "The maintenance of n1 has ended.");
-        let made_up = Done { moved: Some("north".to_owned()), ..Done::default() };
-        assert_eq!(made_up.words(&moving), None);
+        assert!(message(&moving).ends_with("you can stop it."));
+        assert_eq!(message(&status(false, None)), "n1 is undrained.");
+        let forged = Completed { moved: Some("north".to_owned()), ..Completed::default() };
+        assert_eq!(forged.message(&moving), None);
     }
 }

@@ -1,12 +1,12 @@
-//! What runs, what would a change do, and how to go back?
+//! Configuration page: edit the candidate, commit it, confirm or roll back.
 
 mod tree;
 mod versions;
 
-use crate::client::{Console, Refused, User};
-use crate::form::{Forms, Part, Sent, Wanted, answer, invalid};
-use crate::layout::{Frame, go_to, html};
-use crate::text::{encoded, is, things};
+use crate::client::{Console, RequestError, User};
+use crate::form::{FormData, Forms, Paged, Pagination, invalid, redirect_or_render};
+use crate::layout::{Layout, html, redirect};
+use crate::text::{plural, url_encode};
 use api::types::config::{
     ArchiveList, CommitRequest, CommitResponse, CompareResponse, ConfigChange, ConfigView,
     DeleteRequest, DiscardResponse, EditResponse, RollbackRequest, SetRequest, keys, path,
@@ -25,15 +25,15 @@ use serde::Deserialize;
 use serde_json::Value;
 use std::collections::BTreeMap;
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
-use tree::Place;
-use versions::Former;
+use tree::TreeNode;
+use versions::Version;
 
-/// The largest form: a whole tree, each octet of which a browser may write as three.
-const FORM_OCTETS_MAX: usize = 6 << 20;
-/// Minutes that a commit waits for its confirmation, unless somebody says otherwise.
-const TRIAL_MIN: &str = "5";
+/// Largest accepted form: a whole configuration, which percent-encoding can triple in size.
+const FORM_BYTES_MAX: usize = 6 << 20;
+/// Default confirm timeout of a commit, in minutes.
+const CONFIRM_TIMEOUT_MIN: &str = "5";
 
-/// A value that differs.
+/// A changed value.
 struct Change {
     path: String,
     before: Option<String>,
@@ -41,7 +41,7 @@ struct Change {
 }
 
 fn changes(all: Vec<ConfigChange>) -> Vec<Change> {
-    let text = |value: Option<Value>| value.as_ref().map(tree::shown);
+    let text = |value: Option<Value>| value.as_ref().map(tree::preview);
     let change = |ConfigChange { path, before, after }| Change {
         path,
         before: text(before),
@@ -50,19 +50,19 @@ fn changes(all: Vec<ConfigChange>) -> Vec<Change> {
     all.into_iter().map(change).collect()
 }
 
-/// What of the page is wanted.
+/// Query parameters that select a node of the configuration tree.
 #[derive(Default, Deserialize)]
-struct Asked {
-    /// A place in the tree.
+struct Params {
+    /// Path of the node.
     at: Option<String>,
-    /// A new name there.
+    /// Name of a new entry below `at`.
     new: Option<String>,
-    /// Whether it is shown as text.
+    /// Set to edit the node as JSON.
     text: Option<u8>,
 }
 
-impl Asked {
-    fn place(&self) -> Result<String, Refused> {
+impl Params {
+    fn node(&self) -> Result<String, RequestError> {
         let at = self.at.clone().unwrap_or_default();
         let Some(new) = self.new.as_deref().map(str::trim).filter(|new| !new.is_empty()) else {
             return Ok(at);
@@ -73,8 +73,8 @@ impl Asked {
     }
 }
 
-/// A commit that goes back by itself.
-struct Trial {
+/// A commit that rolls back unless it is confirmed.
+struct PendingConfirm {
     until: String,
     previous: u64,
     author: String,
@@ -83,131 +83,136 @@ struct Trial {
 #[derive(Template)]
 #[template(path = "configuration.html")]
 struct Page {
-    frame: Frame,
+    layout: Layout,
     forms: Forms,
     version: u64,
-    /// How the running version came, if that is still known.
-    running: Option<Former>,
-    trial: Option<Trial>,
-    changes: Part<Change>,
+    /// History entry of the running version, if it is still kept.
+    running: Option<Version>,
+    unconfirmed: Option<PendingConfirm>,
+    changes: Paged<Change>,
     errors: Vec<FieldError>,
     warnings: Vec<FieldError>,
-    /// What would change, in a sentence.
-    news: String,
-    /// Stands for the changes that this page shows.
+    /// Summary of the pending changes.
+    pending_summary: String,
+    /// Fingerprint of the pending changes shown on this page.
     seen: String,
-    commit: Sent,
-    /// Data nodes that cannot check a change now.
-    silent: Vec<String>,
-    place: Place,
-    history: Vec<Former>,
-    /// How many of them could come back.
-    former: Option<String>,
-    keeps: Option<String>,
+    commit: FormData,
+    /// Data nodes that are unreachable and cannot validate a change.
+    unresponsive: Vec<String>,
+    node: TreeNode,
+    history: Vec<Version>,
+    /// Number of versions available for rollback, formatted.
+    rollback_versions: Option<String>,
+    denied: Option<String>,
 }
 
-/// What a page has shown of the candidate: whoever commits must have seen the changes of others, too.
-fn mark(shown: &CompareResponse) -> String {
+/// Hashes the pending changes. A commit must present this hash, so that nobody commits another user's changes unseen.
+fn fingerprint(diff: &CompareResponse) -> String {
     let mut hasher = DefaultHasher::new();
-    shown.text.hash(&mut hasher);
+    diff.text.hash(&mut hasher);
     format!("{:016x}", hasher.finish())
 }
 
-fn news(shown: &CompareResponse) -> String {
-    if shown.count == 0 {
-        return "Nothing is being changed.".to_owned();
+fn pending_summary(diff: &CompareResponse) -> String {
+    if diff.count == 0 {
+        return "No pending changes.".to_owned();
     }
-    let count = shown.count as u64;
-    let (what, is) = (things(count, "value"), is(count));
-    let who = shown.editors.join(" and ");
-    let state = if shown.errors.is_empty() {
-        "Nothing of it is in force yet."
+    let count = diff.count as u64;
+    let what = plural(count, "value");
+    let who = diff.editors.join(" and ");
+    let state = if diff.errors.is_empty() {
+        "Not committed yet."
     } else {
-        "It cannot be put into force yet."
+        "Fix the validation errors before committing."
     };
-    format!("{what} {is} being changed by {who}. {state}")
+    format!("{what} changed by {who}. {state}")
 }
 
-/// Data nodes that do not answer.
-async fn silent(user: &User) -> Vec<String> {
+/// Returns the names of the unreachable data nodes.
+async fn unresponsive(user: &User) -> Vec<String> {
     let status = user.get::<ClusterStatus>("/api/v1/cluster").await.ok();
     let nodes = status.into_iter().flat_map(|status| status.nodes);
-    let silent = nodes.filter(|node| node.role == NodeRole::Data && !node.reachable);
-    silent.map(|node| node.name).collect()
+    let unresponsive = nodes.filter(|node| node.role == NodeRole::Data && !node.reachable);
+    unresponsive.map(|node| node.name).collect()
 }
 
-async fn page(user: &User, asked: &Asked, wanted: &Wanted, forms: Forms) -> Result<Page, Refused> {
-    let (frame, candidate, compared, list, silent) = tokio::join!(
-        Frame::of(user, "/configuration", "Configuration"),
+async fn page(
+    user: &User,
+    params: &Params,
+    pagination: &Pagination,
+    forms: Forms,
+) -> Result<Page, RequestError> {
+    let (layout, candidate, compared, list, unresponsive) = tokio::join!(
+        Layout::of(user, "/configuration", "Configuration"),
         user.get::<ConfigView>("/api/v1/system/config/candidate"),
         user.get::<CompareResponse>("/api/v1/system/config/compare"),
         user.get::<ArchiveList>("/api/v1/system/config/archive"),
-        silent(user),
+        unresponsive(user),
     );
     let (candidate, compared) = (candidate?, compared?);
     let versions = list?.versions;
     let running = versions.iter().find(|one| one.running).cloned();
-    let trial = candidate.confirm.map(|waiting| Trial {
-        until: frame.clock.when(waiting.deadline),
+    let unconfirmed = candidate.confirm.map(|waiting| PendingConfirm {
+        until: layout.clock.when(waiting.deadline),
         previous: waiting.previous_version,
         author: waiting.author,
     });
     Ok(Page {
-        commit: forms.or("commit", [("minutes", TRIAL_MIN.to_owned())]),
+        commit: forms.or("commit", [("minutes", CONFIRM_TIMEOUT_MIN.to_owned())]),
         forms,
         version: candidate.version,
-        running: running.map(|running| Former::of(running, &frame)),
-        trial,
-        news: news(&compared),
-        seen: mark(&compared),
-        changes: Part::of(changes(compared.changes), wanted.page("changes")),
+        running: running.map(|running| Version::of(running, &layout)),
+        unconfirmed,
+        pending_summary: pending_summary(&compared),
+        seen: fingerprint(&compared),
+        changes: Paged::of(changes(compared.changes), pagination.page("changes")),
         errors: compared.errors,
         warnings: compared.warnings,
-        silent,
-        place: Place::of(
+        unresponsive,
+        node: TreeNode::of(
             &candidate.config,
-            &asked.place()?,
-            asked.text.is_some(),
-            wanted.page("tree"),
+            &params.node()?,
+            params.text.is_some(),
+            pagination.page("tree"),
         )?,
-        former: versions
+        rollback_versions: versions
             .len()
             .checked_sub(1)
             .filter(|n| *n > 0)
-            .map(|n| things(n as u64, "former version")),
-        history: versions.into_iter().map(|one| Former::of(one, &frame)).collect(),
-        keeps: user.lacks(Permission::BackupWrite),
-        frame,
+            .map(|n| plural(n as u64, "earlier version")),
+        history: versions.into_iter().map(|one| Version::of(one, &layout)).collect(),
+        denied: user.missing_permission(Permission::BackupWrite),
+        layout,
     })
 }
 
 async fn show(
     user: User,
-    Query(asked): Query<Asked>,
-    Query(wanted): Query<Wanted>,
-) -> Result<Response, Refused> {
-    Ok(html(&page(&user, &asked, &wanted, Forms::default()).await?))
+    Query(params): Query<Params>,
+    Query(pagination): Query<Pagination>,
+) -> Result<Response, RequestError> {
+    Ok(html(&page(&user, &params, &pagination, Forms::default()).await?))
 }
 
-/// The way to a place on the page.
+/// Returns the URL of a node in the configuration tree.
 fn link(at: &str) -> String {
-    format!("/configuration?at={}#tree", encoded(at))
+    format!("/configuration?at={}#tree", url_encode(at))
 }
 
-/// Another page after something was done, or this one with the reason why it was not.
-async fn after<T>(
+/// Redirects to `next` on success; otherwise renders the page with the error.
+async fn finish<T>(
     user: &User,
-    asked: Asked,
-    form: (&'static str, Sent),
-    done: Result<T, Refused>,
+    params: Params,
+    form: (&'static str, FormData),
+    done: Result<T, RequestError>,
     next: &str,
-) -> Result<Response, Refused> {
-    let same = async |forms| page(user, &asked, &Wanted::default(), forms).await;
-    answer(done, go_to(next), form, same).await
+) -> Result<Response, RequestError> {
+    let same = async |forms| page(user, &params, &Pagination::default(), forms).await;
+    redirect_or_render(done, redirect(next), form, same).await
 }
 
-/// Sets a value of the candidate, or all of it.
-async fn change(user: &User, form: &Sent) -> Result<EditResponse, Refused> {
+/// Sets one value of the candidate, or replaces the whole candidate if the form has no path.
+async fn change(user: &User, form: &FormData) -> Result<EditResponse, RequestError> {
     let value = tree::read(form)?;
     let Some(path) = form.given("path") else {
         return user.send(Method::POST, "/api/v1/system/config/load", Some(&value)).await;
@@ -216,97 +221,99 @@ async fn change(user: &User, form: &Sent) -> Result<EditResponse, Refused> {
     user.send(Method::POST, "/api/v1/system/config/set", Some(&request)).await
 }
 
-async fn set(user: User, Form(form): Form<Sent>) -> Result<Response, Refused> {
+async fn set(user: User, Form(form): Form<FormData>) -> Result<Response, RequestError> {
     let at = form.text("path").to_owned();
     let is_section = form.has("kind", "section");
     let next = link(&if is_section { at.clone() } else { tree::parent(&at) });
     let done = change(&user, &form).await;
-    let asked = Asked { at: Some(at), text: is_section.then_some(1), ..Asked::default() };
-    after(&user, asked, ("set", form), done, &next).await
+    let params = Params { at: Some(at), text: is_section.then_some(1), ..Params::default() };
+    finish(&user, params, ("set", form), done, &next).await
 }
 
-async fn delete(user: User, Form(form): Form<Sent>) -> Result<Response, Refused> {
+async fn delete(user: User, Form(form): Form<FormData>) -> Result<Response, RequestError> {
     let path = form.text("path").to_owned();
     let next = link(&tree::parent(&path));
     let request = DeleteRequest { path: path.clone() };
     let sent =
         user.send::<EditResponse>(Method::POST, "/api/v1/system/config/delete", Some(&request));
-    let asked = Asked { at: Some(path), ..Asked::default() };
-    after(&user, asked, ("set", Sent::default()), sent.await, &next).await
+    let params = Params { at: Some(path), ..Params::default() };
+    finish(&user, params, ("set", FormData::default()), sent.await, &next).await
 }
 
-fn commit_request(form: &Sent) -> Result<CommitRequest, Refused> {
+fn commit_request(form: &FormData) -> Result<CommitRequest, RequestError> {
     let comment = form.text("comment").to_owned();
     let Some(minutes) = form.given("minutes") else {
         return Ok(CommitRequest { comment, confirm_s: None });
     };
     let minutes = minutes.parse().ok().filter(|minutes| (1..=1440).contains(minutes));
-    let minutes: u32 = minutes.ok_or_else(|| invalid("minutes", "is a number from 1 to 1440"))?;
+    let minutes: u32 =
+        minutes.ok_or_else(|| invalid("minutes", "must be a number from 1 to 1440"))?;
     Ok(CommitRequest { comment, confirm_s: Some(minutes * 60) })
 }
 
-async fn put_into_force(user: &User, form: &Sent) -> Result<CommitResponse, Refused> {
+async fn commit_if_unchanged(user: &User, form: &FormData) -> Result<CommitResponse, RequestError> {
     let request = commit_request(form)?;
     let now = user.get::<CompareResponse>("/api/v1/system/config/compare").await?;
-    if mark(&now) != form.text("seen") {
-        let why = "The changes are no longer those that you saw. Look at them again.";
+    if fingerprint(&now) != form.text("seen") {
+        let why =
+            "The pending changes have been modified since you loaded the page. Review them again.";
         return Err(ApiError::conflict(why).into());
     }
     user.send(Method::POST, "/api/v1/system/config/commit", Some(&request)).await
 }
 
-async fn commit(user: User, Form(form): Form<Sent>) -> Result<Response, Refused> {
-    let done = put_into_force(&user, &form).await;
-    after(&user, Asked::default(), ("commit", form), done, "/configuration").await
+async fn commit(user: User, Form(form): Form<FormData>) -> Result<Response, RequestError> {
+    let done = commit_if_unchanged(&user, &form).await;
+    finish(&user, Params::default(), ("commit", form), done, "/configuration").await
 }
 
-async fn confirm(user: User) -> Result<Response, Refused> {
+async fn confirm(user: User) -> Result<Response, RequestError> {
     let path = "/api/v1/config/commit-confirm/confirm";
     let done = user.send::<Value>(Method::POST, path, None::<&()>).await;
-    after(&user, Asked::default(), ("trial", Sent::default()), done, "/configuration").await
+    finish(&user, Params::default(), ("trial", FormData::default()), done, "/configuration").await
 }
 
-fn version(form: &Sent) -> Result<u64, Refused> {
-    form.text("version").parse().map_err(|_| invalid("version", "is a number"))
+fn version(form: &FormData) -> Result<u64, RequestError> {
+    form.text("version").parse().map_err(|_| invalid("version", "must be a number"))
 }
 
-/// Ends a trial: the version before it comes back, and stays.
-async fn end_trial(user: &User, form: &Sent) -> Result<Value, Refused> {
+/// Rolls back an unconfirmed commit: restores the previous version and confirms it.
+async fn restore_previous(user: &User, form: &FormData) -> Result<Value, RequestError> {
     let request = RestoreRequest { version: version(form)?, interface_map: BTreeMap::new() };
     user.send::<Value>(Method::POST, "/api/v1/config/restore", Some(&request)).await?;
     user.send(Method::POST, "/api/v1/config/commit-confirm/confirm", None::<&()>).await
 }
 
-async fn go_back(user: User, Form(form): Form<Sent>) -> Result<Response, Refused> {
-    let done = end_trial(&user, &form).await;
-    after(&user, Asked::default(), ("trial", Sent::default()), done, "/configuration").await
+async fn roll_back_now(user: User, Form(form): Form<FormData>) -> Result<Response, RequestError> {
+    let done = restore_previous(&user, &form).await;
+    finish(&user, Params::default(), ("trial", FormData::default()), done, "/configuration").await
 }
 
-async fn discard(user: User) -> Result<Response, Refused> {
+async fn discard(user: User) -> Result<Response, RequestError> {
     let path = "/api/v1/system/config/discard";
     let done = user.send::<DiscardResponse>(Method::POST, path, None::<&()>).await;
-    after(&user, Asked::default(), ("commit", Sent::default()), done, "/configuration").await
+    finish(&user, Params::default(), ("commit", FormData::default()), done, "/configuration").await
 }
 
-/// Makes a former version the candidate.
-async fn load(user: &User, form: &Sent) -> Result<EditResponse, Refused> {
+/// Loads an earlier version as the candidate.
+async fn load(user: &User, form: &FormData) -> Result<EditResponse, RequestError> {
     let request = RollbackRequest { version: Some(version(form)?), back: None };
     user.send(Method::POST, "/api/v1/system/config/rollback", Some(&request)).await
 }
 
-async fn roll_back(user: User, Form(form): Form<Sent>) -> Result<Response, Refused> {
+async fn roll_back(user: User, Form(form): Form<FormData>) -> Result<Response, RequestError> {
     let done = load(&user, &form).await;
-    after(&user, Asked::default(), ("commit", Sent::default()), done, "/configuration").await
+    finish(&user, Params::default(), ("commit", FormData::default()), done, "/configuration").await
 }
 
 pub(crate) fn routes() -> Router<Console> {
     Router::new()
         .route("/configuration", get(show))
-        .route("/configuration/set", post(set).layer(DefaultBodyLimit::max(FORM_OCTETS_MAX)))
+        .route("/configuration/set", post(set).layer(DefaultBodyLimit::max(FORM_BYTES_MAX)))
         .route("/configuration/delete", post(delete))
         .route("/configuration/commit", post(commit))
         .route("/configuration/confirm", post(confirm))
-        .route("/configuration/back", post(go_back))
+        .route("/configuration/back", post(roll_back_now))
         .route("/configuration/discard", post(discard))
         .route("/configuration/rollback", post(roll_back))
         .route("/configuration/version/{version}", get(versions::show))
@@ -328,34 +335,39 @@ mod tests {
     }
 
     #[test]
-    fn the_news_say_whose_changes_wait_and_whether_they_could_be_in_force() {
-        assert_eq!(news(&compared(0, "", vec![])), "Nothing is being changed.");
+    fn the_summary_names_the_editors_and_the_validation_state() {
+        assert_eq!(pending_summary(&compared(0, "", vec![])), "No pending changes.");
         let good = compared(1, "+ a 1\n", vec![]);
-        let want = "1 value is being changed by ann and bob. Nothing of it is in force yet.";
-        assert_eq!(news(&good), want);
+        let want = "1 value changed by ann and bob. Not committed yet.";
+        assert_eq!(pending_summary(&good), want);
         let bad = compared(2, "+ a 1\n+ b 1\n", vec![FieldError::new("a", "is wrong")]);
-        assert!(news(&bad).ends_with("It cannot be put into force yet."));
-        assert_ne!(mark(&good), mark(&bad), "who has seen one has not seen the other");
+        assert!(pending_summary(&bad).ends_with("Fix the validation errors before committing."));
+        assert_ne!(
+            fingerprint(&good),
+            fingerprint(&bad),
+            "different changes have different fingerprints"
+        );
     }
 
     #[test]
-    fn a_commit_waits_for_minutes_or_stays() {
-        let ask = |minutes: &str| commit_request(&Sent::from([("minutes", minutes.to_owned())]));
-        assert_eq!(ask("5").unwrap().confirm_s, Some(300));
-        assert_eq!(ask("").unwrap().confirm_s, None);
+    fn the_confirm_timeout_is_optional_and_bounded() {
+        let parse =
+            |minutes: &str| commit_request(&FormData::from([("minutes", minutes.to_owned())]));
+        assert_eq!(parse("5").unwrap().confirm_s, Some(300));
+        assert_eq!(parse("").unwrap().confirm_s, None);
         for bad in ["0", "1441", "soon", "4294967295"] {
-            assert_eq!(ask(bad).unwrap_err().body.errors[0].path, "minutes", "{bad}");
+            assert_eq!(parse(bad).unwrap_err().body.errors[0].path, "minutes", "{bad}");
         }
     }
 
     #[test]
-    fn a_new_name_is_looked_for_where_it_is_to_be() {
-        let asked = |new: &str| {
+    fn a_new_entry_name_is_appended_to_the_path() {
+        let params = |new: &str| {
             let new = Some(new.to_owned());
-            Asked { at: Some("pools".to_owned()), new, ..Asked::default() }.place().unwrap()
+            Params { at: Some("pools".to_owned()), new, ..Params::default() }.node().unwrap()
         };
-        assert_eq!(asked(" guests "), "pools.guests");
-        assert_eq!(asked("my.home"), "pools.\"my.home\"");
-        assert_eq!(asked(""), "pools");
+        assert_eq!(params(" guests "), "pools.guests");
+        assert_eq!(params("my.home"), "pools.\"my.home\"");
+        assert_eq!(params(""), "pools");
     }
 }

@@ -1,6 +1,6 @@
-//! Files for the browser. A long one is read as it is taken, so that its length does not matter.
+//! File downloads. CSV exports are streamed, so their size is not limited.
 
-use crate::client::Refused;
+use crate::client::RequestError;
 use crate::clock::Clock;
 use axum::body::Body;
 use axum::http::header::{CONTENT_DISPOSITION, CONTENT_TYPE};
@@ -8,42 +8,47 @@ use axum::response::{IntoResponse, Response};
 use futures::stream::{StreamExt as _, once, try_unfold};
 use std::future::ready;
 
-/// A file under a name with today's date.
-pub(crate) fn file(kind: &str, name: (&str, &str), clock: &Clock, body: Body) -> Response {
-    let (name, ending) = name;
-    let name = format!("attachment; filename=\"{name}-{}.{ending}\"", clock.today());
-    ([(CONTENT_TYPE, kind), (CONTENT_DISPOSITION, &name)], body).into_response()
+/// Returns `body` as an attachment.
+pub(crate) fn file(content_type: &str, name: &str, body: Body) -> Response {
+    let name = format!("attachment; filename=\"{name}\"");
+    ([(CONTENT_TYPE, content_type), (CONTENT_DISPOSITION, &name)], body).into_response()
 }
 
-/// A row of comma-separated values (RFC 4180) that no spreadsheet takes for formulas: strangers choose names.
+/// Returns a file name with today's date, such as `tandem-2026-12-24.backup`.
+pub(crate) fn dated_name(stem: &str, extension: &str, clock: &Clock) -> String {
+    format!("{stem}-{}.{extension}", clock.today())
+}
+
+/// Formats a CSV row (RFC 4180). Cells are escaped against spreadsheet formula injection, because usernames are
+/// untrusted.
 pub(crate) fn row<T: AsRef<str>>(cells: &[T]) -> String {
     let cells = cells.iter().map(|cell| api::safe_cell(cell.as_ref()).replace('"', "\"\""));
     let cells: Vec<_> = cells.map(|cell| format!("\"{cell}\"")).collect();
     cells.join(",") + "\r\n"
 }
 
-/// A table for spreadsheets under its titles. `read` has the rows from a place on, and the place of the next ones.
+/// Streams a CSV file. `read` takes a cursor and returns formatted rows and the next cursor.
 pub(crate) async fn table<P, F>(
     name: &str,
     clock: &Clock,
     titles: &[&str],
     from: P,
     mut read: impl FnMut(P) -> F + Send + 'static,
-) -> Result<Response, Refused>
+) -> Result<Response, RequestError>
 where
     P: Send + 'static,
-    F: Future<Output = Result<(String, Option<P>), Refused>> + Send + 'static,
+    F: Future<Output = Result<(String, Option<P>), RequestError>> + Send + 'static,
 {
     let (rows, next) = read(from).await?;
     let first = row(titles) + &rows;
-    // A browser tells a download that breaks off from a whole one.
-    let rest = try_unfold((next, read), async |(place, mut read)| {
-        let Some(place) = place else { return Ok(None) };
-        let (rows, next) = read(place).await?;
-        Ok::<_, Refused>(Some((rows, (next, read))))
+    // An error aborts the stream, so the browser reports the download as incomplete.
+    let rest = try_unfold((next, read), async |(cursor, mut read)| {
+        let Some(cursor) = cursor else { return Ok(None) };
+        let (rows, next) = read(cursor).await?;
+        Ok::<_, RequestError>(Some((rows, (next, read))))
     });
     let body = Body::from_stream(once(ready(Ok(first))).chain(rest));
-    Ok(file("text/csv; charset=utf-8", (name, "csv"), clock, body))
+    Ok(file("text/csv; charset=utf-8", &dated_name(name, "csv", clock), body))
 }
 
 #[cfg(test)]
@@ -51,7 +56,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn no_value_leaves_its_cell_or_is_a_formula() {
+    fn cells_are_quoted_and_formulas_are_escaped() {
         let row = row(&["a,\"b\"", "=HYPERLINK(\"x\")", ""]);
         assert_eq!(row, "\"a,\"\"b\"\"\",\"'=HYPERLINK(\"\"x\"\")\",\"\"\r\n");
     }

@@ -1,12 +1,12 @@
-//! Who may pass, who is banned, and why was something dropped?
+//! Firewall page (`/access`): static and blocked subscribers, bans, firewall and NAT rules, and drop counters.
 
 mod drops;
 mod rules;
 
-use crate::client::{Console, Refused, User};
-use crate::form::{Forms, Part, Sent, Wanted, answer, invalid};
-use crate::layout::{Frame, back_to, html};
-use crate::text::{count, encoded, is, things};
+use crate::client::{Console, RequestError, User};
+use crate::form::{FormData, Forms, Paged, Pagination, invalid, redirect_or_render};
+use crate::layout::{Layout, html, redirect_back};
+use crate::text::{plural, url_encode};
 use api::Permission;
 use api::types::SessionType;
 use api::types::policy::{
@@ -21,11 +21,11 @@ use axum::routing::{get, post};
 use axum::{Form, Router};
 use drops::Dropped;
 use model::{BanScope, Ipv4Net, MacAddr};
-use rules::{Kind, Line};
+use rules::{Kind, RuleRow};
 use serde_json::Value;
 use std::net::Ipv4Addr;
 
-/// A subscriber of whom an operator has decided something.
+/// Table row for a static or blocked subscriber.
 struct Subscriber {
     address: Ipv4Addr,
     session: Option<u64>,
@@ -35,7 +35,7 @@ struct Subscriber {
     class: &'static str,
     mac: Option<MacAddr>,
     line: Option<String>,
-    heard: String,
+    seen_from: String,
 }
 
 struct Ban {
@@ -45,141 +45,142 @@ struct Ban {
     since: String,
 }
 
-/// A list of rules.
+/// A page of firewall or NAT rules.
 struct Rules {
-    lines: Part<Line>,
-    keeps: Option<String>,
+    lines: Paged<RuleRow>,
+    denied: Option<String>,
 }
 
-/// All lists. Those that the role may not see are absent.
+/// The page. A list is `None` if the role may not read it.
 #[derive(Template)]
 #[template(path = "firewall.html")]
 struct Page {
-    frame: Frame,
+    layout: Layout,
     forms: Forms,
-    subscribers: Option<Part<Subscriber>>,
-    bans: Option<Part<Ban>>,
+    subscribers: Option<Paged<Subscriber>>,
+    bans: Option<Paged<Ban>>,
     rules: Option<Rules>,
     nat: Option<Rules>,
     drops: Option<Vec<Dropped>>,
-    sentence: String,
-    keeps: Option<String>,
+    summary: String,
+    denied: Option<String>,
     may_configure: bool,
 }
 
-const SCOPES: &[(&str, &str)] = &[("all", "Everything"), ("icmp", "Only ping and other ICMP")];
+const SCOPES: &[(&str, &str)] = &[("all", "All traffic"), ("icmp", "ICMP only")];
 
 impl From<IpoeSubscriber> for Subscriber {
-    fn from(known: IpoeSubscriber) -> Self {
-        let (state, class) = match (known.allowed, known.state.as_str()) {
-            (false, _) => ("kept out", "bad"),
-            (true, "unseen") => ("may pass, not heard yet", "warn"),
-            (true, _) => ("passes", "good"),
+    fn from(subscriber: IpoeSubscriber) -> Self {
+        let (state, class) = match (subscriber.allowed, subscriber.state.as_str()) {
+            (false, _) => ("blocked", "bad"),
+            (true, "unseen") => ("allowed, not seen yet", "warn"),
+            (true, _) => ("allowed", "good"),
         };
-        let heard = [known.mac_address.map(|mac| mac.to_string()), known.interface];
-        let is_static = known.session_type == SessionType::Static;
+        let seen_from = [subscriber.mac_address.map(|mac| mac.to_string()), subscriber.interface];
+        let is_static = subscriber.session_type == SessionType::Static;
         Self {
-            address: known.ip_address,
-            session: known.id.map(|id| id.0),
+            address: subscriber.ip_address,
+            session: subscriber.id.map(|id| id.0),
             is_static,
-            allowed: known.allowed,
+            allowed: subscriber.allowed,
             state,
             class,
-            // A lease binds its address by itself.
-            mac: known.bound_mac.filter(|_| is_static),
-            line: known.bound_interface.filter(|_| is_static),
-            heard: heard.into_iter().flatten().collect::<Vec<_>>().join(" on "),
+            // A DHCP lease implies its own binding, so show only those of static subscribers.
+            mac: subscriber.bound_mac.filter(|_| is_static),
+            line: subscriber.bound_interface.filter(|_| is_static),
+            seen_from: seen_from.into_iter().flatten().collect::<Vec<_>>().join(" on "),
         }
     }
 }
 
-/// Whom the lists concern, in numbers.
-fn sentence(
+/// Summarises the lists as counts.
+fn summary(
     subscribers: Option<&[IpoeSubscriber]>,
     bans: Option<usize>,
-    rules: Option<&[Line]>,
+    rules: Option<&[RuleRow]>,
 ) -> String {
-    let mut told = Vec::new();
+    let mut parts = Vec::new();
     if let Some(all) = subscribers {
-        let fixed = all.iter().filter(|one| one.session_type == SessionType::Static && one.allowed);
-        let fixed = things(fixed.count() as u64, "subscriber");
-        let out = all.iter().filter(|one| !one.allowed).count() as u64;
-        let (out, are) = (count(out), is(out));
-        told.push(format!("{fixed} may pass with a fixed address, {out} {are} kept out."));
+        let allowed_static =
+            all.iter().filter(|one| one.session_type == SessionType::Static && one.allowed);
+        let allowed_static = plural(allowed_static.count() as u64, "static subscriber");
+        let blocked = all.iter().filter(|one| !one.allowed).count() as u64;
+        let blocked = plural(blocked, "subscriber");
+        parts.push(format!("{allowed_static} allowed, {blocked} blocked."));
     }
     if let Some(bans) = bans {
         let bans = bans as u64;
-        told.push(format!("{} {} banned.", things(bans, "network"), is(bans)));
+        parts.push(format!("{} banned.", plural(bans, "network")));
     }
     if let Some(rules) = rules {
-        let on = rules.iter().filter(|rule| rule.is_on).count() as u64;
-        told.push(format!("{} {} in force.", things(on, "firewall rule"), is(on)));
+        let on = rules.iter().filter(|rule| rule.is_enabled).count() as u64;
+        parts.push(format!("{} enabled.", plural(on, "firewall rule")));
     }
-    told.join(" ")
+    parts.join(" ")
 }
 
-fn ban(ban: &BanInfo, frame: &Frame) -> Ban {
+fn ban(ban: &BanInfo, layout: &Layout) -> Ban {
     let (scope, what) = match ban.scope {
-        BanScope::All => ("all", "everything"),
-        BanScope::Icmp => ("icmp", "ping and other ICMP"),
+        BanScope::All => ("all", "all traffic"),
+        BanScope::Icmp => ("icmp", "ICMP only"),
     };
-    Ban { network: ban.network, scope, what, since: frame.clock.when(ban.since) }
+    Ban { network: ban.network, scope, what, since: layout.clock.when(ban.since) }
 }
 
-async fn page(user: &User, wanted: &Wanted, forms: Forms) -> Result<Page, Refused> {
-    let (frame, subscribers, bans, rules, nat, drops) = tokio::join!(
-        Frame::of(user, "/access", "Access"),
+async fn page(user: &User, pagination: &Pagination, forms: Forms) -> Result<Page, RequestError> {
+    let (layout, subscribers, bans, rules, nat, drops) = tokio::join!(
+        Layout::of(user, "/access", "Firewall"),
         user.get::<IpoeSubscriberList>("/api/v1/policy/subscribers"),
         user.get::<BanList>("/api/v1/policy/bans"),
-        rules::counted(user, Kind::Rules),
-        rules::counted(user, Kind::Nat),
+        rules::list_with_hits(user, Kind::Rules),
+        rules::list_with_hits(user, Kind::Nat),
         drops::drops(user),
     );
-    // Whoever may see no list at all is told so.
+    // Return the error only if the role may read none of the lists.
     let subscribers = match (subscribers, rules.is_ok() || nat.is_ok()) {
         (Err(refused), false) => return Err(refused),
         (subscribers, _) => subscribers.ok().map(|list| list.subscribers),
     };
     let (bans, rules) = (bans.ok().map(|list| list.bans), rules.ok());
-    let sentence = sentence(subscribers.as_deref(), bans.as_ref().map(Vec::len), rules.as_deref());
+    let summary = summary(subscribers.as_deref(), bans.as_ref().map(Vec::len), rules.as_deref());
     let list = |kind: Kind, name, lines| Rules {
-        lines: Part::of(lines, wanted.page(name)),
-        keeps: user.lacks(kind.needs()),
+        lines: Paged::of(lines, pagination.page(name)),
+        denied: user.missing_permission(kind.write_permission()),
     };
     let subscribers = subscribers.map(|all| all.into_iter().map(Into::into).collect());
-    let bans = bans.map(|bans| bans.iter().map(|one| ban(one, &frame)).collect());
+    let bans = bans.map(|bans| bans.iter().map(|one| ban(one, &layout)).collect());
     Ok(Page {
         forms,
-        subscribers: subscribers.map(|all| Part::of(all, wanted.page("subscribers"))),
-        bans: bans.map(|bans| Part::of(bans, wanted.page("bans"))),
+        subscribers: subscribers.map(|all| Paged::of(all, pagination.page("subscribers"))),
+        bans: bans.map(|bans| Paged::of(bans, pagination.page("bans"))),
         rules: rules.map(|lines| list(Kind::Rules, "rules", lines)),
         nat: nat.ok().map(|lines| list(Kind::Nat, "nat", lines)),
         drops,
-        sentence,
-        keeps: user.lacks(Permission::PolicyWrite),
-        may_configure: user.may().contains(Permission::BackupRead),
-        frame,
+        summary,
+        denied: user.missing_permission(Permission::PolicyWrite),
+        may_configure: user.permissions().contains(Permission::BackupRead),
+        layout,
     })
 }
 
-async fn show(user: User, Query(wanted): Query<Wanted>) -> Result<Response, Refused> {
-    Ok(html(&page(&user, &wanted, Forms::default()).await?))
+async fn show(user: User, Query(pagination): Query<Pagination>) -> Result<Response, RequestError> {
+    Ok(html(&page(&user, &pagination, Forms::default()).await?))
 }
 
-/// The page after something was done, or with the reason why it was not beside the form of that name.
-async fn after<T>(
+/// Redirects on success; otherwise renders the page with the error next to the named form.
+async fn finish<T>(
     user: &User,
-    form: (&'static str, Sent),
-    done: Result<T, Refused>,
-) -> Result<Response, Refused> {
-    let next = back_to(user, "/access", form.0);
-    let same = async |forms| page(user, &Wanted::default(), forms).await;
-    answer(done, next, form, same).await
+    form: (&'static str, FormData),
+    done: Result<T, RequestError>,
+) -> Result<Response, RequestError> {
+    let next = redirect_back(user, "/access", form.0);
+    let same = async |forms| page(user, &Pagination::default(), forms).await;
+    redirect_or_render(done, next, form, same).await
 }
 
-fn address(form: &Sent) -> Result<Ipv4Addr, Refused> {
+fn address(form: &FormData) -> Result<Ipv4Addr, RequestError> {
     let parsed = form.text("address").parse();
-    parsed.map_err(|_| invalid("address", "is no address such as 100.64.0.9"))
+    parsed.map_err(|_| invalid("address", "must be an IPv4 address such as 100.64.0.9"))
 }
 
 fn subscriber_path(address: Ipv4Addr, what: &str) -> String {
@@ -190,14 +191,14 @@ pub(crate) async fn set_allowed(
     user: &User,
     address: Ipv4Addr,
     allowed: bool,
-) -> Result<(), Refused> {
+) -> Result<(), RequestError> {
     let path = subscriber_path(address, "/allowed");
     let request = AllowedRequest { allowed };
     user.send::<Value>(Method::PUT, &path, Some(&request)).await.map(drop)
 }
 
-/// Lets an address in, from one device or line alone if these are named.
-async fn let_in(user: &User, form: &Sent) -> Result<(), Refused> {
+/// Allows an address, and binds it to a MAC address or interface if the form has one.
+async fn allow_and_bind(user: &User, form: &FormData) -> Result<(), RequestError> {
     let address = address(form)?;
     let mac = form.given("mac").map(|text| text.parse::<MacAddr>()).transpose();
     let mac = mac.map_err(|error| invalid("mac", error.to_string()))?;
@@ -213,18 +214,18 @@ async fn let_in(user: &User, form: &Sent) -> Result<(), Refused> {
     Ok(())
 }
 
-async fn add(user: User, Form(form): Form<Sent>) -> Result<Response, Refused> {
-    let done = let_in(&user, &form).await;
-    after(&user, ("subscribers", form), done).await
+async fn add(user: User, Form(form): Form<FormData>) -> Result<Response, RequestError> {
+    let done = allow_and_bind(&user, &form).await;
+    finish(&user, ("subscribers", form), done).await
 }
 
-async fn allow(user: User, Form(form): Form<Sent>) -> Result<Response, Refused> {
+async fn allow(user: User, Form(form): Form<FormData>) -> Result<Response, RequestError> {
     let done = set_allowed(&user, address(&form)?, form.has("allowed", "true")).await;
-    after(&user, ("subscribers", Sent::default()), done).await
+    finish(&user, ("subscribers", FormData::default()), done).await
 }
 
-/// Takes a subscriber away, or what its address is bound to.
-async fn remove(user: User, Form(form): Form<Sent>) -> Result<Response, Refused> {
+/// Removes a static subscriber, or only its MAC or interface binding.
+async fn remove(user: User, Form(form): Form<FormData>) -> Result<Response, RequestError> {
     let what = match form.text("what") {
         "mac" => "/mac",
         "line" => "/line",
@@ -232,25 +233,25 @@ async fn remove(user: User, Form(form): Form<Sent>) -> Result<Response, Refused>
     };
     let path = subscriber_path(address(&form)?, what);
     let done = user.send::<Value>(Method::DELETE, &path, None::<&()>).await.map(drop);
-    after(&user, ("subscribers", Sent::default()), done).await
+    finish(&user, ("subscribers", FormData::default()), done).await
 }
 
-async fn change_ban(user: &User, method: Method, form: &Sent) -> Result<(), Refused> {
+async fn change_ban(user: &User, method: Method, form: &FormData) -> Result<(), RequestError> {
     let network = form.text("network").parse::<Ipv4Net>();
     let network = network.map_err(|error| invalid("network", error.to_string()))?.to_string();
-    let scope = encoded(form.text("scope"));
-    let path = format!("/api/v1/policy/bans/{scope}/{}", encoded(&network));
+    let scope = url_encode(form.text("scope"));
+    let path = format!("/api/v1/policy/bans/{scope}/{}", url_encode(&network));
     user.send::<Value>(method, &path, None::<&()>).await.map(drop)
 }
 
-async fn put_ban(user: User, Form(form): Form<Sent>) -> Result<Response, Refused> {
+async fn put_ban(user: User, Form(form): Form<FormData>) -> Result<Response, RequestError> {
     let done = change_ban(&user, Method::PUT, &form).await;
-    after(&user, ("bans", form), done).await
+    finish(&user, ("bans", form), done).await
 }
 
-async fn lift_ban(user: User, Form(form): Form<Sent>) -> Result<Response, Refused> {
+async fn lift_ban(user: User, Form(form): Form<FormData>) -> Result<Response, RequestError> {
     let done = change_ban(&user, Method::DELETE, &form).await;
-    after(&user, ("bans", Sent::default()), done).await
+    finish(&user, ("bans", FormData::default()), done).await
 }
 
 pub(crate) fn routes() -> Router<Console> {
@@ -270,7 +271,7 @@ mod tests {
     use serde_json::json;
 
     #[test]
-    fn the_first_line_counts_who_may_pass_and_who_may_not() {
+    fn summary_counts_allowed_and_blocked_subscribers() {
         let one = |kind: &str, allowed: bool| -> IpoeSubscriber {
             let one = json!({
                 "ip_address": "100.64.0.9", "type": kind, "id": null, "group": "south", "allowed": allowed,
@@ -281,9 +282,9 @@ mod tests {
         };
         let all = [one("Static", true), one("Static", false), one("DHCP", false)];
         assert_eq!(
-            sentence(Some(&all), Some(1), Some(&[])),
-            "1 subscriber may pass with a fixed address, 2 are kept out. 1 network is banned. 0 firewall rules are in force."
+            summary(Some(&all), Some(1), Some(&[])),
+            "1 static subscriber allowed, 2 subscribers blocked. 1 network banned. 0 firewall rules enabled."
         );
-        assert_eq!(sentence(None, Some(2), None), "2 networks are banned.");
+        assert_eq!(summary(None, Some(2), None), "2 networks banned.");
     }
 }

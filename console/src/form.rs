@@ -1,7 +1,7 @@
-//! Forms: what somebody typed, and what was wrong with it. And long lists in parts.
+//! Submitted forms with their validation errors, and pagination.
 
-use crate::client::Refused;
-use crate::layout::again;
+use crate::client::RequestError;
+use crate::layout::with_error_status;
 use api::ApiError;
 use api::types::FieldError;
 use askama::Template;
@@ -9,33 +9,33 @@ use axum::response::Response;
 use model::Secret;
 use serde::Deserialize;
 
-/// Rows of a list that stand on a page at once.
+/// Rows per page of a list.
 const ROWS: usize = 50;
 
-/// The fields of a form as they were sent; a name may stand there several times.
+/// The submitted fields of a form, and their errors. A field name may repeat.
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(transparent)]
-pub(crate) struct Sent {
+pub(crate) struct FormData {
     fields: Vec<(String, String)>,
     #[serde(skip)]
-    wrong: Vec<FieldError>,
+    errors: Vec<FieldError>,
 }
 
-impl<const N: usize> From<[(&str, String); N]> for Sent {
+impl<const N: usize> From<[(&str, String); N]> for FormData {
     fn from(fields: [(&str, String); N]) -> Self {
         let fields = fields.map(|(name, value)| (name.to_owned(), value)).into();
-        Self { fields, wrong: Vec::new() }
+        Self { fields, errors: Vec::new() }
     }
 }
 
-/// The name of the field that an error is about: the API may name a place in the configuration.
+/// Returns the field name for an error path, which may be a full configuration path.
 fn field(path: &str) -> &str {
     let last = path.rsplit('.').next().unwrap_or(path);
     last.split('[').next().unwrap_or(last)
 }
 
-impl Sent {
-    /// The same with a field that was not sent: another form of the page has it.
+impl FormData {
+    /// Adds a default value for a field that was not submitted.
     pub(crate) fn with(mut self, name: &str, value: impl Into<String>) -> Self {
         if self.given(name).is_none() {
             self.fields.push((name.to_owned(), value.into()));
@@ -43,131 +43,132 @@ impl Sent {
         self
     }
 
-    /// The same with what the API said.
-    pub(crate) fn refused(mut self, refused: &Refused) -> Self {
-        self.wrong.clone_from(&refused.body.errors);
-        if self.wrong.is_empty() {
-            self.wrong.push(FieldError::new("", &refused.body.message));
+    /// Attaches the errors of an API response.
+    pub(crate) fn refused(mut self, refused: &RequestError) -> Self {
+        self.errors.clone_from(&refused.body.errors);
+        if self.errors.is_empty() {
+            self.errors.push(FieldError::new("", &refused.body.message));
         }
         self
     }
 
-    /// What stands in a field.
+    /// Returns a field's trimmed value; empty if the field is missing.
     pub(crate) fn text(&self, name: &str) -> &str {
-        let found = self.fields.iter().find(|(known, _)| known == name);
+        let found = self.fields.iter().find(|(key, _)| key == name);
         found.map_or("", |(_, value)| value.trim())
     }
 
-    /// The same, if anything does.
+    /// Returns a field's trimmed value unless it is empty.
     pub(crate) fn given(&self, name: &str) -> Option<String> {
         Some(self.text(name).to_owned()).filter(|text| !text.is_empty())
     }
 
-    /// A password, with whatever spaces it has.
+    /// Returns a password field without trimming it.
     pub(crate) fn secret(&self, name: &str) -> Option<Secret> {
-        let found = self.fields.iter().find(|(known, value)| known == name && !value.is_empty());
+        let found = self.fields.iter().find(|(key, value)| key == name && !value.is_empty());
         found.map(|(_, value)| Secret::new(value))
     }
 
-    /// Everything under a name, such as the boxes of a list that were ticked.
+    /// Returns all values of a repeated field, such as a group of checkboxes.
     pub(crate) fn all(&self, name: &str) -> Vec<String> {
-        let found = self.fields.iter().filter(|(known, _)| known == name);
+        let found = self.fields.iter().filter(|(key, _)| key == name);
         found.map(|(_, value)| value.clone()).collect()
     }
 
-    /// Whether a box is ticked, or a choice made.
+    /// Whether a field has this value: a ticked checkbox or a selected option.
     pub(crate) fn has(&self, name: &str, value: &str) -> bool {
-        self.fields.iter().any(|(known, there)| known == name && there == value)
+        self.fields.iter().any(|(key, actual)| key == name && actual == value)
     }
 
-    fn is_here(&self, error: &FieldError) -> bool {
+    fn has_field(&self, error: &FieldError) -> bool {
         self.fields.iter().any(|(name, _)| name == field(&error.path))
     }
 
-    /// What is wrong with a field.
-    pub(crate) fn wrong(&self, name: &str) -> Option<&str> {
-        let is_it = |error: &&FieldError| field(&error.path) == name && self.is_here(error);
-        self.wrong.iter().find(is_it).map(|error| &*error.message)
+    /// Returns a field's validation error.
+    pub(crate) fn error(&self, name: &str) -> Option<&str> {
+        let is_for_field =
+            |error: &&FieldError| field(&error.path) == name && self.has_field(error);
+        self.errors.iter().find(is_for_field).map(|error| &*error.message)
     }
 
-    /// What is wrong with no field of the form.
+    /// Returns the errors that belong to no field of the form.
     pub(crate) fn rest(&self) -> Vec<String> {
-        let rest = self.wrong.iter().filter(|error| !self.is_here(error));
-        let told = rest.map(|FieldError { path, message }| match path.as_str() {
+        let rest = self.errors.iter().filter(|error| !self.has_field(error));
+        let messages = rest.map(|FieldError { path, message }| match path.as_str() {
             "" => message.clone(),
             path => format!("{path}: {message}"),
         });
-        told.collect()
+        messages.collect()
     }
 }
 
-/// A refusal of one field, as the API would write it.
-pub(crate) fn invalid(field: &str, why: impl Into<String>) -> Refused {
+/// Returns a validation error for one field, in the API's format.
+pub(crate) fn invalid(field: &str, why: impl Into<String>) -> RequestError {
     ApiError::invalid(field, why).into()
 }
 
-/// The form of a page that was refused, by its name. All others are empty.
+/// The forms of a page. At most one, the rejected one, has content; the others are empty.
 #[derive(Debug, Default)]
-pub(crate) struct Forms(Option<(&'static str, Sent)>);
+pub(crate) struct Forms(Option<(&'static str, FormData)>);
 
 impl Forms {
-    fn with(name: &'static str, sent: Sent) -> Self {
+    fn with(name: &'static str, sent: FormData) -> Self {
         Self(Some((name, sent)))
     }
 
-    fn refused(&self, name: &str) -> Option<&Sent> {
-        self.0.as_ref().filter(|(known, _)| *known == name).map(|(_, sent)| sent)
+    fn refused(&self, name: &str) -> Option<&FormData> {
+        self.0.as_ref().filter(|(key, _)| *key == name).map(|(_, sent)| sent)
     }
 
-    pub(crate) fn get(&self, name: &str) -> &Sent {
-        const EMPTY: &Sent = &Sent { fields: Vec::new(), wrong: Vec::new() };
+    pub(crate) fn get(&self, name: &str) -> &FormData {
+        const EMPTY: &FormData = &FormData { fields: Vec::new(), errors: Vec::new() };
         self.refused(name).unwrap_or(EMPTY)
     }
 
-    /// The form, or what stands in it at first.
-    pub(crate) fn or(&self, name: &str, first: impl Into<Sent>) -> Sent {
-        self.refused(name).cloned().unwrap_or_else(|| first.into())
+    /// Returns the rejected form of this name, or else `initial`.
+    pub(crate) fn or(&self, name: &str, initial: impl Into<FormData>) -> FormData {
+        self.refused(name).cloned().unwrap_or_else(|| initial.into())
     }
 }
 
-/// Another page after something was done, or the same one with the reason why it was not beside the form of that name.
-pub(crate) async fn answer<T, P: Template>(
-    done: Result<T, Refused>,
+/// Returns `next` on success; otherwise renders the same page with the errors attached to the named form.
+pub(crate) async fn redirect_or_render<T, P: Template>(
+    done: Result<T, RequestError>,
     next: Response,
-    (name, form): (&'static str, Sent),
-    same: impl AsyncFnOnce(Forms) -> Result<P, Refused>,
-) -> Result<Response, Refused> {
+    (name, form): (&'static str, FormData),
+    render_page: impl AsyncFnOnce(Forms) -> Result<P, RequestError>,
+) -> Result<Response, RequestError> {
     let Err(refused) = done else { return Ok(next) };
-    let page = same(Forms::with(name, form.refused(&refused))).await?;
-    Ok(again(&refused, &page))
+    let page = render_page(Forms::with(name, form.refused(&refused))).await?;
+    Ok(with_error_status(&refused, &page))
 }
 
-/// Which part of which list of a page is wanted; of the others the first one is shown.
+/// Query parameters that select a page of one list. The other lists show their first page.
 #[derive(Debug, Default, Deserialize)]
-pub(crate) struct Wanted {
+pub(crate) struct Pagination {
     list: Option<String>,
     page: Option<usize>,
 }
 
-impl Wanted {
+impl Pagination {
     pub(crate) fn page(&self, list: &str) -> Option<usize> {
         self.page.filter(|_| self.list.as_deref() == Some(list))
     }
 }
 
-/// A part of a long list.
+/// One page of a long list.
 #[derive(Debug)]
-pub(crate) struct Part<T> {
+pub(crate) struct Paged<T> {
     pub(crate) rows: Vec<T>,
-    /// Its number, from 1.
+    /// Page number, from 1.
     pub(crate) page: usize,
     pub(crate) pages: usize,
-    /// How many rows there are in all.
+    /// Number of rows on all pages.
     pub(crate) total: usize,
 }
 
-impl<T> Part<T> {
-    /// The wanted part, or the last one there is.
+impl<T> Paged<T> {
+    /// Returns the requested page, clamped to the pages that exist.
     pub(crate) fn of(all: Vec<T>, page: Option<usize>) -> Self {
         let total = all.len();
         let pages = total.div_ceil(ROWS).max(1);
@@ -176,8 +177,8 @@ impl<T> Part<T> {
         Self { rows, page, pages, total }
     }
 
-    /// The rows with their places in the whole list, from 1.
-    pub(crate) fn placed(&self) -> impl Iterator<Item = (usize, &T)> {
+    /// Returns the rows with their 1-based positions in the whole list.
+    pub(crate) fn numbered(&self) -> impl Iterator<Item = (usize, &T)> {
         ((self.page - 1) * ROWS + 1..).zip(&self.rows)
     }
 }
@@ -187,34 +188,34 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_wrong_stands_beside_its_field_or_above_the_form() {
+    fn errors_are_shown_next_to_their_field_or_above_the_form() {
         let errors = vec![
             FieldError::new("firewall.rules.mail.src_addr", "is no address"),
             FieldError::new("events[1]", "is no event"),
             FieldError::new("pools.home.range", "is taken"),
         ];
         let body = Box::new(ApiError::Invalid { errors }.body());
-        let refused = Refused { status: axum::http::StatusCode::UNPROCESSABLE_ENTITY, body };
-        let sent = Sent::from([("src_addr", "x ".to_owned()), ("events", "a".to_owned())]);
+        let refused = RequestError { status: axum::http::StatusCode::UNPROCESSABLE_ENTITY, body };
+        let sent = FormData::from([("src_addr", "x ".to_owned()), ("events", "a".to_owned())]);
         let sent = sent.refused(&refused);
-        assert_eq!(sent.wrong("src_addr"), Some("is no address"));
-        assert_eq!(sent.wrong("events"), Some("is no event"));
+        assert_eq!(sent.error("src_addr"), Some("is no address"));
+        assert_eq!(sent.error("events"), Some("is no event"));
         assert_eq!(sent.rest(), ["pools.home.range: is taken"]);
         assert_eq!((sent.text("src_addr"), sent.given("label")), ("x", None));
         let conflict = ApiError::conflict("somebody was faster");
-        let refused = Refused { body: Box::new(conflict.body()), ..refused };
-        assert_eq!(Sent::default().refused(&refused).rest(), ["somebody was faster"]);
+        let refused = RequestError { body: Box::new(conflict.body()), ..refused };
+        assert_eq!(FormData::default().refused(&refused).rest(), ["somebody was faster"]);
     }
 
     #[test]
-    fn a_list_ends_with_its_last_part() {
+    fn the_page_number_is_clamped_to_the_last_page() {
         let part = |page| {
-            let part = Part::of((1..=101).collect(), page);
-            (part.page, part.pages, part.placed().next().map(|(place, row)| (place, *row)))
+            let part = Paged::of((1..=101).collect(), page);
+            (part.page, part.pages, part.numbered().next().map(|(place, row)| (place, *row)))
         };
         assert_eq!(part(None), (1, 3, Some((1, 1))));
         assert_eq!(part(Some(3)), (3, 3, Some((101, 101))));
         assert_eq!(part(Some(9)), part(Some(3)));
-        assert_eq!(Part::of(Vec::<u8>::new(), Some(0)).pages, 1);
+        assert_eq!(Paged::of(Vec::<u8>::new(), Some(0)).pages, 1);
     }
 }

@@ -1,9 +1,11 @@
-//! Who had a public address and port at some time? An answer may go to a court, so it says how sure it is.
+//! IP lookup page (`/address`): finds the subscriber who held a public address and port at a given time.
+//!
+//! A result may be used as legal evidence, so the page lists every caveat.
 
-use crate::client::{Console, Refused, User};
+use crate::client::{Console, RequestError, User};
 use crate::clock::Clock;
-use crate::form::{Sent, invalid};
-use crate::layout::{Frame, again, html};
+use crate::form::{FormData, invalid};
+use crate::layout::{Layout, html, with_error_status};
 use crate::text;
 use api::types::address::{NatHolder, NatHolders};
 use api::types::clock::ClockInfo;
@@ -17,154 +19,158 @@ use axum::routing::get;
 use model::UnixMs;
 use std::net::{IpAddr, SocketAddr};
 
-/// A cluster whose time is that far off is told of, in seconds.
+/// Smallest cluster clock offset that gets a caveat, in seconds.
 const OFFSET_MIN_S: u64 = 5;
-/// How far in the future a question may lie: the clocks of nodes differ.
+/// Tolerance for a lookup time in the future, since node clocks differ.
 const FUTURE_MS: u64 = 60_000;
 const HOUR_MS: u64 = 3_600_000;
-/// How the audit trail calls a question.
-const ASK: &str = "address.ask";
-/// Questions of others on the page.
-const ASKED: usize = 20;
+/// Audit action of a lookup.
+const LOOKUP_ACTION: &str = "address.ask";
+/// Number of earlier lookups shown.
+const HISTORY_ROWS: usize = 20;
 
-/// What somebody wants to know.
+/// A parsed lookup form.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-struct Question {
+struct Lookup {
     address: IpAddr,
     port: Option<u16>,
     at: Option<UnixMs>,
-    /// Whether the time was read on a clock that is set back in autumn.
+    /// Whether the time was given in the site's time zone, where daylight saving time can make it ambiguous.
     is_local: bool,
 }
 
-/// Whoever had the address.
+/// A subscriber who held the address.
 #[derive(Debug)]
 struct Holder {
     name: String,
     session: u64,
     mac: String,
-    /// The address behind the public one.
-    inner: String,
+    /// The inside address behind the public one.
+    inside_address: String,
     ports: String,
     from: UnixMs,
     until: Option<UnixMs>,
 }
 
-/// What is known.
-struct Answer {
-    sentence: String,
+/// The result of a lookup.
+struct LookupResult {
+    summary: String,
     holders: Vec<Holder>,
-    /// What may make it wrong, or incomplete.
-    doubts: Vec<String>,
+    /// Reasons why the result may be wrong or incomplete.
+    caveats: Vec<String>,
 }
 
 #[derive(Template)]
 #[template(path = "ip_lookup.html")]
 struct Page {
-    frame: Frame,
-    form: Sent,
-    clocks: Vec<(String, String)>,
-    answer: Option<Answer>,
-    /// Who has asked before; None for a role that may not see what others did.
-    asked: Option<Vec<Asked>>,
+    layout: Layout,
+    form: FormData,
+    zones: Vec<(String, String)>,
+    result: Option<LookupResult>,
+    /// Earlier lookups; `None` if the role may not read the audit log.
+    history: Option<Vec<PastLookup>>,
 }
 
-/// A question that somebody has asked.
-struct Asked {
+/// An earlier lookup, from the audit log.
+struct PastLookup {
     when: String,
     who: String,
     about: String,
 }
 
-/// Reads the form. An address may have its port behind it, as in log files.
-fn question(form: &Sent, now: UnixMs) -> Result<Question, Refused> {
+/// Parses the form. The address may have the form `address:port`, as in log files.
+fn lookup(form: &FormData, now: UnixMs) -> Result<Lookup, RequestError> {
     let address = form.text("address");
     let (address, port) = match (address.parse::<IpAddr>(), address.parse::<SocketAddr>()) {
         (Ok(address), _) => (address, None),
         (_, Ok(both)) => (both.ip(), Some(both.port())),
-        (Err(_), Err(_)) => return Err(invalid("address", "is no address such as 203.0.113.7")),
+        (Err(_), Err(_)) => {
+            return Err(invalid("address", "must be an IP address such as 203.0.113.7"));
+        }
     };
     let port = match form.text("port") {
         "" => port,
-        text => Some(text.parse().map_err(|_| invalid("port", "is a number from 0 to 65535"))?),
+        text => {
+            Some(text.parse().map_err(|_| invalid("port", "must be a number from 0 to 65535"))?)
+        }
     };
     let at = match form.text("at") {
         "" => None,
         text => {
             let at = parse_time(&format!("{text} {}", form.text("clock")));
-            Some(at.ok_or_else(|| invalid("at", "is no time such as 2026-12-24 14:03:07"))?)
+            Some(at.ok_or_else(|| invalid("at", "must be a time such as 2026-12-24 14:03:07"))?)
         }
     };
     if at.is_some_and(|at| at.0 > now.0 + FUTURE_MS) {
-        return Err(invalid("at", "has not come yet"));
+        return Err(invalid("at", "is in the future"));
     }
-    Ok(Question { address, port, at, is_local: !form.has("clock", "UTC") })
+    Ok(Lookup { address, port, at, is_local: !form.has("clock", "UTC") })
 }
 
-/// What was asked, in words.
-fn words(question: &Question, clock: &Clock) -> String {
-    let port = question.port.map(|port| format!(" port {port}")).unwrap_or_default();
-    let at = question.at.map(|at| format!(" at {} ({})", clock.exact(at), clock.zone()));
-    format!("{}{port}{}", question.address, at.unwrap_or_default())
+/// Formats a lookup as address, port and time.
+fn describe(lookup: &Lookup, clock: &Clock) -> String {
+    let port = lookup.port.map(|port| format!(" port {port}")).unwrap_or_default();
+    let at = lookup.at.map(|at| format!(" at {} ({})", clock.exact(at), clock.zone()));
+    format!("{}{port}{}", lookup.address, at.unwrap_or_default())
 }
 
-/// Questions of the audit trail; about one address alone if there is one.
-fn questions(audit: &[AuditEntry], about: Option<IpAddr>, clock: &Clock) -> Vec<Asked> {
+/// Extracts lookups from audit records, optionally only those for one address.
+fn past_lookups(audit: &[AuditEntry], about: Option<IpAddr>, clock: &Clock) -> Vec<PastLookup> {
     let read = |entry: &AuditEntry| {
         let address = entry.object.strip_prefix("address/")?.parse().ok()?;
         let after = |name: &str| entry.after[name].as_u64();
         let at = after("at").map(|s| UnixMs(s.saturating_mul(1000)));
         let port = after("port").and_then(|port| port.try_into().ok());
-        let question = Question { address, port, at, is_local: true };
-        let is_wanted = entry.action == ASK && about.is_none_or(|about| about == address);
-        is_wanted.then(|| Asked {
+        let lookup = Lookup { address, port, at, is_local: true };
+        let is_wanted = entry.action == LOOKUP_ACTION && about.is_none_or(|about| about == address);
+        is_wanted.then(|| PastLookup {
             when: clock.when(entry.created_at),
             who: entry.user_id.clone(),
-            about: words(&question, clock),
+            about: describe(&lookup, clock),
         })
     };
-    audit.iter().filter_map(read).take(ASKED).collect()
+    audit.iter().filter_map(read).take(HISTORY_ROWS).collect()
 }
 
-/// The answer in a sentence.
-fn sentence(question: &Question, holders: &[Holder], clock: &Clock) -> String {
-    let asked = words(question, clock);
+/// Summarises the result in one sentence.
+fn summary(lookup: &Lookup, holders: &[Holder], clock: &Clock) -> String {
+    let requested = describe(lookup, clock);
     match holders {
-        [] => format!("Nobody is known to have had {asked}."),
+        [] => format!("No subscriber found for {requested}."),
         [one] => {
-            let has = if question.at.is_none() && one.until.is_none() { "has" } else { "had" };
-            format!("{} {has} {asked}.", one.name)
+            let has = if lookup.at.is_none() && one.until.is_none() { "has" } else { "had" };
+            format!("{} {has} {requested}.", one.name)
         }
         _ => {
-            let what = match (question.port, question.at) {
-                (None, _) => "The port tells them apart.",
-                (Some(_), None) => "The time tells them apart.",
-                (Some(_), Some(_)) => "It changed hands in that second.",
+            let what = match (lookup.port, lookup.at) {
+                (None, _) => "Enter the port to narrow the result.",
+                (Some(_), None) => "Enter the time to narrow the result.",
+                (Some(_), Some(_)) => "It was reassigned during that second.",
             };
-            format!("{} holders of {asked} are known. {what}", text::count(holders.len() as u64))
+            format!("{} subscribers match {requested}. {what}", text::count(holders.len() as u64))
         }
     }
 }
 
-/// What whoever asks must know before they name somebody.
-fn doubts(question: &Question, known_since: Option<u64>, clock: &Clock) -> Vec<String> {
-    let mut doubts = Vec::new();
+/// Returns the caveats about retention and daylight saving time.
+fn caveats(lookup: &Lookup, known_since: Option<u64>, clock: &Clock) -> Vec<String> {
+    let mut caveats = Vec::new();
     let since = known_since.map(|s| UnixMs(s * 1000));
-    if let Some(since) = since.filter(|since| question.at.is_none_or(|at| at < *since)) {
-        doubts.push(format!(
-            "Sessions that ended before {} are not known any more.",
+    if let Some(since) = since.filter(|since| lookup.at.is_none_or(|at| at < *since)) {
+        caveats.push(format!(
+            "Sessions that ended before {} are past the retention period.",
             clock.exact(since)
         ));
     }
-    if let Some(at) = question.at.filter(|_| question.is_local)
+    if let Some(at) = lookup.at.filter(|_| lookup.is_local)
         && clock.exact(at) == clock.exact(UnixMs(at.0 + HOUR_MS))
     {
-        doubts.push(
-            "That night the clocks showed this time twice. This is about the first time; for the second one, ask in UTC."
+        caveats.push(
+            "This local time occurred twice because daylight saving time ended. The result is for the first occurrence; use UTC for the second."
                 .to_owned(),
         );
     }
-    doubts
+    caveats
 }
 
 impl From<NatHolder> for Holder {
@@ -173,7 +179,7 @@ impl From<NatHolder> for Holder {
             name: holder.username,
             session: holder.id.0,
             mac: holder.mac_address.to_string(),
-            inner: holder.private_ip.to_string(),
+            inside_address: holder.private_ip.to_string(),
             ports: format!("{} to {}", holder.first_port, holder.last_port),
             from: UnixMs(holder.from * 1000),
             until: holder.until.map(|s| UnixMs(s * 1000)),
@@ -187,7 +193,7 @@ impl From<SubscriberSummary> for Holder {
             name: session.username,
             session: session.id.0,
             mac: session.mac_address.to_string(),
-            inner: session.ip_address.to_string(),
+            inside_address: session.ip_address.to_string(),
             ports: "all".to_owned(),
             from: UnixMs(session.started_at * 1000),
             until: None,
@@ -195,35 +201,35 @@ impl From<SubscriberSummary> for Holder {
     }
 }
 
-/// Those who share the address by their port blocks.
-async fn behind_nat(user: &User, question: &Question) -> Result<NatHolders, Refused> {
+/// Fetches the subscribers who held CGNAT port blocks of the address.
+async fn behind_nat(user: &User, lookup: &Lookup) -> Result<NatHolders, RequestError> {
     let mut query = Vec::new();
-    query.extend(question.port.map(|port| format!("port={port}")));
-    query.extend(question.at.map(|at| format!("at={}", at.as_secs())));
-    let path = format!("/api/v1/cgnat/holders/{}?{}", question.address, query.join("&"));
+    query.extend(lookup.port.map(|port| format!("port={port}")));
+    query.extend(lookup.at.map(|at| format!("at={}", at.as_secs())));
+    let path = format!("/api/v1/cgnat/holders/{}?{}", lookup.address, query.join("&"));
     user.get(&path).await
 }
 
-/// The subscriber who has the whole address now.
-async fn whole(user: &User, question: &Question) -> Result<Option<Holder>, Refused> {
-    let kind = if question.address.is_ipv4() { "ip" } else { "ipv6" };
-    let path = format!("/api/v1/subscribers?{kind}={}", question.address);
+/// Fetches the subscriber who is currently assigned the address itself, without CGNAT.
+async fn direct_holder(user: &User, lookup: &Lookup) -> Result<Option<Holder>, RequestError> {
+    let kind = if lookup.address.is_ipv4() { "ip" } else { "ipv6" };
+    let path = format!("/api/v1/subscribers?{kind}={}", lookup.address);
     let list = user.get::<SubscriberList>(&path).await?;
     Ok(list.sessions.into_iter().next().map(Into::into))
 }
 
-async fn answer(user: &User, question: &Question, clock: &Clock) -> Result<Answer, Refused> {
-    let shared = if question.address.is_ipv4() {
-        behind_nat(user, question).await?
+async fn result(user: &User, lookup: &Lookup, clock: &Clock) -> Result<LookupResult, RequestError> {
+    let shared = if lookup.address.is_ipv4() {
+        behind_nat(user, lookup).await?
     } else {
         NatHolders { holders: Vec::new(), count: 0, known_since: None }
     };
-    let mut doubts = doubts(question, shared.known_since, clock);
+    let mut caveats = caveats(lookup, shared.known_since, clock);
     let mut holders: Vec<Holder> = shared.holders.into_iter().map(Into::into).collect();
-    match whole(user, question).await {
-        Ok(Some(holder)) if question.at.is_some_and(|at| at < holder.from) => {
-            doubts.push(format!(
-                "{} has had this address since {}. Who had it before stands in the accounting records of your RADIUS server.",
+    match direct_holder(user, lookup).await {
+        Ok(Some(holder)) if lookup.at.is_some_and(|at| at < holder.from) => {
+            caveats.push(format!(
+                "{} has had this address since {}. For earlier holders, see the accounting records of your RADIUS server.",
                 holder.name,
                 clock.exact(holder.from)
             ));
@@ -231,45 +237,47 @@ async fn answer(user: &User, question: &Question, clock: &Clock) -> Result<Answe
         Ok(Some(holder)) => holders.insert(0, holder),
         Ok(None) => {}
         Err(refused) => {
-            doubts.push(format!("Who has an address of its own was not looked up: {refused}."));
+            caveats.push(format!("Directly assigned addresses could not be searched: {refused}."));
         }
     }
-    // A wrong answer here names the wrong person.
-    let told = user.get::<ClockInfo>("/api/v1/cluster/clock").await.ok();
-    let offset_s = told.and_then(|told| told.offset_s).unwrap_or_default();
+    // A clock offset could attribute the address to the wrong subscriber.
+    let cluster_clock = user.get::<ClockInfo>("/api/v1/cluster/clock").await.ok();
+    let offset_s = cluster_clock.and_then(|info| info.offset_s).unwrap_or_default();
     if offset_s.unsigned_abs() >= OFFSET_MIN_S {
-        let way = if offset_s > 0 { "behind" } else { "ahead" };
-        let by = text::things(offset_s.unsigned_abs(), "second");
-        doubts.push(format!("The time of the cluster is {by} {way}, and all times here go by it."));
+        let direction = if offset_s > 0 { "behind" } else { "ahead" };
+        let by = text::plural(offset_s.unsigned_abs(), "second");
+        caveats.push(format!(
+            "The cluster clock is {by} {direction}, which affects all times shown here."
+        ));
     }
-    Ok(Answer { sentence: sentence(question, &holders, clock), holders, doubts })
+    Ok(LookupResult { summary: summary(lookup, &holders, clock), holders, caveats })
 }
 
-async fn show(user: User, Query(form): Query<Sent>) -> Result<Response, Refused> {
-    let mut frame = Frame::of(&user, "/address", "Who had this address?").await;
-    let asked = form.given("address").map(|_| question(&form, frame.clock.now)).transpose();
-    let found = match &asked {
-        Ok(Some(question)) => answer(&user, question, &frame.clock).await.map(Some),
+async fn show(user: User, Query(form): Query<FormData>) -> Result<Response, RequestError> {
+    let mut layout = Layout::of(&user, "/address", "IP lookup").await;
+    let requested = form.given("address").map(|_| lookup(&form, layout.clock.now)).transpose();
+    let found = match &requested {
+        Ok(Some(lookup)) => result(&user, lookup, &layout.clock).await.map(Some),
         Ok(None) => Ok(None),
         Err(refused) => Err(refused.clone()),
     };
-    // The question of a moment ago is among them.
+    // Read the audit log after the lookup, so that it includes this one.
     let audit = user.get::<AuditList>("/api/v1/auth/audit?limit=1000").await.ok();
-    let about = asked.ok().flatten().map(|question| question.address);
-    let asked = audit.map(|list| questions(&list.audit, about, &frame.clock));
-    let mut clocks = vec![frame.clock.zone().to_owned(), "UTC".to_owned()];
-    clocks.dedup();
-    let clocks = clocks.into_iter().map(|zone| (zone.clone(), zone)).collect();
+    let about = requested.ok().flatten().map(|lookup| lookup.address);
+    let history = audit.map(|list| past_lookups(&list.audit, about, &layout.clock));
+    let mut zones = vec![layout.clock.zone().to_owned(), "UTC".to_owned()];
+    zones.dedup();
+    let zones = zones.into_iter().map(|zone| (zone.clone(), zone)).collect();
     match found {
-        Ok(answer) => {
-            if let Some(answer) = &answer {
-                frame.title.clone_from(&answer.sentence);
+        Ok(result) => {
+            if let Some(result) = &result {
+                layout.title.clone_from(&result.summary);
             }
-            Ok(html(&Page { frame, form, clocks, answer, asked }))
+            Ok(html(&Page { layout, form, zones, result, history }))
         }
         Err(refused) => {
             let form = form.refused(&refused);
-            Ok(again(&refused, &Page { frame, form, clocks, answer: None, asked }))
+            Ok(with_error_status(&refused, &Page { layout, form, zones, result: None, history }))
         }
     }
 }
@@ -292,9 +300,9 @@ mod tests {
     /// 2026-12-24 14:03:07 in Berlin.
     const AT: UnixMs = UnixMs(1_798_117_387_000);
 
-    fn form(address: &str, port: &str, at: &str) -> Sent {
+    fn form(address: &str, port: &str, at: &str) -> FormData {
         let fields = [("address", address), ("port", port), ("at", at), ("clock", ZONE)];
-        Sent::from(fields.map(|(name, value)| (name, value.to_owned())))
+        FormData::from(fields.map(|(name, value)| (name, value.to_owned())))
     }
 
     fn holder(name: &str, until: Option<UnixMs>) -> Holder {
@@ -302,7 +310,7 @@ mod tests {
             name: name.to_owned(),
             session: 7,
             mac: String::new(),
-            inner: String::new(),
+            inside_address: String::new(),
             ports: String::new(),
             from: UnixMs(0),
             until,
@@ -310,59 +318,59 @@ mod tests {
     }
 
     #[test]
-    fn a_question_is_read_as_people_copy_it() {
+    fn the_form_accepts_common_address_and_time_formats() {
         let now = UnixMs(AT.0 + 1);
-        let ask = |address, port, at| question(&form(address, port, at), now);
+        let parse = |address, port, at| lookup(&form(address, port, at), now);
         let address = [203, 0, 113, 7].into();
-        let want = Question { address, port: Some(40213), at: Some(AT), is_local: true };
-        assert_eq!(ask("203.0.113.7", "40213", "2026-12-24T14:03:07").unwrap(), want);
-        assert_eq!(ask(" 203.0.113.7:40213 ", "", "2026-12-24 14:03:07").unwrap(), want);
-        assert_eq!(ask("203.0.113.7", "", "").unwrap(), Question { port: None, at: None, ..want });
+        let want = Lookup { address, port: Some(40213), at: Some(AT), is_local: true };
+        assert_eq!(parse("203.0.113.7", "40213", "2026-12-24T14:03:07").unwrap(), want);
+        assert_eq!(parse(" 203.0.113.7:40213 ", "", "2026-12-24 14:03:07").unwrap(), want);
+        assert_eq!(parse("203.0.113.7", "", "").unwrap(), Lookup { port: None, at: None, ..want });
         for (address, port, at, field) in [
             ("home", "", "", "address"),
             ("203.0.113.7", "65536", "", "port"),
             ("203.0.113.7", "", "yesterday", "at"),
             ("203.0.113.7", "", "2026-12-24T15:03", "at"),
         ] {
-            let refused = ask(address, port, at).unwrap_err();
+            let refused = parse(address, port, at).unwrap_err();
             assert_eq!(refused.body.errors[0].path, field, "{address} {port} {at}");
         }
     }
 
     #[test]
-    fn the_answer_names_one_person_only_when_it_can_be_no_other() {
+    fn the_summary_names_a_subscriber_only_if_the_match_is_unique() {
         let address = [203, 0, 113, 7].into();
-        let all = Question { address, port: None, at: None, is_local: true };
-        let one = Question { port: Some(40213), at: Some(AT), ..all };
-        let say = |question, holders: &[Holder]| sentence(question, holders, &clock());
+        let all = Lookup { address, port: None, at: None, is_local: true };
+        let one = Lookup { port: Some(40213), at: Some(AT), ..all };
+        let summarise = |lookup, holders: &[Holder]| summary(lookup, holders, &clock());
         let then = "203.0.113.7 port 40213 at 2026-12-24 14:03:07 (Europe/Berlin)";
-        assert_eq!(say(&one, &[holder("ann", None)]), format!("ann had {then}."));
-        assert_eq!(say(&one, &[]), format!("Nobody is known to have had {then}."));
-        assert_eq!(say(&all, &[holder("ann", None)]), "ann has 203.0.113.7.");
-        assert_eq!(say(&all, &[holder("ann", Some(AT))]), "ann had 203.0.113.7.");
+        assert_eq!(summarise(&one, &[holder("ann", None)]), format!("ann had {then}."));
+        assert_eq!(summarise(&one, &[]), format!("No subscriber found for {then}."));
+        assert_eq!(summarise(&all, &[holder("ann", None)]), "ann has 203.0.113.7.");
+        assert_eq!(summarise(&all, &[holder("ann", Some(AT))]), "ann had 203.0.113.7.");
         let two = [holder("ann", None), holder("bob", None)];
-        assert!(say(&all, &two).ends_with("The port tells them apart."));
+        assert!(summarise(&all, &two).ends_with("Enter the port to narrow the result."));
     }
 
     #[test]
-    fn what_may_be_wrong_is_told() {
-        let at = |text| Question {
+    fn caveats_cover_retention_and_ambiguous_local_times() {
+        let at = |text| Lookup {
             address: [203, 0, 113, 7].into(),
             port: None,
             at: parse_time(&format!("{text} {ZONE}")),
             is_local: true,
         };
-        assert_eq!(doubts(&at("2026-12-24 14:03"), Some(AT.as_secs() - 3600), &clock()).len(), 0);
-        assert_eq!(doubts(&at("2026-12-24 14:03"), Some(AT.as_secs() + 3600), &clock()).len(), 1);
-        let twice = doubts(&at("2026-10-25 02:30"), None, &clock());
+        assert_eq!(caveats(&at("2026-12-24 14:03"), Some(AT.as_secs() - 3600), &clock()).len(), 0);
+        assert_eq!(caveats(&at("2026-12-24 14:03"), Some(AT.as_secs() + 3600), &clock()).len(), 1);
+        let twice = caveats(&at("2026-10-25 02:30"), None, &clock());
         assert!(twice[0].contains("twice"), "{twice:?}");
-        assert_eq!(doubts(&at("2026-10-25 03:30"), None, &clock()).len(), 0);
-        let in_utc = Question { is_local: false, ..at("2026-10-25 02:30") };
-        assert_eq!(doubts(&in_utc, None, &clock()).len(), 0);
+        assert_eq!(caveats(&at("2026-10-25 03:30"), None, &clock()).len(), 0);
+        let in_utc = Lookup { is_local: false, ..at("2026-10-25 02:30") };
+        assert_eq!(caveats(&in_utc, None, &clock()).len(), 0);
     }
 
     #[test]
-    fn questions_of_the_audit_trail_say_who_asked_what() {
+    fn the_history_lists_user_and_query_of_each_lookup() {
         let entry = |action: &str, address: &str| -> AuditEntry {
             serde_json::from_value(json!({
                 "id": "1", "revision": 1, "created_at": AT.as_secs() - 60, "actor_id": "eve", "user_id": "eve", "role": "admin",
@@ -371,11 +379,15 @@ mod tests {
             }))
             .unwrap()
         };
-        let audit =
-            [entry(ASK, "203.0.113.7"), entry(ASK, "203.0.113.8"), entry("x", "203.0.113.7")];
-        let told = questions(&audit, Some([203, 0, 113, 7].into()), &clock());
-        let told: Vec<_> = told.iter().map(|one| [&*one.when, &one.who, &one.about]).collect();
-        assert_eq!(told, [["14:02", "eve", "203.0.113.7 port 40213"]]);
-        assert_eq!(questions(&audit, None, &clock()).len(), 2);
+        let audit = [
+            entry(LOOKUP_ACTION, "203.0.113.7"),
+            entry(LOOKUP_ACTION, "203.0.113.8"),
+            entry("x", "203.0.113.7"),
+        ];
+        let history = past_lookups(&audit, Some([203, 0, 113, 7].into()), &clock());
+        let history: Vec<_> =
+            history.iter().map(|one| [&*one.when, &one.who, &one.about]).collect();
+        assert_eq!(history, [["14:02", "eve", "203.0.113.7 port 40213"]]);
+        assert_eq!(past_lookups(&audit, None, &clock()).len(), 2);
     }
 }

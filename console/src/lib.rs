@@ -1,7 +1,8 @@
-//! The console: pages for the support desk, the engineer and the owner of a provider.
+//! Web console for an ISP's support desk, engineers and management.
 //!
-//! Every page is made of answers of the API, asked within the process with the login of whoever looks at it. So permissions, audit trail,
-//! lockout and the second factor are those of the API, and whatever a page shows or does, a program can have or do as well.
+//! Every page is rendered from API responses, requested in process with the logged-in user's token. Permissions, audit
+//! log, lockout and 2FA are therefore those of the API, and everything the console does is also available to API
+//! clients.
 
 mod audit_log;
 mod cache;
@@ -34,7 +35,7 @@ use axum::response::IntoResponse;
 use axum::routing::get;
 use client::Console;
 
-/// Pages made of the answers of `api`; `others` answers at all other paths.
+/// Returns the console's router, which gets its data from `api`. Requests for other paths go to `others`.
 pub fn over(api: Router, others: Router) -> Router {
     let console = Console::new(api);
     Router::new()
@@ -50,7 +51,7 @@ pub fn over(api: Router, others: Router) -> Router {
         .merge(firewall::routes())
         .merge(ip_lookup::routes())
         .merge(users::routes())
-        .method_not_allowed_fallback(layout::only_forms)
+        .method_not_allowed_fallback(layout::redirect_to_form_page)
         .layer(from_fn(layout::guard))
         .route("/console/style.css", get(async || asset("text/css", STYLE)))
         .route("/console/script.js", get(async || asset("text/javascript", SCRIPT)))
@@ -61,7 +62,7 @@ pub fn over(api: Router, others: Router) -> Router {
 const STYLE: &str = include_str!("../assets/style.css");
 const SCRIPT: &str = include_str!("../assets/script.js");
 
-/// The same octets for every page; a browser asks again after an hour, so that an upgrade is seen.
-fn asset(kind: &'static str, octets: &'static str) -> impl IntoResponse {
-    ([(header::CONTENT_TYPE, kind), (header::CACHE_CONTROL, "max-age=3600")], octets)
+/// Serves a static asset. Browsers cache it for an hour, so they pick up an upgrade within that time.
+fn asset(content_type: &'static str, content: &'static str) -> impl IntoResponse {
+    ([(header::CONTENT_TYPE, content_type), (header::CACHE_CONTROL, "max-age=3600")], content)
 }

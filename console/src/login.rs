@@ -1,9 +1,10 @@
-//! Who looks at the pages: a login, its tokens in cookies, and the way back to the page that was wanted.
+//! Login, logout and token renewal, and the redirect back to the requested page.
 //!
-//! A cookie holds the access token, another one the refresh token. Both are good on every node of the cluster, and no script can read them.
+//! The access token and the refresh token are each kept in an `HttpOnly` cookie. Both are valid on every node of the
+//! cluster.
 
-use crate::client::{Console, Refused, User};
-use crate::layout::{again, go_to, html, trouble};
+use crate::client::{Console, RequestError, User};
+use crate::layout::{error_page, html, redirect, with_error_status};
 use api::types::{LoginAnswer, LoginRequest, RefreshRequest, TokenAnswer, TotpLoginRequest};
 use askama::Template;
 use axum::Form;
@@ -18,12 +19,12 @@ use model::Secret;
 use serde::Deserialize;
 use std::net::SocketAddr;
 
-/// Cookie with the access token. A browser takes the prefix only over TLS, for this host alone.
+/// Cookie with the access token. The `__Host-` prefix restricts it to HTTPS and this host.
 const ACCESS: &str = "__Host-tandem";
 /// Cookie with the refresh token.
 const REFRESH: &str = "__Host-tandem-next";
 
-/// The value of a cookie.
+/// Returns the value of a cookie.
 fn cookie(headers: &HeaderMap, name: &str) -> Option<Secret> {
     let all = headers.get_all(COOKIE).iter().filter_map(|value| value.to_str().ok());
     let mut pairs = all.flat_map(|value| value.split(';')).filter_map(|one| one.split_once('='));
@@ -31,7 +32,7 @@ fn cookie(headers: &HeaderMap, name: &str) -> Option<Secret> {
     (!value.is_empty()).then(|| Secret::new(value.trim()))
 }
 
-/// The access token that a browser sends along.
+/// Returns the access token from the request's cookies.
 fn access_token(headers: &HeaderMap) -> Option<Secret> {
     cookie(headers, ACCESS)
 }
@@ -39,81 +40,89 @@ fn access_token(headers: &HeaderMap) -> Option<Secret> {
 fn set_cookie(name: &str, value: &str, max_age_s: u64) -> HeaderValue {
     let text =
         format!("{name}={value}; Path=/; Max-Age={max_age_s}; Secure; HttpOnly; SameSite=Strict");
-    // Tokens have no character that a header refuses.
+    // Tokens contain only characters that are valid in a header.
     HeaderValue::from_str(&text).unwrap_or(HeaderValue::from_static(""))
 }
 
-/// A page of this console, from what a form or an address says; everything else leads to the first one.
-fn own_page(next: Option<&str>) -> &str {
+/// Returns `next` if it is a local path, and `/` otherwise. This prevents open redirects.
+fn local_path(next: Option<&str>) -> &str {
     let next = next.filter(|next| next.starts_with('/') && !next.starts_with("/login"));
     // Browsers read `//host` and `/\host` as another host.
     next.filter(|next| !next[1..].starts_with(['/', '\\']) && next.bytes().all(|b| b > b' '))
         .unwrap_or("/")
 }
 
-/// What stands behind the address of a page that a form was sent from, when it was not sent on.
+/// Query parameter that marks a form submission as discarded because the login had expired.
 const UNDONE: &str = "undone=1";
 
-/// Whether a page has to say that the last form was not sent on.
-fn is_undone(uri: &Uri) -> bool {
+/// Whether the URL has the [`UNDONE`] parameter.
+fn was_discarded(uri: &Uri) -> bool {
     uri.query().is_some_and(|query| query.split('&').any(|pair| pair == UNDONE))
 }
 
-/// The page that a form was sent from, with `more` behind its address; none if it is on another host.
+/// Returns the path of the page that submitted a form, with the query parameter `more` appended; `None` if it is on
+/// another host.
 fn page_of_form(headers: &HeaderMap, more: &str) -> Option<String> {
     let text = |name| headers.get(name).and_then(|value: &HeaderValue| value.to_str().ok());
     let from: Uri = text(REFERER)?.parse().ok()?;
-    let is_own = from.authority().map(Authority::as_str) == text(HOST);
+    let is_same_host = from.authority().map(Authority::as_str) == text(HOST);
     let pairs = from.query().unwrap_or_default().split('&').filter(|pair| *pair != UNDONE);
     let pairs: Vec<_> = pairs.chain([more]).filter(|pair| !pair.is_empty()).collect();
     let sign = if pairs.is_empty() { "" } else { "?" };
-    is_own.then(|| format!("{}{sign}{}", from.path(), pairs.join("&")))
+    is_same_host.then(|| format!("{}{sign}{}", from.path(), pairs.join("&")))
 }
 
-/// Why a page is not shown to this browser.
-pub(crate) enum Away {
-    /// It has no good access token; perhaps it has a refresh token.
+/// The reason why a request has no usable login.
+pub(crate) enum LoginRejection {
+    /// The access token is missing or invalid; a refresh token may still be valid.
     Renew {
-        /// Where it goes afterwards.
+        /// The page to open after renewal.
         next: String,
     },
-    /// Its user has to set a second factor up first.
-    Factor,
-    /// The API has no answer.
-    Trouble(Refused),
+    /// The user must set up 2FA first.
+    TwoFactorRequired,
+    /// The API returned another error.
+    Api(RequestError),
 }
 
-impl Away {
-    /// A page is shown after the login has been renewed. A form has to be sent again, by somebody who sees how things are now.
-    pub(crate) fn renew(asked: &Parts) -> Self {
-        let next = match asked.method {
-            Method::GET | Method::HEAD => asked.uri.path_and_query().map(ToString::to_string),
-            _ => page_of_form(&asked.headers, UNDONE).or_else(|| Some(format!("/?{UNDONE}"))),
+impl LoginRejection {
+    /// After renewal, a GET is repeated. A form is not replayed: the user returns to its page, sees the current state
+    /// and submits it again.
+    pub(crate) fn renew(request: &Parts) -> Self {
+        let next = match request.method {
+            Method::GET | Method::HEAD => request.uri.path_and_query().map(ToString::to_string),
+            _ => page_of_form(&request.headers, UNDONE).or_else(|| Some(format!("/?{UNDONE}"))),
         };
-        Self::Renew { next: own_page(next.as_deref()).to_owned() }
+        Self::Renew { next: local_path(next.as_deref()).to_owned() }
     }
 }
 
-/// Without a good login the browser is sent to the page for it, and comes back afterwards.
+/// Extracts the logged-in user. Without a valid login the browser goes through renewal or the login page, and then
+/// returns.
 impl FromRequestParts<Console> for User {
-    type Rejection = Away;
+    type Rejection = LoginRejection;
 
-    async fn from_request_parts(parts: &mut Parts, console: &Console) -> Result<Self, Away> {
+    async fn from_request_parts(
+        parts: &mut Parts,
+        console: &Console,
+    ) -> Result<Self, LoginRejection> {
         let peer = parts.extensions.get::<ConnectInfo<SocketAddr>>().map(|info| info.0);
         let Some(token) = access_token(&parts.headers) else {
-            return Err(Away::renew(parts));
+            return Err(LoginRejection::renew(parts));
         };
         match Self::of(console.clone(), token, peer).await {
-            Ok(user) if user.needs_factor() && !parts.uri.path().starts_with("/people") => {
-                Err(Away::Factor)
+            Ok(user) if user.needs_2fa() && !parts.uri.path().starts_with("/people") => {
+                Err(LoginRejection::TwoFactorRequired)
             }
             Ok(mut user) => {
                 user.from = page_of_form(&parts.headers, "");
-                user.is_undone = is_undone(&parts.uri);
+                user.was_discarded = was_discarded(&parts.uri);
                 Ok(user)
             }
-            Err(refused) if refused.status == StatusCode::UNAUTHORIZED => Err(Away::renew(parts)),
-            Err(refused) => Err(Away::Trouble(refused)),
+            Err(refused) if refused.status == StatusCode::UNAUTHORIZED => {
+                Err(LoginRejection::renew(parts))
+            }
+            Err(refused) => Err(LoginRejection::Api(refused)),
         }
     }
 }
@@ -124,14 +133,14 @@ struct Renew {
     next: String,
 }
 
-impl IntoResponse for Away {
+impl IntoResponse for LoginRejection {
     fn into_response(self) -> Response {
         match self {
-            // No redirect: a browser that came by a link of another site, such as a ticket, sends its cookies only once a page of
-            // ours has led it on.
+            // Not an HTTP redirect: after a link from another site, such as a ticket system, the browser sends
+            // `SameSite=Strict` cookies only once one of our own pages starts the navigation.
             Self::Renew { next } => html(&Renew { next }),
-            Self::Factor => go_to("/people#you"),
-            Self::Trouble(refused) => trouble(&refused),
+            Self::TwoFactorRequired => redirect("/people#you"),
+            Self::Api(refused) => error_page(&refused),
         }
     }
 }
@@ -147,13 +156,13 @@ struct Page {
     next: String,
     username: String,
     challenge: Option<String>,
-    wrong: Option<String>,
+    error: Option<String>,
 }
 
 impl Page {
     fn new(next: Option<&str>) -> Self {
-        let next = own_page(next).to_owned();
-        Self { next, username: String::new(), challenge: None, wrong: None }
+        let next = local_path(next).to_owned();
+        Self { next, username: String::new(), challenge: None, error: None }
     }
 }
 
@@ -161,7 +170,7 @@ async fn show(Query(Next { next }): Query<Next>) -> Response {
     html(&Page::new(next.as_deref()))
 }
 
-/// The browser with its new cookies, on the page that was wanted.
+/// Sets the token cookies and redirects to the requested page.
 fn logged_in(tokens: &TokenAnswer, next: Option<&str>) -> Response {
     let mut cookies =
         vec![(SET_COOKIE, set_cookie(ACCESS, tokens.access_token.expose(), tokens.expires_in))];
@@ -171,7 +180,7 @@ fn logged_in(tokens: &TokenAnswer, next: Option<&str>) -> Response {
         let max_age_s = until.saturating_sub(since);
         cookies.push((SET_COOKIE, set_cookie(REFRESH, refresh.expose(), max_age_s)));
     }
-    (AppendHeaders(cookies), go_to(own_page(next))).into_response()
+    (AppendHeaders(cookies), redirect(local_path(next))).into_response()
 }
 
 #[derive(Deserialize)]
@@ -187,16 +196,16 @@ async fn by_password(
     Form(Password { username, password, next }): Form<Password>,
 ) -> Response {
     let request = LoginRequest { username: username.trim().to_owned(), password };
-    let asked = (Method::POST, "/api/v1/auth/login");
-    match console.send(Some(peer), None, asked, Some(&request)).await {
+    let path = "/api/v1/auth/login";
+    match console.send(Some(peer), None, Method::POST, path, Some(&request)).await {
         Ok(LoginAnswer::Tokens(tokens)) => logged_in(&tokens, next.as_deref()),
-        Ok(LoginAnswer::Challenge(wanted)) => {
-            let challenge = Some(wanted.challenge.expose().to_owned());
+        Ok(LoginAnswer::Challenge(required)) => {
+            let challenge = Some(required.challenge.expose().to_owned());
             html(&Page { challenge, ..Page::new(next.as_deref()) })
         }
         Err(refused) => {
-            let wrong = Some(refused.to_string());
-            again(&refused, &Page { username, wrong, ..Page::new(next.as_deref()) })
+            let error = Some(refused.to_string());
+            with_error_status(&refused, &Page { username, error, ..Page::new(next.as_deref()) })
         }
     }
 }
@@ -219,17 +228,21 @@ async fn by_code(
         code: Some(code),
         ..TotpLoginRequest::default()
     };
-    let asked = (Method::POST, "/api/v1/auth/totp/login");
-    match console.send::<TokenAnswer>(Some(peer), None, asked, Some(&request)).await {
+    let path = "/api/v1/auth/totp/login";
+    match console.send::<TokenAnswer>(Some(peer), None, Method::POST, path, Some(&request)).await {
         Ok(tokens) => logged_in(&tokens, next.as_deref()),
         Err(refused) => {
-            let wrong = Some(refused.to_string());
-            again(&refused, &Page { challenge: same, wrong, ..Page::new(next.as_deref()) })
+            let error = Some(refused.to_string());
+            with_error_status(
+                &refused,
+                &Page { challenge: same, error, ..Page::new(next.as_deref()) },
+            )
         }
     }
 }
 
-/// Exchanges the refresh token, which a node takes once more within ten seconds: two tabs may come at a time.
+/// Exchanges the refresh token. A node accepts the same token again within ten seconds, since two tabs may renew at
+/// once.
 async fn renew(
     State(console): State<Console>,
     ConnectInfo(peer): ConnectInfo<SocketAddr>,
@@ -239,14 +252,14 @@ async fn renew(
     let Some(refresh_token) = cookie(&headers, REFRESH) else {
         return html(&Page::new(next.as_deref()));
     };
-    let asked = (Method::POST, "/api/v1/auth/refresh");
+    let path = "/api/v1/auth/refresh";
     let request = RefreshRequest { refresh_token };
-    match console.send::<TokenAnswer>(Some(peer), None, asked, Some(&request)).await {
+    match console.send::<TokenAnswer>(Some(peer), None, Method::POST, path, Some(&request)).await {
         Ok(tokens) => logged_in(&tokens, next.as_deref()),
         Err(refused) if refused.status == StatusCode::UNAUTHORIZED => {
             html(&Page::new(next.as_deref()))
         }
-        Err(refused) => trouble(&refused),
+        Err(refused) => error_page(&refused),
     }
 }
 
@@ -256,16 +269,24 @@ async fn logout(
     headers: HeaderMap,
 ) -> Response {
     if let Some(token) = access_token(&headers) {
-        let asked = (Method::POST, "/api/v1/auth/logout");
-        let sent = console.send::<serde_json::Value>(Some(peer), Some(&token), asked, None::<&()>);
+        let path = "/api/v1/auth/logout";
+        let sent = console.send::<serde_json::Value>(
+            Some(peer),
+            Some(&token),
+            Method::POST,
+            path,
+            None::<&()>,
+        );
         match sent.await {
-            // A login that has ended already is as wanted.
-            Err(refused) if refused.status != StatusCode::UNAUTHORIZED => return trouble(&refused),
+            // A login that has already expired counts as logged out.
+            Err(refused) if refused.status != StatusCode::UNAUTHORIZED => {
+                return error_page(&refused);
+            }
             Ok(_) | Err(_) => {}
         }
     }
-    let gone = [ACCESS, REFRESH].map(|name| (SET_COOKIE, set_cookie(name, "", 0)));
-    (AppendHeaders(gone), go_to("/login")).into_response()
+    let expired = [ACCESS, REFRESH].map(|name| (SET_COOKIE, set_cookie(name, "", 0)));
+    (AppendHeaders(expired), redirect("/login")).into_response()
 }
 
 pub(crate) fn routes() -> axum::Router<Console> {
@@ -281,7 +302,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_login_leads_to_a_page_of_this_console_only() {
+    fn a_login_redirects_only_to_local_paths() {
         for (next, want) in [
             (None, "/"),
             (Some("/subscriber/7?day=2"), "/subscriber/7?day=2"),
@@ -292,12 +313,12 @@ mod tests {
             (Some("/login"), "/"),
             (Some(""), "/"),
         ] {
-            assert_eq!(own_page(next), want, "{next:?}");
+            assert_eq!(local_path(next), want, "{next:?}");
         }
     }
 
     #[test]
-    fn a_form_that_was_not_sent_on_leads_back_to_its_own_page() {
+    fn a_discarded_form_redirects_to_its_page() {
         for (from, want) in [
             ("https://n1.example:8443/customer/ann", Some("/customer/ann?undone=1")),
             ("https://n1.example:8443/access?list=bans", Some("/access?list=bans&undone=1")),
@@ -316,7 +337,7 @@ mod tests {
     }
 
     #[test]
-    fn the_right_one_of_several_cookies_is_read() {
+    fn a_cookie_is_found_by_its_exact_name() {
         let mut headers = HeaderMap::new();
         headers.append(COOKIE, HeaderValue::from_static("a=b; __Host-tandem-next=two"));
         headers.append(COOKIE, HeaderValue::from_static("__Host-tandem=one"));

@@ -1,13 +1,16 @@
-//! Is it only her, or the whole street? Who was lost within the last hour, by port, VLAN and line, and whether they are coming back.
+//! Outages page (`/disturbances`): subscribers who dropped in the last hour, by port and VLAN, and how many are back
+//! online.
+//!
+//! The API calls a mass outage a disturbance.
 
 mod loss;
 
-use crate::client::{Console, Refused, User};
+use crate::client::{Console, RequestError, User};
 use crate::clock::Clock;
 use crate::form;
-use crate::layout::{Frame, html};
-use crate::text::{count, encoded, things};
-use crate::verdict::{Verdict, Worry};
+use crate::layout::{Layout, html};
+use crate::text::{count, plural, url_encode};
+use crate::verdict::{Severity, Verdict};
 use api::ApiError;
 use api::types::past::{Disturbance, DisturbanceList, PastList, PastSession};
 use askama::Template;
@@ -19,94 +22,98 @@ pub(crate) use loss::lost_and_back;
 use loss::{Loss, losses};
 use serde::Deserialize;
 
-/// How far back the page looks, in seconds.
-pub(crate) const PAST_S: u64 = 3600;
-/// Parts of the list of ended sessions that are read for a page, each with a thousand.
-const PARTS: usize = 10;
+/// Time window of the page, in seconds.
+pub(crate) const WINDOW_S: u64 = 3600;
+/// Most API pages of ended sessions to read, at 1,000 sessions each.
+const API_PAGES_MAX: usize = 10;
 
-/// Sessions that have ended since a time, the newest first, and whether there are more.
-async fn ended(user: &User, since: u64) -> Result<(Vec<PastSession>, bool), Refused> {
+/// Fetches the sessions that ended since `since`, newest first, and whether the list is truncated.
+async fn ended(user: &User, since: u64) -> Result<(Vec<PastSession>, bool), RequestError> {
     let path = format!("/api/v1/subscribers/past?consistency=local&limit=1000&since={since}");
     let (mut sessions, mut after) = (Vec::new(), String::new());
-    for _ in 0..PARTS {
+    for _ in 0..API_PAGES_MAX {
         let list = user.get::<PastList>(&format!("{path}{after}")).await?;
         sessions.extend(list.sessions);
         match list.next {
-            Some(next) => after = format!("&after={}", encoded(&next)),
+            Some(next) => after = format!("&after={}", url_encode(&next)),
             None => return Ok((sessions, false)),
         }
     }
     Ok((sessions, true))
 }
 
-/// All who were lost since a time, and whether some are missing.
-async fn read(user: &User, since: u64) -> Result<(Vec<Loss>, bool), Refused> {
+/// Groups the sessions that dropped since `since`. Also returns whether the list is truncated.
+async fn read(user: &User, since: u64) -> Result<(Vec<Loss>, bool), RequestError> {
     let path = format!("/api/v1/subscribers/disturbances?consistency=local&since={since}");
     let (list, ended) = tokio::join!(user.get::<DisturbanceList>(&path), ended(user, since));
-    let (ended, is_cut) = ended?;
-    Ok((losses(list?.disturbances, ended), is_cut))
+    let (ended, is_truncated) = ended?;
+    Ok((losses(list?.disturbances, ended), is_truncated))
 }
 
-/// Whether callers are alone with it, and whether the others are coming back. The newest disturbance comes first.
-fn judge(all: &[&Disturbance], clock: &Clock) -> Verdict {
+/// Summarises the mass outages in `all`, which is sorted newest first.
+fn summarise(all: &[&Disturbance], clock: &Clock) -> Verdict {
     let lost: usize = all.iter().map(|one| one.lost).sum();
     let back: usize = all.iter().map(|one| one.back).sum();
-    let subscribers = things(lost as u64, "subscriber");
-    let sentence = match all {
-        [] => "No place has lost many subscribers in the last hour.".to_owned(),
+    let subscribers = plural(lost as u64, "subscriber");
+    let summary = match all {
+        [] => "No mass outages in the last hour.".to_owned(),
         [one] => {
             let at = clock.when(one.started_at);
-            format!("{subscribers} were lost on {} at {at}.", one.interface)
+            format!("{subscribers} dropped on {} at {at}.", one.interface)
         }
         [.., first] => {
             let (times, since) = (all.len(), clock.when(first.started_at));
-            format!("{subscribers} were lost in {times} disturbances since {since}.")
+            format!("{subscribers} dropped in {times} outages since {since}.")
         }
     };
-    let away = lost.saturating_sub(back);
-    let (worry, next) = match (lost, away) {
-        (0, _) => (Worry::None, "Whoever calls is alone with it, or nearly so.".to_owned()),
-        (_, 0) => (Worry::None, "All of them are back.".to_owned()),
-        (_, away) => {
-            let worry = if away > back { Worry::Now } else { Worry::Next };
-            let (back, away) = (count(back as u64), count(away as u64));
-            (worry, format!("Back: {back}. Still away: {away}."))
+    let offline = lost.saturating_sub(back);
+    let (severity, detail) = match (lost, offline) {
+        (0, _) => (
+            Severity::Ok,
+            "Any reported fault is probably limited to one or a few lines.".to_owned(),
+        ),
+        (_, 0) => (Severity::Ok, "All are back online.".to_owned()),
+        (_, offline) => {
+            let severity = if offline > back { Severity::Critical } else { Severity::Warning };
+            let (back, offline) = (count(back as u64), count(offline as u64));
+            (severity, format!("Back online: {back}. Still offline: {offline}."))
         }
     };
-    Verdict { worry, sentence, next }
+    Verdict { severity, summary, detail }
 }
 
 #[derive(Deserialize)]
-struct Asked {
+struct Params {
     page: Option<usize>,
 }
 
 #[derive(Template)]
 #[template(path = "outages.html")]
 struct Page {
-    frame: Frame,
+    layout: Layout,
     verdict: Verdict,
     since: u64,
-    together: Vec<Loss>,
-    few: form::Part<Loss>,
-    is_cut: bool,
+    mass: Vec<Loss>,
+    isolated: form::Paged<Loss>,
+    is_truncated: bool,
 }
 
-async fn show(user: User, Query(asked): Query<Asked>) -> Result<Response, Refused> {
-    let mut frame = Frame::of(&user, "/disturbances", "").await;
-    let since = frame.clock.now.as_secs().saturating_sub(PAST_S);
-    let (losses, is_cut) = read(&user, since).await?;
-    let (together, few): (Vec<_>, _) = losses.into_iter().partition(|loss| loss.together.is_some());
-    let all: Vec<_> = together.iter().filter_map(|loss| loss.together.as_ref()).collect();
-    let verdict = judge(&all, &frame.clock);
-    frame.title.clone_from(&verdict.sentence);
-    let few = form::Part::of(few, asked.page);
-    Ok(html(&Page { frame, verdict, since, together, few, is_cut }))
+async fn show(user: User, Query(params): Query<Params>) -> Result<Response, RequestError> {
+    let mut layout = Layout::of(&user, "/disturbances", "").await;
+    let since = layout.clock.now.as_secs().saturating_sub(WINDOW_S);
+    let (losses, is_truncated) = read(&user, since).await?;
+    let (mass, isolated): (Vec<_>, _) = losses.into_iter().partition(|loss| loss.mass.is_some());
+    let all: Vec<_> = mass.iter().filter_map(|loss| loss.mass.as_ref()).collect();
+    let verdict = summarise(&all, &layout.clock);
+    layout.title.clone_from(&verdict.summary);
+    let isolated = form::Paged::of(isolated, params.page);
+    Ok(html(&Page { layout, verdict, since, mass, isolated, is_truncated }))
 }
 
-/// Who was lost at which place. `since` is that of the page with the link, so that the same ones belong together.
+/// Query parameters that select one outage. `since` comes from the linking page, so that sessions are grouped the same
+/// way.
 #[derive(Deserialize)]
-struct Wanted {
+struct OutageParams {
     since: u64,
     place: String,
     at: Option<u64>,
@@ -115,29 +122,29 @@ struct Wanted {
 
 #[derive(Template)]
 #[template(path = "outages/affected.html")]
-struct Lost {
-    frame: Frame,
-    /// What the number of a part is put behind.
+struct AffectedPage {
+    layout: Layout,
+    /// The pager's URL, without the page number.
     link: String,
-    sessions: form::Part<PastSession>,
-    is_cut: bool,
+    sessions: form::Paged<PastSession>,
+    is_truncated: bool,
 }
 
-async fn list(user: User, Query(wanted): Query<Wanted>) -> Result<Response, Refused> {
-    let (mut frame, losses) =
-        tokio::join!(Frame::of(&user, "/disturbances", ""), read(&user, wanted.since));
-    let (losses, is_cut) = losses?;
+async fn list(user: User, Query(wanted): Query<OutageParams>) -> Result<Response, RequestError> {
+    let (mut layout, losses) =
+        tokio::join!(Layout::of(&user, "/disturbances", ""), read(&user, wanted.since));
+    let (losses, is_truncated) = losses?;
     let is_wanted = |loss: &Loss| {
-        let at = loss.together.as_ref().map(|all| all.started_at);
+        let at = loss.mass.as_ref().map(|all| all.started_at);
         loss.place == wanted.place && at == wanted.at
     };
     let Some(loss) = losses.into_iter().find(is_wanted) else {
-        return Err(ApiError::not_found("anybody who was lost there and then").into());
+        return Err(ApiError::not_found("an outage on that interface at that time").into());
     };
-    frame.title = loss.sentence(&frame.clock);
+    layout.title = loss.summary(&layout.clock);
     let link = format!("{}&page=", loss.link(wanted.since));
-    let sessions = form::Part::of(loss.sessions, wanted.page);
-    Ok(html(&Lost { frame, link, sessions, is_cut }))
+    let sessions = form::Paged::of(loss.sessions, wanted.page);
+    Ok(html(&AffectedPage { layout, link, sessions, is_truncated }))
 }
 
 pub(crate) fn routes() -> Router<Console> {
@@ -153,30 +160,28 @@ mod tests {
         Clock::new("", NOW)
     }
 
-    /// One that began so many seconds ago, and from which nobody is back.
+    /// Returns an outage that began `ago_s` seconds ago, with no subscriber back online.
     pub(super) fn disturbance(interface: &str, ago_s: u64, lost: usize) -> Disturbance {
         let started_at = NOW.as_secs() - ago_s;
         Disturbance { interface: interface.to_owned(), started_at, seconds: 20, lost, back: 0 }
     }
 
     #[test]
-    fn the_first_lines_say_whether_callers_are_alone_and_who_is_back() {
-        let told = |all: &[&Disturbance]| {
-            let Verdict { worry, sentence, next } = judge(all, &clock());
-            (worry, format!("{sentence} {next}"))
+    fn the_summary_counts_dropped_and_recovered_subscribers() {
+        let describe = |all: &[&Disturbance]| {
+            let Verdict { severity, summary, detail } = summarise(all, &clock());
+            (severity, format!("{summary} {detail}"))
         };
-        assert_eq!(told(&[]).0, Worry::None);
-        let street = Disturbance { back: 290, ..disturbance("port1.100", 600, 312) };
-        let want = "312 subscribers were lost on port1.100 at 13:50. Back: 290. Still away: 22.";
-        assert_eq!(told(&[&street]), (Worry::Next, want.to_owned()));
+        assert_eq!(describe(&[]).0, Severity::Ok);
+        let vlan = Disturbance { back: 290, ..disturbance("port1.100", 600, 312) };
+        let want =
+            "312 subscribers dropped on port1.100 at 13:50. Back online: 290. Still offline: 22.";
+        assert_eq!(describe(&[&vlan]), (Severity::Warning, want.to_owned()));
         let other = disturbance("port2", 60, 400);
-        let (worry, text) = told(&[&other, &street]);
-        assert_eq!(worry, Worry::Now);
-        assert!(
-            text.starts_with("712 subscribers were lost in 2 disturbances since 13:50."),
-            "{text}"
-        );
-        let over = Disturbance { back: 312, ..street };
-        assert!(told(&[&over]).1.ends_with("All of them are back."));
+        let (severity, text) = describe(&[&other, &vlan]);
+        assert_eq!(severity, Severity::Critical);
+        assert!(text.starts_with("712 subscribers dropped in 2 outages since 13:50."), "{text}");
+        let over = Disturbance { back: 312, ..vlan };
+        assert!(describe(&[&over]).1.ends_with("All are back online."));
     }
 }

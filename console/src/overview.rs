@@ -1,4 +1,4 @@
-//! The first page: is everything served, would the next failure hurt, what just changed?
+//! Overview page: service and redundancy status, traffic charts, alerts and recent activity.
 
 mod activity;
 mod alerts;
@@ -7,15 +7,15 @@ mod websocket;
 
 use crate::capacity::{almost_full, growth};
 use crate::chart::{self, Curve};
-use crate::client::{Console, Refused, User};
+use crate::client::{Console, RequestError, User};
 use crate::clock::Clock;
 use crate::cluster::takeovers::{last, takeovers};
-use crate::layout::{Frame, first_page, go_to, html};
-use crate::live::{Now, Part};
-use crate::topology::{Drawing, draw};
-use crate::verdict::{Worry, verdict};
-use activity::{News, news};
-use alerts::{Need, lacking, lost, waiting};
+use crate::layout::{Layout, first_page, html, redirect};
+use crate::live::{Fragment, LiveView};
+use crate::topology::{Diagram, draw};
+use crate::verdict::{Severity, verdict};
+use activity::{Activity, activity};
+use alerts::{Alert, cluster_alerts, commit_alert, outage_alerts};
 use api::Permission;
 use api::types::address::PoolList;
 use api::types::history::{HistoryList, Pending};
@@ -28,7 +28,8 @@ use axum::routing::get;
 use charts::{Mark, curves, marks};
 use std::sync::Arc;
 
-/// Times that the curves can show, in seconds, and their names. A node that has just begun would have an empty day.
+/// Chart ranges in seconds, with their headings. A node that has just started uses a short one, as a full day would be
+/// mostly empty.
 const SPANS: [(u64, &str); 4] = [
     (300, "Last 5 minutes"),
     (1800, "Last 30 minutes"),
@@ -44,8 +45,8 @@ struct LastTakeover {
 
 #[derive(Template)]
 #[template(path = "overview/topology.html")]
-struct Picture {
-    drawing: Drawing,
+struct Topology {
+    diagram: Diagram,
 }
 
 #[derive(Template)]
@@ -56,31 +57,31 @@ struct Totals {
 
 #[derive(Template)]
 #[template(path = "overview/alerts.html")]
-struct Needs {
-    needs: Vec<Need>,
-    /// Whether the sentence on top already has one.
-    is_worried: bool,
+struct Alerts {
+    alerts: Vec<Alert>,
+    /// Whether the headline already reports a problem.
+    has_problem: bool,
 }
 
 #[derive(Template)]
 #[template(path = "overview/activity.html")]
-struct Recent<'a> {
-    news: Vec<News>,
+struct RecentActivity<'a> {
+    activity: Vec<Activity>,
     clock: &'a Clock,
 }
 
 #[derive(Template)]
 #[template(path = "overview.html")]
 struct Overview<'a> {
-    frame: Frame,
+    layout: Layout,
     span: &'static str,
-    present: &'a Now,
+    live: &'a LiveView,
     curves: Vec<Curve>,
     marks: Vec<Mark>,
 }
 
-/// Everything that changes, as the user may see it.
-async fn at_present(user: &User) -> Result<Arc<Now>, Refused> {
+/// Renders the live content of the page with the user's permissions.
+async fn render_live(user: &User) -> Result<Arc<LiveView>, RequestError> {
     let (status, takeovers, totals, pools, growth, pending, audit, disturbances, clock) = tokio::join!(
         user.get::<ClusterStatus>("/api/v1/cluster"),
         takeovers(user),
@@ -95,40 +96,40 @@ async fn at_present(user: &User) -> Result<Arc<Now>, Refused> {
     let (status, takeovers, now) = (status?, takeovers?, clock.now);
     let verdict = verdict(&status);
     let full = pools.ok().and_then(|list| almost_full(&list.pools, growth));
-    // A role that may not see something has the page without it.
+    // Render the page without the data that the role may not read.
     let audit = audit.map(|list| list.audit).unwrap_or_default();
     let disturbances = disturbances.map(|list| list.disturbances).unwrap_or_default();
-    let mut needs = lost(&disturbances, &clock);
-    needs.extend(waiting(pending.ok().as_ref(), now));
-    needs.extend(lacking(&status));
-    needs.extend(full.map(|text| Need { text, link: "/capacity" }));
-    let news = news(audit, disturbances, &takeovers);
+    let mut alerts = outage_alerts(&disturbances, &clock);
+    alerts.extend(commit_alert(pending.ok().as_ref(), now));
+    alerts.extend(cluster_alerts(&status));
+    alerts.extend(full.map(|text| Alert { text, link: "/capacity" }));
+    let activity = activity(audit, disturbances, &takeovers);
     let mut parts = vec![
-        Part::of("verdict", &verdict)?,
-        Part::of("takeover", &LastTakeover { last: last(&takeovers, now) })?,
-        Part::of("drawing", &Picture { drawing: draw(&status, &takeovers, now) })?,
-        Part::of("needs", &Needs { needs, is_worried: verdict.worry != Worry::None })?,
-        Part::of("recent", &Recent { news, clock: &clock })?,
+        Fragment::of("verdict", &verdict)?,
+        Fragment::of("takeover", &LastTakeover { last: last(&takeovers, now) })?,
+        Fragment::of("drawing", &Topology { diagram: draw(&status, &takeovers, now) })?,
+        Fragment::of("needs", &Alerts { alerts, has_problem: verdict.severity != Severity::Ok })?,
+        Fragment::of("recent", &RecentActivity { activity, clock: &clock })?,
     ];
     if let Ok(totals) = totals {
-        parts.push(Part::of("totals", &Totals { totals })?);
+        parts.push(Fragment::of("totals", &Totals { totals })?);
     }
-    Ok(Arc::new(Now { verdict, clock, parts }))
+    Ok(Arc::new(LiveView { verdict, clock, parts }))
 }
 
-/// The same for everybody who asks in this second.
-async fn latest(user: &User) -> Result<Arc<Now>, Refused> {
-    user.console.overview.get(user.may(), 1, at_present(user)).await
+/// Returns the live content, cached for one second.
+async fn latest(user: &User) -> Result<Arc<LiveView>, RequestError> {
+    user.console.overview.get(user.permissions(), 1, render_live(user)).await
 }
 
-async fn show(user: User) -> Result<Response, Refused> {
-    if user.lacks(Permission::ClusterRead).is_some() {
-        return Ok(go_to(first_page(user.may())));
+async fn show(user: User) -> Result<Response, RequestError> {
+    if user.missing_permission(Permission::ClusterRead).is_some() {
+        return Ok(redirect(first_page(user.permissions())));
     }
-    let present = latest(&user).await?;
-    let frame = Frame::of(&user, "/", &*present.verdict.sentence).await;
-    let to = frame.clock.now.as_secs();
-    let (span_s, name) = SPANS.into_iter().find(|(s, _)| *s >= frame.up_s).unwrap_or(SPANS[3]);
+    let live = latest(&user).await?;
+    let layout = Layout::of(&user, "/", &*live.verdict.summary).await;
+    let to = layout.clock.now.as_secs();
+    let (span_s, name) = SPANS.into_iter().find(|(s, _)| *s >= layout.up_s).unwrap_or(SPANS[3]);
     let span = (to.saturating_sub(span_s), to);
     let (curves, commits, takeovers) = tokio::join!(
         curves(&user, span),
@@ -136,8 +137,8 @@ async fn show(user: User) -> Result<Response, Refused> {
         takeovers(&user),
     );
     let commits = commits.map(|list| list.versions).unwrap_or_default();
-    let marks = marks(commits, &takeovers.unwrap_or_default(), span, &frame.clock);
-    Ok(html(&Overview { frame, span: name, present: &present, curves, marks }))
+    let marks = marks(commits, &takeovers.unwrap_or_default(), span, &layout.clock);
+    Ok(html(&Overview { layout, span: name, live: &live, curves, marks }))
 }
 
 pub(crate) fn routes() -> Router<Console> {

@@ -1,6 +1,6 @@
-//! The page of one subscriber: is it online, and if not, whose fault is it? What has it, and who changed that?
+//! Subscriber page (`/customer/{name}`): status and diagnosis, session details, history, and actions.
 //!
-//! It goes by the name, as in tickets: a session ends with each call of the router, and the page stays.
+//! The URL has the username, not the session id, so a link in a ticket stays valid when the router reconnects.
 
 mod actions;
 mod changes;
@@ -12,11 +12,11 @@ pub(crate) mod snapshot;
 mod websocket;
 
 use crate::chart::Curve;
-use crate::client::{Console, Refused, User};
-use crate::form::{Forms, Sent};
-use crate::layout::{Frame, html};
-use crate::live::Now;
-use crate::text::encoded;
+use crate::client::{Console, RequestError, User};
+use crate::form::{FormData, Forms};
+use crate::layout::{Layout, html};
+use crate::live::LiveView;
+use crate::text::url_encode;
 use api::Permission;
 use api::types::local_user::{RefusedLogin, UsageDay, UsageList, customer_name};
 use api::types::{AuditList, SubscriberDetail};
@@ -25,35 +25,33 @@ use axum::Router;
 use axum::extract::{Path, Query};
 use axum::response::{Redirect, Response};
 use axum::routing::{get, post};
-use changes::{Deed, deeds};
-use details::{Fact, contract, ticket};
+use changes::{Change, changes};
+use details::{Detail, customer_details, ticket};
 pub(crate) use details::{plan_rate, rates};
 pub(crate) use history::why;
-use history::{Strip, strip};
+use history::{Timeline, timeline};
 use model::SessionId;
 use serde::Deserialize;
-use snapshot::Known;
-use websocket::present;
+use snapshot::Snapshot;
+use websocket::live;
 
-/// Refusals on the page.
+/// Number of refused logins shown.
 const REFUSED: usize = 10;
-/// Days of usage on the page.
+/// Number of days of usage shown.
 const DAYS: usize = 14;
 
-/// Which session of the subscriber, and what was done just now.
+/// Query parameters: the session to show, and the action just completed.
 #[derive(Default, Deserialize)]
-struct Asked {
+struct Params {
     session: Option<SessionId>,
     done: Option<String>,
 }
 
-impl Asked {
-    fn words(&self) -> Option<&'static str> {
+impl Params {
+    fn success_message(&self) -> Option<&'static str> {
         match self.done.as_deref()? {
-            "disconnect" => {
-                Some("The session has ended. Most routers log in again within a minute.")
-            }
-            "rate" => Some("The new rate holds."),
+            "disconnect" => Some("Session disconnected. Most routers reconnect within a minute."),
+            "rate" => Some("Rate changed."),
             "state" | "ban" | "allowed" => Some("Done."),
             _ => None,
         }
@@ -63,64 +61,69 @@ impl Asked {
 #[derive(Template)]
 #[template(path = "subscriber.html")]
 struct Page {
-    frame: Frame,
-    known: Known,
-    present: Now,
-    strip: Strip,
+    layout: Layout,
+    snapshot: Snapshot,
+    live: LiveView,
+    timeline: Timeline,
     curves: Vec<Curve>,
-    contract: Vec<Fact>,
+    customer_details: Vec<Detail>,
     days: Vec<UsageDay>,
-    /// None for a role that may not see what others did.
-    deeds: Option<Vec<Deed>>,
+    /// `None` if the role may not read the audit log.
+    changes: Option<Vec<Change>>,
     ticket: String,
-    rate: Sent,
+    rate: FormData,
     forms: Forms,
-    /// Why the role may not change sessions and customers.
-    keeps: Option<String>,
-    /// Why it may not change what addresses may do.
-    keeps_policy: Option<String>,
+    /// Set if the role may not change sessions and customers.
+    denied: Option<String>,
+    /// Set if the role may not block or ban addresses.
+    policy_denied: Option<String>,
 }
 
 impl Page {
     fn last_refused(&self) -> &[RefusedLogin] {
-        &self.known.refused[..self.known.refused.len().min(REFUSED)]
+        &self.snapshot.refused[..self.snapshot.refused.len().min(REFUSED)]
     }
 }
 
 async fn days(user: &User, account: &str) -> Vec<UsageDay> {
-    let path = format!("/api/v1/subscribers/usage?username={}", encoded(account));
+    let path = format!("/api/v1/subscribers/usage?username={}", url_encode(account));
     let mut days = user.get::<UsageList>(&path).await.map(|list| list.days).unwrap_or_default();
     days.reverse();
     days.truncate(DAYS);
     days
 }
 
-async fn page(user: &User, name: &str, asked: &Asked, forms: Forms) -> Result<Page, Refused> {
-    let (mut frame, known) = tokio::join!(
-        Frame::of(user, "/subscribers", ""),
-        Known::of(user, name, asked.session, true)
+async fn page(
+    user: &User,
+    name: &str,
+    params: &Params,
+    forms: Forms,
+) -> Result<Page, RequestError> {
+    let (mut layout, snapshot) = tokio::join!(
+        Layout::of(user, "/subscribers", ""),
+        Snapshot::of(user, name, params.session, true)
     );
-    let known = known?;
-    let now_s = frame.clock.now.as_secs();
+    let snapshot = snapshot?;
+    let now_s = layout.clock.now.as_secs();
     let (curves, days, audit) = tokio::join!(
-        charts::day(user, known.account(), (now_s.saturating_sub(history::DAY_S), now_s)),
-        days(user, known.account()),
+        charts::load(user, snapshot.account(), (now_s.saturating_sub(history::DAY_S), now_s)),
+        days(user, snapshot.account()),
         user.get::<AuditList>("/api/v1/auth/audit?limit=1000"),
     );
-    let present = present(&known, None, true, frame.clock.clone())?;
-    let ticket = ticket(&known, &present.verdict, &frame.clock);
-    frame.title.clone_from(&present.verdict.sentence);
-    frame.done = asked.words().map(str::to_owned);
+    let live = live(&snapshot, None, true, layout.clock.clone())?;
+    let ticket = ticket(&snapshot, &live.verdict, &layout.clock);
+    layout.title.clone_from(&live.verdict.summary);
+    layout.done = params.success_message().map(str::to_owned);
     Ok(Page {
-        rate: actions::rate_form(&known, &forms),
-        contract: known.customer.as_ref().map(contract).unwrap_or_default(),
-        deeds: audit.ok().map(|list| deeds(list.audit, &known)),
-        keeps: user.lacks(Permission::SubscribersWrite),
-        keeps_policy: user.lacks(Permission::PolicyWrite),
-        strip: strip(&known, frame.clock.now),
-        frame,
-        known,
-        present,
+        rate: actions::rate_form(&snapshot, &forms),
+        customer_details: snapshot.customer.as_ref().map(customer_details).unwrap_or_default(),
+        changes: audit.ok().map(|list| changes(list.audit, &snapshot)),
+        denied: user.missing_permission(Permission::SubscribersWrite),
+        policy_denied: user.missing_permission(Permission::PolicyWrite),
+        timeline: timeline(&snapshot, layout.clock.now),
+        layout,
+        snapshot,
+        live,
         curves,
         days,
         ticket,
@@ -131,16 +134,16 @@ async fn page(user: &User, name: &str, asked: &Asked, forms: Forms) -> Result<Pa
 async fn show(
     user: User,
     Path(name): Path<String>,
-    Query(asked): Query<Asked>,
-) -> Result<Response, Refused> {
-    let page = page(&user, &customer_name(&name), &asked, Forms::default()).await?;
+    Query(params): Query<Params>,
+) -> Result<Response, RequestError> {
+    let page = page(&user, &customer_name(&name), &params, Forms::default()).await?;
     Ok(html(&page))
 }
 
-/// Lists know a session by its number.
-async fn by_session(user: User, Path(id): Path<SessionId>) -> Result<Redirect, Refused> {
+/// Redirects from a session id, which some lists link to, to the subscriber's page.
+async fn by_session(user: User, Path(id): Path<SessionId>) -> Result<Redirect, RequestError> {
     let session = user.get::<SubscriberDetail>(&format!("/api/v1/subscribers/{id}")).await?;
-    Ok(Redirect::to(&format!("/customer/{}?session={id}", encoded(&session.username))))
+    Ok(Redirect::to(&format!("/customer/{}?session={id}", url_encode(&session.username))))
 }
 
 pub(crate) fn routes() -> Router<Console> {

@@ -1,4 +1,4 @@
-//! Who is online, who uses most, and who wants in and cannot. A search with one hit leads to its page at once.
+//! Subscribers page: the session list and search. A search with exactly one match redirects to that subscriber.
 
 mod customers;
 mod export;
@@ -7,11 +7,11 @@ mod search;
 mod top_talkers;
 mod waiting;
 
-use crate::client::{Console, Refused, User};
-use crate::form::Sent;
-use crate::layout::{Frame, go_to, html};
-use crate::subscriber::snapshot::STILL_TRIES_S;
-use crate::text::{count, encoded, is, things};
+use crate::client::{Console, RequestError, User};
+use crate::form::FormData;
+use crate::layout::{Layout, html, redirect};
+use crate::subscriber::snapshot::RETRY_WINDOW_S;
+use crate::text::{count, plural, url_encode};
 use api::types::local_user::{RefusedList, RefusedLogin};
 use api::types::policy::WaitingList;
 use api::types::{SubscriberList, SubscriberSummary, SubscriberTotals};
@@ -21,74 +21,74 @@ use axum::extract::Query;
 use axum::response::Response;
 use axum::routing::get;
 use model::{SessionId, UnixMs};
-use search::{Found, Offline};
+use search::{Matches, Offline};
 use serde::Deserialize;
 use std::collections::BTreeMap;
 
-/// The lists, each with its page.
-const LISTS: &[(&str, &str)] = &[
+/// Path and label of each tab.
+const TABS: &[(&str, &str)] = &[
     ("/subscribers", "Online"),
     ("/subscribers/refused", "Refused"),
-    ("/subscribers/waiting", "Waiting"),
-    ("/subscribers/most", "Most today"),
+    ("/subscribers/waiting", "Pending"),
+    ("/subscribers/most", "Top talkers"),
     ("/subscribers/customers", "Customers"),
 ];
 
-/// Those of some values that are not empty, as further parts of a question to the API.
-fn given<const N: usize>(values: [(&str, &str); N]) -> String {
-    let given = values.iter().filter(|(_, value)| !value.is_empty());
-    given.map(|(name, value)| format!("&{name}={}", encoded(value))).collect()
+/// Formats the non-empty values as `&name=value` query parameters.
+fn query_params<const N: usize>(values: [(&str, &str); N]) -> String {
+    let query_params = values.iter().filter(|(_, value)| !value.is_empty());
+    query_params.map(|(name, value)| format!("&{name}={}", url_encode(value))).collect()
 }
 
-/// Which sessions.
+/// Query parameters of the session list.
 #[derive(Clone, Debug, Default, Deserialize)]
-struct Asked {
+struct Params {
     #[serde(default)]
     search: String,
     /// `pppoe`, `dhcp`, or empty for all.
     #[serde(default)]
     kind: String,
-    /// `rate`, or empty for the order in which they came.
+    /// `rate`, or empty for oldest first.
     #[serde(default)]
     order: String,
-    /// The last one of the page before.
+    /// Cursor: the last session of the previous page.
     after: Option<SessionId>,
 }
 
-/// Ways to come in, to choose from.
+/// Options of the session type filter.
 const KINDS: &[(&str, &str)] = &[("", "All"), ("pppoe", "PPPoE"), ("dhcp", "DHCP")];
 
-const ORDERS: &[(&str, &str)] = &[("", "Oldest session"), ("rate", "Highest rate now")];
+const ORDERS: &[(&str, &str)] = &[("", "Oldest session"), ("rate", "Highest current rate")];
 
-impl Asked {
-    fn form(&self) -> Sent {
+impl Params {
+    fn form(&self) -> FormData {
         let Self { search, kind, order, .. } = self.clone();
         [("search", search), ("kind", kind), ("order", order)].into()
     }
 
-    /// The same in a link of this console.
+    /// Returns the filter as a query string for console links.
     fn link(&self) -> String {
-        format!("search={}&kind={}", encoded(self.search.trim()), encoded(&self.kind))
+        format!("search={}&kind={}", url_encode(self.search.trim()), url_encode(&self.kind))
     }
 
-    /// The same in a question to the API.
+    /// Returns the filter as query parameters for the API.
     fn query(&self) -> String {
         let after = self.after.map(|after| after.to_string()).unwrap_or_default();
         let (search, kind, order) = (self.search.trim(), &self.kind, &self.order);
-        given([("search", search), ("type", kind), ("order", order), ("after", &after)])
+        query_params([("search", search), ("type", kind), ("order", order), ("after", &after)])
     }
 }
 
-/// What a list with parts is asked for.
+/// Query parameters of a paginated list.
 #[derive(Default, Deserialize)]
-struct Listed {
+struct ListParams {
     #[serde(default)]
     search: String,
     page: Option<usize>,
 }
 
-/// Something that stands in the first lines, with the page that has more of it.
-struct Lead {
+/// A summary line below the headline, with a link to the details.
+struct Highlight {
     text: String,
     link: &'static str,
 }
@@ -96,92 +96,85 @@ struct Lead {
 #[derive(Template)]
 #[template(path = "subscribers.html")]
 struct Page {
-    frame: Frame,
-    leads: Vec<Lead>,
-    asked: Asked,
+    layout: Layout,
+    highlights: Vec<Highlight>,
+    params: Params,
     sessions: Vec<SubscriberSummary>,
     next: Option<SessionId>,
-    /// Customers and refused logins that a search has found as well.
+    /// Search matches without a session: customers and refused logins.
     offline: Vec<Offline>,
 }
 
-/// How many are online, by the way they came.
+/// Summarises the online sessions by type.
 fn online(totals: &SubscriberTotals) -> String {
-    let kinds = [
-        (totals.pppoe, "by PPPoE"),
-        (totals.dhcp, "by DHCP"),
-        (totals.statics, "with a static address"),
-    ];
+    let kinds = [(totals.pppoe, "PPPoE"), (totals.dhcp, "DHCP"), (totals.statics, "static")];
     let kinds =
         kinds.iter().filter(|(n, _)| *n > 0).map(|(n, kind)| format!("{} {kind}", count(*n)));
     let kinds: Vec<_> = kinds.collect();
     match &kinds[..] {
-        [] => "Nobody is online.".to_owned(),
-        _ => {
-            let (all, is) = (count(totals.total), is(totals.total));
-            format!("{all} {is} online: {}.", kinds.join(", "))
-        }
+        [] => "No subscribers online.".to_owned(),
+        _ => format!("{} online: {}.", plural(totals.total, "subscriber"), kinds.join(", ")),
     }
 }
 
-/// Who was refused a moment ago, and what for, the most frequent reason first.
-fn still_refused(refused: &[RefusedLogin], now: UnixMs) -> Option<String> {
+/// Summarises the recently refused logins and their most frequent reason.
+fn recent_refusals(refused: &[RefusedLogin], now: UnixMs) -> Option<String> {
     let mut reasons: BTreeMap<&str, u64> = BTreeMap::new();
-    for login in refused.iter().filter(|login| login.at + STILL_TRIES_S > now.as_secs()) {
+    for login in refused.iter().filter(|login| login.at + RETRY_WINDOW_S > now.as_secs()) {
         *reasons.entry(&login.reason).or_default() += 1;
     }
     let all: u64 = reasons.values().sum();
     let (reason, times) = reasons.into_iter().max_by_key(|(_, n)| *n)?;
-    let most = if times == all { "" } else { ", most for" };
-    Some(format!("{} refused in the last 15 minutes{most}: {reason}", things(all, "login")))
+    let most = if times == all { "" } else { ", most often" };
+    Some(format!("{} refused in the last 15 minutes{most}: {reason}", plural(all, "login")))
 }
 
-fn leads(refused: &[RefusedLogin], waiting: Option<usize>, now: UnixMs) -> Vec<Lead> {
-    let refused = still_refused(refused, now);
-    let refused = refused.map(|text| Lead { text, link: "/subscribers/refused" });
-    let waiting = waiting.filter(|n| *n > 0).map(waiting::words);
-    let waiting = waiting.map(|text| Lead { text, link: "/subscribers/waiting" });
-    let most = Lead { text: "Who has carried most today?".to_owned(), link: "/subscribers/most" };
+fn highlights(refused: &[RefusedLogin], waiting: Option<usize>, now: UnixMs) -> Vec<Highlight> {
+    let refused = recent_refusals(refused, now);
+    let refused = refused.map(|text| Highlight { text, link: "/subscribers/refused" });
+    let waiting = waiting.filter(|n| *n > 0).map(waiting::summary);
+    let waiting = waiting.map(|text| Highlight { text, link: "/subscribers/waiting" });
+    let most = Highlight { text: "Top talkers today".to_owned(), link: "/subscribers/most" };
     refused.into_iter().chain(waiting).chain([most]).collect()
 }
 
-/// All who are online, in parts.
-async fn all(user: &User, asked: Asked) -> Result<Response, Refused> {
-    let list = format!("/api/v1/subscribers?limit=100{}", asked.query());
-    let (mut frame, list, totals, refused, waiting) = tokio::join!(
-        Frame::of(user, "/subscribers", ""),
+/// Renders a page of all online sessions.
+async fn all(user: &User, params: Params) -> Result<Response, RequestError> {
+    let list = format!("/api/v1/subscribers?limit=100{}", params.query());
+    let (mut layout, list, totals, refused, waiting) = tokio::join!(
+        Layout::of(user, "/subscribers", ""),
         user.get::<SubscriberList>(&list),
         user.get::<SubscriberTotals>("/api/v1/subscribers/summary"),
         user.get::<RefusedList>("/api/v1/subscribers/refused?limit=1000"),
         user.get::<WaitingList>("/api/v1/policy/waiting"),
     );
     let list = list?;
-    frame.title = online(&totals?);
+    layout.title = online(&totals?);
     let refused = refused.map(|list| list.refused).unwrap_or_default();
-    let leads = leads(&refused, waiting.ok().map(|list| list.count), frame.clock.now);
+    let highlights = highlights(&refused, waiting.ok().map(|list| list.count), layout.clock.now);
     let (sessions, next) = (list.sessions, list.next);
-    Ok(html(&Page { frame, leads, asked, sessions, next, offline: Vec::new() }))
+    Ok(html(&Page { layout, highlights, params, sessions, next, offline: Vec::new() }))
 }
 
-/// Whoever a text may mean.
-async fn search(user: &User, asked: Asked) -> Result<Response, Refused> {
-    let (mut frame, found) =
-        tokio::join!(Frame::of(user, "/subscribers", ""), Found::of(user, &asked));
-    let found = found?;
-    if let Some(name) = found.only(&asked) {
-        return Ok(go_to(&format!("/customer/{}", encoded(name))));
+/// Renders the search results, or redirects if there is exactly one match.
+async fn search(user: &User, params: Params) -> Result<Response, RequestError> {
+    let (mut layout, matches) =
+        tokio::join!(Layout::of(user, "/subscribers", ""), Matches::of(user, &params));
+    let matches = matches?;
+    if let Some(name) = matches.unique_match(&params) {
+        return Ok(redirect(&format!("/customer/{}", url_encode(name))));
     }
-    let offline = found.offline();
-    frame.title = found.words(asked.search.trim(), offline.len());
-    let (sessions, next) = (found.sessions.sessions, found.sessions.next);
-    Ok(html(&Page { frame, leads: Vec::new(), asked, sessions, next, offline }))
+    let offline = matches.offline();
+    layout.title = matches.headline(params.search.trim(), offline.len());
+    let (sessions, next) = (matches.sessions.sessions, matches.sessions.next);
+    Ok(html(&Page { layout, highlights: Vec::new(), params, sessions, next, offline }))
 }
 
-async fn show(user: User, Query(asked): Query<Asked>) -> Result<Response, Refused> {
-    if asked.search.trim().is_empty() {
-        all(&user, asked).await
+async fn show(user: User, Query(params): Query<Params>) -> Result<Response, RequestError> {
+    if params.search.trim().is_empty() {
+        all(&user, params).await
     } else {
-        search(&user, asked).await
+        search(&user, params).await
     }
 }
 
@@ -190,7 +183,7 @@ pub(crate) fn routes() -> Router<Console> {
         .route("/subscribers", get(show))
         .route("/subscribers/export", get(export::send))
         .route("/subscribers/refused", get(refused::show))
-        .route("/subscribers/waiting", get(waiting::show).post(waiting::let_in))
+        .route("/subscribers/waiting", get(waiting::show).post(waiting::allow))
         .route("/subscribers/most", get(top_talkers::show))
         .route("/subscribers/customers", get(customers::show))
 }
@@ -201,19 +194,22 @@ mod tests {
     use crate::subscriber::snapshot::example::{NOW, refusal};
 
     #[test]
-    fn the_first_lines_count_who_is_online_and_who_still_wants_in() {
+    fn the_summary_counts_online_sessions_and_recent_refusals() {
         let totals = SubscriberTotals { total: 8412, pppoe: 8001, dhcp: 411, statics: 0 };
-        assert_eq!(online(&totals), "8\u{202f}412 are online: 8\u{202f}001 by PPPoE, 411 by DHCP.");
-        assert_eq!(online(&SubscriberTotals::default()), "Nobody is online.");
-        let old = refusal("unknown user", 2 * STILL_TRIES_S);
-        assert_eq!(still_refused(std::slice::from_ref(&old), NOW), None);
+        assert_eq!(
+            online(&totals),
+            "8\u{202f}412 subscribers online: 8\u{202f}001 PPPoE, 411 DHCP."
+        );
+        assert_eq!(online(&SubscriberTotals::default()), "No subscribers online.");
+        let old = refusal("unknown user", 2 * RETRY_WINDOW_S);
+        assert_eq!(recent_refusals(std::slice::from_ref(&old), NOW), None);
         let refused = [
             refusal("wrong password", 1),
             refusal("unknown user", 2),
             refusal("wrong password", 3),
             old,
         ];
-        let want = "3 logins refused in the last 15 minutes, most for: wrong password";
-        assert_eq!(still_refused(&refused, NOW).as_deref(), Some(want));
+        let want = "3 logins refused in the last 15 minutes, most often: wrong password";
+        assert_eq!(recent_refusals(&refused, NOW).as_deref(), Some(want));
     }
 }

@@ -1,96 +1,101 @@
-//! The drawing of the first page: for each group the way from access to core, thick through its owner, dashed through those who are ready.
+//! Topology diagram of the overview: one path from access to core per group and node, thick for the active node and
+//! dashed for standbys.
 
 use crate::cluster::takeovers::gap;
 use api::types::past::Takeover;
 use api::types::{ClusterStatus, GroupStatus};
 use model::{Fence, NodeRole, UnixMs};
 
-/// Height of one node's way, in units of the picture.
+/// Height of one node's path, in SVG units.
 const ROW: u32 = 42;
-/// Height of a group's name.
+/// Height of a group's heading.
 const HEAD: u32 = 24;
-/// For how long a way is marked after its group has moved to it, in seconds.
+/// Time for which a path stays marked after a failover, in seconds.
 const MARKED_S: u64 = 60;
 
-/// The way through one node.
-pub(crate) struct Way {
+/// The forwarding path through one node.
+pub(crate) struct NodePath {
     pub(crate) y: u32,
     pub(crate) node: String,
-    /// Beside the name: what it is, or what it lacks.
+    /// Text next to the name: the node's role, or the reason why it is ineligible.
     pub(crate) about: String,
-    /// `owner`, `ready` or `away`, for the style sheet.
+    /// CSS class: `owner`, `ready` or `away`.
     pub(crate) class: &'static str,
-    /// What it cost that the group has moved here a moment ago.
+    /// The outage, if the group has just failed over to this node.
     pub(crate) moved: Option<String>,
 }
 
-/// One group with its ways.
+/// One group with its paths.
 pub(crate) struct Band {
     pub(crate) name: String,
     pub(crate) y: u32,
-    pub(crate) ways: Vec<Way>,
+    pub(crate) paths: Vec<NodePath>,
 }
 
-/// The whole picture.
-pub(crate) struct Drawing {
+/// The whole diagram.
+pub(crate) struct Diagram {
     pub(crate) height: u32,
     pub(crate) bands: Vec<Band>,
-    /// The members without a packet side.
+    /// State of the witness nodes.
     pub(crate) witnesses: String,
-    /// The same in words, for those who do not see it.
-    pub(crate) words: String,
+    /// Text alternative for screen readers.
+    pub(crate) alt_text: String,
 }
 
-/// What the last move of a group cost, for a minute.
+/// Returns the outage of the group's last failover, for one minute after it.
 fn moved(group: &GroupStatus, takeovers: &[Takeover], now: UnixMs) -> Option<String> {
     let last = takeovers.iter().find(|one| one.group == group.name)?;
     let is_fresh = last.at + MARKED_S > now.as_secs() && last.from.is_some();
     is_fresh.then(|| gap(last).unwrap_or_else(|| "just now".to_owned()))
 }
 
-fn ways(group: &GroupStatus, moved: Option<&String>, top: u32) -> Vec<Way> {
+fn paths(group: &GroupStatus, moved: Option<&String>, top: u32) -> Vec<NodePath> {
     let mut nodes: Vec<_> = group.nodes.iter().collect();
     let is_owner = |name: &str| group.owner.as_deref() == Some(name);
-    // The order stays the same in a takeover, so that the thick way is seen to move.
+    // Sort by name, so that a failover moves the thick line instead of reordering the rows.
     nodes.sort_by(|a, b| a.name.cmp(&b.name));
-    let ways = nodes.into_iter().zip(0..).map(|(node, n)| {
+    let paths = nodes.into_iter().zip(0..).map(|(node, n)| {
         let (class, about) = match (is_owner(&node.name), node.fence, node.eligible) {
-            (true, Some(Fence::Open), _) => ("owner", format!("serves {}", group.name)),
-            (true, _, _) => ("away", "owner, but its fence is shut".to_owned()),
-            (false, _, true) => ("ready", "ready to take over".to_owned()),
+            (true, Some(Fence::Open), _) => ("owner", "active, forwarding".to_owned()),
+            (true, _, _) => ("away", "assigned, but fenced".to_owned()),
+            (false, _, true) => ("ready", "standby, ready".to_owned()),
             (false, _, false) => {
                 ("away", node.reason.clone().unwrap_or_else(|| "not ready".to_owned()))
             }
         };
         let moved = moved.filter(|_| is_owner(&node.name)).cloned();
-        Way { y: top + n * ROW, node: node.name.clone(), about, class, moved }
+        NodePath { y: top + n * ROW, node: node.name.clone(), about, class, moved }
     });
-    ways.collect()
+    paths.collect()
 }
 
-/// Draws a cluster, of which the newest takeover comes first.
-pub(crate) fn draw(status: &ClusterStatus, takeovers: &[Takeover], now: UnixMs) -> Drawing {
+/// Lays out the diagram. `takeovers` is sorted newest first.
+pub(crate) fn draw(status: &ClusterStatus, takeovers: &[Takeover], now: UnixMs) -> Diagram {
     let mut bands = Vec::new();
     let mut y = 0;
     for group in &status.groups {
         let moved = moved(group, takeovers, now);
-        let ways = ways(group, moved.as_ref(), y + HEAD);
-        let height = HEAD + ROW * u32::try_from(ways.len()).unwrap_or(0);
-        bands.push(Band { name: group.name.clone(), y, ways });
+        let paths = paths(group, moved.as_ref(), y + HEAD);
+        let height = HEAD + ROW * u32::try_from(paths.len()).unwrap_or(0);
+        bands.push(Band { name: group.name.clone(), y, paths });
         y += height;
     }
-    let words = bands.iter().flat_map(|band| {
-        band.ways.iter().map(|way| {
-            let moved = way.moved.as_ref().map(|cost| format!(", moved here: {cost}"));
-            format!("{}: {} {}{}.", band.name, way.node, way.about, moved.unwrap_or_default())
+    let alt_text = bands.iter().flat_map(|band| {
+        band.paths.iter().map(|path| {
+            let moved = path.moved.as_ref().map(|outage| format!(", failed over here: {outage}"));
+            format!("{}: {} {}{}.", band.name, path.node, path.about, moved.unwrap_or_default())
         })
     });
     let witnesses = status.nodes.iter().filter(|node| node.role == NodeRole::Witness).map(|node| {
-        format!("{} {}", node.name, if node.reachable { "votes" } else { "is not heard" })
+        format!(
+            "Witness {} {}",
+            node.name,
+            if node.reachable { "is online" } else { "is unreachable" }
+        )
     });
-    Drawing {
+    Diagram {
         height: y.max(ROW),
-        words: words.collect::<Vec<_>>().join(" "),
+        alt_text: alt_text.collect::<Vec<_>>().join(" "),
         witnesses: witnesses.collect::<Vec<_>>().join(", "),
         bands,
     }
@@ -103,7 +108,7 @@ mod tests {
     use serde_json::json;
 
     #[test]
-    fn a_group_that_has_just_moved_is_marked_where_it_is_now() {
+    fn a_recent_failover_is_marked_on_the_new_active_node() {
         let node = |name: &str, fence: &str| json!({ "name": name, "programmed_revision": 9, "eligible": true, "reason": null, "fence": fence });
         let status = json!({
             "cluster_id": "c", "leader": "n2", "term": 1, "revision": 9, "nodes": [],
@@ -115,8 +120,8 @@ mod tests {
         });
         let status = serde_json::from_value(status).unwrap();
         let marks = |takeover| -> Vec<Option<String>> {
-            let drawing = draw(&status, &[takeover], UnixMs(1_000_000));
-            drawing.bands[0].ways.iter().map(|way| way.moved.clone()).collect()
+            let diagram = draw(&status, &[takeover], UnixMs(1_000_000));
+            diagram.bands[0].paths.iter().map(|path| path.moved.clone()).collect()
         };
         let gap = Some((14, 204));
         assert_eq!(

@@ -1,4 +1,4 @@
-//! Who may do what, and which keys are old? Webhooks stand here as well: they are other programs' way to know.
+//! Users page (`/accounts`): the user's own 2FA, accounts, roles, API keys and webhooks.
 
 mod accounts;
 mod api_keys;
@@ -7,11 +7,11 @@ mod roles;
 mod two_factor;
 mod webhooks;
 
-use crate::client::{Console, Refused, User};
-use crate::form::{Forms, Part, Sent, Wanted, answer};
-use crate::layout::{Frame, back_to, html};
-use crate::text::{ago, things};
-use accounts::Person;
+use crate::client::{Console, RequestError, User};
+use crate::form::{FormData, Forms, Paged, Pagination, redirect_or_render};
+use crate::layout::{Layout, html, redirect_back};
+use crate::text::{duration, plural};
+use accounts::Account;
 use api::types::webhook::WebhookList;
 use api::types::{ApiKeyInfo, ApiKeyList, RoleInfo, RoleList, UserInfo, UserList};
 use api::{Permission, PermissionSet};
@@ -22,93 +22,93 @@ use axum::extract::Query;
 use axum::response::Response;
 use axum::routing::get;
 use model::{ApiRole, Secret, UnixMs};
-use webhooks::Hook;
+use webhooks::WebhookRow;
 
-/// Users and what they may do.
-struct Team {
-    people: Part<Person>,
-    /// The form for another one, who only looks unless somebody says more.
-    new: Sent,
+/// The sections that need permission to read users.
+struct Directory {
+    accounts: Paged<Account>,
+    /// The "Add a user" form; the role defaults to viewer.
+    new: FormData,
     roles: Vec<RoleInfo>,
-    /// The same to choose from, with what they are for.
+    /// The roles as options of a select field.
     choices: Vec<(String, String)>,
-    keys: Part<Key>,
+    keys: Paged<Key>,
 }
 
 #[derive(Template)]
 #[template(path = "users.html")]
 struct Page {
-    frame: Frame,
+    layout: Layout,
     forms: Forms,
     role: String,
-    has_factor: bool,
-    needs_factor: bool,
-    /// Absent for a role that may not see other users.
-    team: Option<Team>,
-    hooks: Option<Vec<Hook>>,
-    sentence: String,
-    keeps: Option<String>,
-    keeps_hooks: Option<String>,
+    has_2fa: bool,
+    needs_2fa: bool,
+    /// `None` if the role may not read users.
+    directory: Option<Directory>,
+    hooks: Option<Vec<WebhookRow>>,
+    summary: String,
+    denied: Option<String>,
+    hooks_denied: Option<String>,
     may_see_logins: bool,
 }
 
-/// Something that is shown this once.
+/// Page that shows a new secret once.
 #[derive(Template)]
 #[template(path = "users/secret.html")]
-struct Once {
-    frame: Frame,
+struct SecretPage {
+    layout: Layout,
     title: String,
     about: &'static str,
     secret: Secret,
 }
 
-impl Once {
+impl SecretPage {
     async fn show(
         user: &User,
         title: String,
         about: &'static str,
         secret: Secret,
-    ) -> Result<Response, Refused> {
-        let frame = Frame::of(user, "/people", &*title).await;
-        Ok(html(&Self { frame, title, about, secret }))
+    ) -> Result<Response, RequestError> {
+        let layout = Layout::of(user, "/people", &*title).await;
+        Ok(html(&Self { layout, title, about, secret }))
     }
 }
 
-/// Roles to choose from.
+/// Returns the roles as select options, with their descriptions.
 fn choices(roles: &[RoleInfo]) -> Vec<(String, String)> {
-    let words = |role: &RoleInfo| match role.description.as_str() {
+    let label = |role: &RoleInfo| match role.description.as_str() {
         "" => role.name.clone(),
         about => format!("{}: {about}", role.name),
     };
-    roles.iter().map(|role| (role.name.clone(), words(role))).collect()
+    roles.iter().map(|role| (role.name.clone(), label(role))).collect()
 }
 
-/// What needs a look: logins that a password alone opens, and the oldest key.
-fn sentence(people: &[UserInfo], keys: &[ApiKeyInfo], now: UnixMs) -> String {
-    let may = || people.iter().filter(|person| person.enabled);
-    let bare = may().filter(|person| !person.totp_enabled).count();
-    let mut told = format!("{} may log in", things(may().count() as u64, "user"));
-    told += &match bare {
-        0 => ", all with a second factor.".to_owned(),
-        n => format!(", {n} of them without a second factor."),
+/// Summarises the security risks: users without 2FA, and the oldest API key.
+fn summary(accounts: &[UserInfo], keys: &[ApiKeyInfo], now: UnixMs) -> String {
+    let enabled = || accounts.iter().filter(|account| account.enabled);
+    let without_2fa = enabled().filter(|account| !account.totp_enabled).count();
+    let mut text = plural(enabled().count() as u64, "enabled user");
+    text += &match without_2fa {
+        0 => ", all with 2FA.".to_owned(),
+        n => format!(", {n} of them without 2FA."),
     };
     if let Some(key) = keys.iter().min_by_key(|key| key.created_at) {
-        let age = ago(now.as_secs().saturating_sub(key.created_at));
-        told += &format!(" The oldest key, {} of {}, is {age} old.", key.name, key.owner);
+        let age = duration(now.as_secs().saturating_sub(key.created_at));
+        text += &format!(" The oldest API key, {} of {}, is {age} old.", key.name, key.owner);
     }
-    told
+    text
 }
 
-/// The permissions by what they are about.
+/// Permission checkboxes, grouped by category.
 struct Permissions(Vec<(&'static str, Vec<Choice>)>);
 
-/// A permission to tick.
+/// One permission checkbox.
 struct Choice {
     name: &'static str,
     action: &'static str,
-    is_given: bool,
-    /// Nobody gives what they have not.
-    may_give: bool,
+    is_granted: bool,
+    /// Users can grant only permissions that they hold themselves.
+    may_grant: bool,
 }
 
 impl Permissions {
@@ -118,8 +118,8 @@ impl Permissions {
             let choice = Choice {
                 name: one.as_str(),
                 action: one.action(),
-                is_given: given.contains(*one),
-                may_give: user.may().contains(*one),
+                is_granted: given.contains(*one),
+                may_grant: user.permissions().contains(*one),
             };
             match groups.iter_mut().find(|(about, _)| *about == one.category()) {
                 Some((_, choices)) => choices.push(choice),
@@ -130,56 +130,56 @@ impl Permissions {
     }
 }
 
-async fn page(user: &User, wanted: &Wanted, forms: Forms) -> Result<Page, Refused> {
-    let (frame, people, roles, keys, hooks) = tokio::join!(
-        Frame::of(user, "/people", "People"),
+async fn page(user: &User, pagination: &Pagination, forms: Forms) -> Result<Page, RequestError> {
+    let (layout, accounts, roles, keys, hooks) = tokio::join!(
+        Layout::of(user, "/people", "Users"),
         user.get::<UserList>("/api/v1/auth/users"),
         user.get::<RoleList>("/api/v1/auth/roles"),
         user.get::<ApiKeyList>("/api/v1/auth/api-keys"),
         user.get::<WebhookList>("/api/v1/webhooks"),
     );
-    let (mut team, mut told) = (None, String::new());
-    if let (Ok(people), Ok(roles), Ok(keys)) = (people, roles, keys) {
-        told = sentence(&people.users, &keys.api_keys, frame.clock.now);
-        let people = people.users.into_iter().map(|person| Person::of(person, &frame));
-        let keys = keys.api_keys.into_iter().map(|key| Key::of(key, &frame));
-        team = Some(Team {
-            people: Part::of(people.collect(), wanted.page("users")),
+    let (mut directory, mut text) = (None, String::new());
+    if let (Ok(accounts), Ok(roles), Ok(keys)) = (accounts, roles, keys) {
+        text = summary(&accounts.users, &keys.api_keys, layout.clock.now);
+        let accounts = accounts.users.into_iter().map(|account| Account::of(account, &layout));
+        let keys = keys.api_keys.into_iter().map(|key| Key::of(key, &layout));
+        directory = Some(Directory {
+            accounts: Paged::of(accounts.collect(), pagination.page("users")),
             new: forms.get("users").clone().with("role", ApiRole::VIEWER),
             choices: choices(&roles.roles),
             roles: roles.roles,
-            keys: Part::of(keys.collect(), wanted.page("keys")),
+            keys: Paged::of(keys.collect(), pagination.page("keys")),
         });
     }
     let hooks = hooks.ok().map(|list| list.webhooks);
     Ok(Page {
         forms,
         role: user.me.role.to_string(),
-        has_factor: user.me.totp_enabled,
-        needs_factor: user.needs_factor(),
-        team,
-        hooks: hooks.map(|all| all.into_iter().map(|hook| Hook::of(hook, &frame)).collect()),
-        sentence: told,
-        keeps: user.lacks(Permission::UsersWrite),
-        keeps_hooks: user.lacks(Permission::WebhooksWrite),
-        may_see_logins: user.may().contains(Permission::SettingsRead),
-        frame,
+        has_2fa: user.me.totp_enabled,
+        needs_2fa: user.needs_2fa(),
+        directory,
+        hooks: hooks.map(|all| all.into_iter().map(|hook| WebhookRow::of(hook, &layout)).collect()),
+        summary: text,
+        denied: user.missing_permission(Permission::UsersWrite),
+        hooks_denied: user.missing_permission(Permission::WebhooksWrite),
+        may_see_logins: user.permissions().contains(Permission::SettingsRead),
+        layout,
     })
 }
 
-async fn show(user: User, Query(wanted): Query<Wanted>) -> Result<Response, Refused> {
-    Ok(html(&page(&user, &wanted, Forms::default()).await?))
+async fn show(user: User, Query(pagination): Query<Pagination>) -> Result<Response, RequestError> {
+    Ok(html(&page(&user, &pagination, Forms::default()).await?))
 }
 
-/// The page after something was done, or with the reason why it was not.
-async fn after<T>(
+/// Redirects on success; otherwise renders the page with the error.
+async fn finish<T>(
     user: &User,
-    form: (&'static str, Sent),
-    done: Result<T, Refused>,
-) -> Result<Response, Refused> {
-    let next = back_to(user, "/people", form.0);
-    let same = async |forms| page(user, &Wanted::default(), forms).await;
-    answer(done, next, form, same).await
+    form: (&'static str, FormData),
+    done: Result<T, RequestError>,
+) -> Result<Response, RequestError> {
+    let next = redirect_back(user, "/people", form.0);
+    let same = async |forms| page(user, &Pagination::default(), forms).await;
+    redirect_or_render(done, next, form, same).await
 }
 
 pub(crate) fn routes() -> Router<Console> {
@@ -199,13 +199,13 @@ mod tests {
     use serde_json::json;
 
     #[test]
-    fn the_first_line_names_what_needs_a_look() {
-        let person = |name: &str, enabled: bool, factor: bool| -> UserInfo {
-            let person = json!({
+    fn the_summary_reports_users_without_2fa_and_the_oldest_key() {
+        let account = |name: &str, enabled: bool, factor: bool| -> UserInfo {
+            let account = json!({
                 "id": name, "username": name, "role": "viewer", "role_id": "viewer", "enabled": enabled,
                 "totp_enabled": factor, "auth_provider": "local", "created_at": null, "revision": 1
             });
-            serde_json::from_value(person).unwrap()
+            serde_json::from_value(account).unwrap()
         };
         let key = |name: &str, created_at: u64| -> ApiKeyInfo {
             let key = json!({
@@ -214,16 +214,13 @@ mod tests {
             });
             serde_json::from_value(key).unwrap()
         };
-        let people =
-            [person("ann", true, true), person("bob", true, false), person("eve", false, false)];
+        let accounts =
+            [account("ann", true, true), account("bob", true, false), account("eve", false, false)];
         let now = UnixMs(10 * 86_400_000);
         assert_eq!(
-            sentence(&people, &[key("new", 9 * 86_400), key("ci", 86_400)], now),
-            "2 users may log in, 1 of them without a second factor. The oldest key, ci of ann, is 9 days old."
+            summary(&accounts, &[key("new", 9 * 86_400), key("ci", 86_400)], now),
+            "2 enabled users, 1 of them without 2FA. The oldest API key, ci of ann, is 9 days old."
         );
-        assert_eq!(
-            sentence(&people[..1], &[], now),
-            "1 user may log in, all with a second factor."
-        );
+        assert_eq!(summary(&accounts[..1], &[], now), "1 enabled user, all with 2FA.");
     }
 }

@@ -1,51 +1,51 @@
-//! The sentence on top of the first page: is everything served, and what would the next failure do?
+//! The status headline of a page, and its computation for the cluster: whether all groups are in service and redundant.
 
 use api::types::{ClusterStatus, GroupNodeStatus, GroupStatus, NodeStatus};
 use askama::Template;
 use model::{Fence, NodeRole};
 
-/// How much of a worry it is. Shape and words say the same as the colour.
+/// Severity of a status. A symbol and the text convey it as well as the colour.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Worry {
-    /// All served, and the next failure is harmless.
-    None,
-    /// All served, and the next failure would hurt.
-    Next,
-    /// Somebody is not served.
-    Now,
+pub(crate) enum Severity {
+    /// In service, and able to survive a failure.
+    Ok,
+    /// In service, but another failure would cause an outage.
+    Warning,
+    /// Subscribers are out of service.
+    Critical,
 }
 
-impl Worry {
-    /// The class of the style sheet.
+impl Severity {
+    /// Returns the CSS class.
     pub(crate) fn class(self) -> &'static str {
         match self {
-            Self::None => "good",
-            Self::Next => "warn",
-            Self::Now => "bad",
+            Self::Ok => "good",
+            Self::Warning => "warn",
+            Self::Critical => "bad",
         }
     }
 
-    /// A sign that is told apart without colours.
+    /// Returns a symbol that does not depend on colour.
     pub(crate) fn sign(self) -> &'static str {
         match self {
-            Self::None => "✓",
-            Self::Next => "!",
-            Self::Now => "✕",
+            Self::Ok => "✓",
+            Self::Warning => "!",
+            Self::Critical => "✕",
         }
     }
 }
 
-/// What a page says first.
+/// The status shown at the top of a page.
 #[derive(Clone, Debug, PartialEq, Eq, Template)]
 #[template(path = "verdict.html")]
 pub(crate) struct Verdict {
-    pub(crate) worry: Worry,
-    pub(crate) sentence: String,
-    /// What it means, or what to do first.
-    pub(crate) next: String,
+    pub(crate) severity: Severity,
+    pub(crate) summary: String,
+    /// An explanation or the suggested action.
+    pub(crate) detail: String,
 }
 
-/// Names with commas, and `and` before the last one.
+/// Joins names with commas and a final `and`.
 fn list(names: &[&str]) -> String {
     match names {
         [] => String::new(),
@@ -54,24 +54,24 @@ fn list(names: &[&str]) -> String {
     }
 }
 
-/// Whether somebody forwards the packets of a group.
+/// Whether a node is forwarding the group's traffic.
 pub(crate) fn is_served(group: &GroupStatus) -> bool {
     group.fence == Some(Fence::Open)
 }
 
-/// The nodes that do not own a group.
-fn others(group: &GroupStatus) -> impl Iterator<Item = &GroupNodeStatus> {
+/// Returns the group's standby nodes.
+fn standbys(group: &GroupStatus) -> impl Iterator<Item = &GroupNodeStatus> {
     group.nodes.iter().filter(|node| Some(&node.name) != group.owner.as_ref())
 }
 
-/// The nodes that could take a group from its owner now.
+/// Returns the standby nodes that are eligible to take over.
 fn successors(group: &GroupStatus) -> impl Iterator<Item = &str> {
-    others(group).filter(|node| node.eligible).map(|node| node.name.as_str())
+    standbys(group).filter(|node| node.eligible).map(|node| node.name.as_str())
 }
 
-/// Why no other node could take a group over.
-fn obstacle(group: &GroupStatus) -> String {
-    let reasons: Vec<String> = others(group)
+/// Explains why no standby is eligible.
+fn ineligibility(group: &GroupStatus) -> String {
+    let reasons: Vec<String> = standbys(group)
         .map(|node| match &node.reason {
             Some(reason) => format!("{}: {reason}", node.name),
             None => format!("{} is not ready", node.name),
@@ -80,69 +80,81 @@ fn obstacle(group: &GroupStatus) -> String {
     if reasons.is_empty() { "there is no second data node".to_owned() } else { reasons.join("; ") }
 }
 
-/// The members without which the next one that fails takes the quorum with it.
+/// Returns the unreachable voters if one more failure would lose the quorum.
 fn missing_voters(nodes: &[NodeStatus]) -> Option<Vec<&str>> {
     let voters: Vec<_> = nodes.iter().filter(|node| node.voter).collect();
-    let there = voters.iter().filter(|node| node.reachable).count();
+    let reachable = voters.iter().filter(|node| node.reachable).count();
     let missing = voters.iter().filter(|node| !node.reachable).map(|node| node.name.as_str());
-    let is_last = there > 0 && there - 1 <= voters.len() / 2;
-    (is_last && voters.len() > 1 && there < voters.len()).then(|| missing.collect())
+    let is_last = reachable > 0 && reachable - 1 <= voters.len() / 2;
+    (is_last && voters.len() > 1 && reachable < voters.len()).then(|| missing.collect())
 }
 
-/// Judges what a node sees of its cluster.
+/// Evaluates the cluster status as this node sees it.
 pub(crate) fn verdict(status: &ClusterStatus) -> Verdict {
     let names = |groups: Vec<&GroupStatus>| {
         list(&groups.iter().map(|group| group.name.as_str()).collect::<Vec<_>>())
     };
-    let silent: Vec<_> = status.groups.iter().filter(|group| !is_served(group)).collect();
-    if !silent.is_empty() {
+    let down: Vec<_> = status.groups.iter().filter(|group| !is_served(group)).collect();
+    if !down.is_empty() {
         let reachable = status.nodes.iter().filter(|n| n.role == NodeRole::Data && n.reachable);
-        let next = match (&status.leader, reachable.count()) {
-            (None, _) => "The cluster has no leader: most of its nodes must reach each other.",
-            (Some(_), 0) => "No data node answers: look at their power and their links.",
-            (Some(_), _) => "See below what each node lacks.",
+        let detail = match (&status.leader, reachable.count()) {
+            (None, _) => {
+                "The cluster has no leader: a majority of its nodes must be able to reach each other."
+            }
+            (Some(_), 0) => "No data node is reachable: check their power and links.",
+            (Some(_), _) => "See the state of each node below.",
         };
         return Verdict {
-            worry: Worry::Now,
-            sentence: format!("Nobody is served in {}.", names(silent)),
-            next: next.to_owned(),
+            severity: Severity::Critical,
+            summary: format!("Outage in {}: no node is forwarding.", names(down)),
+            detail: detail.to_owned(),
         };
     }
     if status.groups.is_empty() {
         return Verdict {
-            worry: Worry::Next,
-            sentence: "There is no group to serve yet.".to_owned(),
-            next: "A redundancy group with its access ports and pools is the first thing to configure.".to_owned(),
+            severity: Severity::Warning,
+            summary: "No redundancy group is configured.".to_owned(),
+            detail: "Start by configuring a redundancy group with its access ports and pools."
+                .to_owned(),
         };
     }
-    let alone: Vec<_> =
+    let unprotected: Vec<_> =
         status.groups.iter().filter(|group| successors(group).next().is_none()).collect();
-    if let Some(first) = alone.first() {
+    if let Some(first) = unprotected.first() {
         return Verdict {
-            worry: Worry::Next,
-            sentence: "Everything is served, but the next failure would hurt.".to_owned(),
-            next: format!("Nobody could take over {}: {}.", names(alone.clone()), obstacle(first)),
+            severity: Severity::Warning,
+            summary: "All groups are in service, but redundancy is degraded.".to_owned(),
+            detail: format!(
+                "No eligible standby for {} ({}).",
+                names(unprotected.clone()),
+                ineligibility(first)
+            ),
         };
     }
     if let Some(missing) = missing_voters(&status.nodes) {
         return Verdict {
-            worry: Worry::Next,
-            sentence: "Everything is served, but the next failure would hurt.".to_owned(),
-            next: format!("Without {} the cluster cannot lose another node.", list(&missing)),
+            severity: Severity::Warning,
+            summary: "All groups are in service, but redundancy is degraded.".to_owned(),
+            detail: format!(
+                "With {} unreachable, one more node failure loses the quorum.",
+                list(&missing)
+            ),
         };
     }
-    let mut heirs = Vec::new();
+    let mut plans = Vec::new();
     for group in &status.groups {
-        let (Some(owner), Some(heir)) = (&group.owner, successors(group).next()) else { continue };
-        let text = format!("If {owner} failed now, {heir} would take over.");
-        if !heirs.contains(&text) {
-            heirs.push(text);
+        let (Some(owner), Some(successor)) = (&group.owner, successors(group).next()) else {
+            continue;
+        };
+        let text = format!("If {owner} fails, {successor} takes over.");
+        if !plans.contains(&text) {
+            plans.push(text);
         }
     }
     Verdict {
-        worry: Worry::None,
-        sentence: "Everything is served.".to_owned(),
-        next: heirs.join(" "),
+        severity: Severity::Ok,
+        summary: "All groups are in service.".to_owned(),
+        detail: plans.join(" "),
     }
 }
 
@@ -169,7 +181,7 @@ mod tests {
         })
     }
 
-    fn judge(leader: Option<&str>, nodes: &[Value], group: &Value) -> Verdict {
+    fn evaluate(leader: Option<&str>, nodes: &[Value], group: &Value) -> Verdict {
         let status = json!({
             "cluster_id": "c", "leader": leader, "term": 1, "revision": 9, "nodes": nodes, "groups": [group]
         });
@@ -177,22 +189,25 @@ mod tests {
     }
 
     #[test]
-    fn the_sentence_names_the_worst_thing_and_its_next_step() {
+    fn the_verdict_reports_the_most_severe_problem() {
         let trio = |witness| {
             [node("n1", "data", true), node("n2", "data", true), node("n3", "witness", witness)]
         };
-        let good = judge(Some("n3"), &trio(true), &group("open", None));
+        let good = evaluate(Some("n3"), &trio(true), &group("open", None));
+        assert_eq!((good.severity, &*good.detail), (Severity::Ok, "If n1 fails, n2 takes over."));
+        let behind = evaluate(Some("n3"), &trio(true), &group("open", Some("its link is down")));
+        assert_eq!(behind.severity, Severity::Warning);
+        assert_eq!(behind.detail, "No eligible standby for south (n2: its link is down).");
+        let no_witness = evaluate(Some("n1"), &trio(false), &group("open", None));
         assert_eq!(
-            (good.worry, &*good.next),
-            (Worry::None, "If n1 failed now, n2 would take over.")
+            no_witness.detail,
+            "With n3 unreachable, one more node failure loses the quorum."
         );
-        let behind = judge(Some("n3"), &trio(true), &group("open", Some("its link is down")));
-        assert_eq!(behind.worry, Worry::Next);
-        assert_eq!(behind.next, "Nobody could take over south: n2: its link is down.");
-        let no_witness = judge(Some("n1"), &trio(false), &group("open", None));
-        assert_eq!(no_witness.next, "Without n3 the cluster cannot lose another node.");
-        let silent = judge(None, &trio(true), &group("shut", None));
-        assert_eq!((silent.worry, &*silent.sentence), (Worry::Now, "Nobody is served in south."));
-        assert!(silent.next.contains("no leader"), "{}", silent.next);
+        let down = evaluate(None, &trio(true), &group("shut", None));
+        assert_eq!(
+            (down.severity, &*down.summary),
+            (Severity::Critical, "Outage in south: no node is forwarding.")
+        );
+        assert!(down.detail.contains("no leader"), "{}", down.detail);
     }
 }

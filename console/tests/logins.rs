@@ -1,4 +1,4 @@
-//! Where a browser is led whose login has run out, or may do nothing yet.
+//! Redirects for an expired login and for a user who must set up 2FA.
 #![expect(clippy::unwrap_used, reason = "a test")]
 
 use axum::body::{Body, to_bytes};
@@ -10,7 +10,7 @@ use tower::ServiceExt as _;
 
 const HOST: &str = "n1.example:8443";
 
-/// An API with one good token, whose user may do nothing.
+/// Returns a console on a mock API with one valid token, whose user has no permissions.
 fn console() -> Router {
     let me = async |headers: HeaderMap| {
         let is_good =
@@ -28,8 +28,8 @@ fn console() -> Router {
     console::over(Router::new().route("/api/v1/auth/me", get(me)), Router::new())
 }
 
-/// Status, `Location` and text of an answer.
-async fn ask(method: &str, path: &str, token: &str, from: &str) -> (StatusCode, String, String) {
+/// Sends a request and returns the status, `Location` header and body.
+async fn send(method: &str, path: &str, token: &str, from: &str) -> (StatusCode, String, String) {
     let request = Request::builder()
         .method(method)
         .uri(path)
@@ -45,26 +45,26 @@ async fn ask(method: &str, path: &str, token: &str, from: &str) -> (StatusCode, 
 }
 
 #[tokio::test]
-async fn a_form_after_the_end_of_a_login_leads_back_to_its_page() {
+async fn a_form_sent_with_an_expired_login_returns_to_its_page() {
     let renewed = |next: &str| format!("url=/login/renew?next={next}\"");
     for token in ["", "old"] {
         let (_, _, text) =
-            ask("POST", "/customer/ann/rate", token, "/customer/ann?session=7").await;
+            send("POST", "/customer/ann/rate", token, "/customer/ann?session=7").await;
         assert!(text.contains(&renewed("%2Fcustomer%2Fann%3Fsession%3D7%26undone%3D1")), "{text}");
-        let (_, _, text) = ask("GET", "/access?list=bans", token, "/").await;
+        let (_, _, text) = send("GET", "/access?list=bans", token, "/").await;
         assert!(text.contains(&renewed("%2Faccess%3Flist%3Dbans")), "{text}");
     }
-    // A form that was refused stands at the address of its target, which has no page.
-    let (status, page, _) = ask("GET", "/access/bans/add?undone=1", "good", "/").await;
+    // After a rejected form the browser is at the form's action URL, which has no page of its own.
+    let (status, page, _) = send("GET", "/access/bans/add?undone=1", "good", "/").await;
     assert_eq!((status, &*page), (StatusCode::SEE_OTHER, "/access?undone=1"));
 }
 
 #[tokio::test]
-async fn who_needs_a_second_factor_is_led_to_it() {
-    let (status, page, _) = ask("GET", "/", "good", "/").await;
+async fn a_user_who_needs_2fa_is_redirected_to_its_setup() {
+    let (status, page, _) = send("GET", "/", "good", "/").await;
     assert_eq!((status, &*page), (StatusCode::SEE_OTHER, "/people#you"));
-    let (status, _, text) = ask("GET", "/people?undone=1", "good", "/").await;
+    let (status, _, text) = send("GET", "/people?undone=1", "good", "/").await;
     assert_eq!(status, StatusCode::OK);
-    assert!(text.contains("Set up a second factor") && text.contains("not done"), "{text}");
-    assert!(!text.contains("href=\"/cluster\""), "pages that would show nothing");
+    assert!(text.contains("Set up 2FA") && text.contains("not carried out"), "{text}");
+    assert!(!text.contains("href=\"/cluster\""), "the menu hides pages without permission");
 }

@@ -1,6 +1,7 @@
-//! The process: files, TLS, API listener, and what ends it.
+//! Daemon lifecycle: startup, API listener, resuming cluster membership, and shutdown.
 
 mod aifw;
+mod bootstrap;
 mod files;
 mod join;
 mod recovery;
@@ -13,7 +14,7 @@ use api::{ApiError, JoinTicket, OctetStream};
 use axum::Router;
 use axum::middleware::from_fn_with_state;
 use files::{
-    api_secret, at, bootstrap_token, chain_of, keep_ca, load_ca, load_identity, self_signed,
+    api_secret, bootstrap_token, chain_of, file_error, load_ca, load_identity, save_ca, self_signed,
 };
 use futures::TryFutureExt as _;
 use futures::future::BoxFuture;
@@ -46,67 +47,67 @@ use std::time::Duration;
 use tokio::sync::{Notify, SetOnce, watch};
 use tracing::{info, warn};
 
-/// How often the own address is looked for while it is missing: one system call each time.
+/// Poll interval while the node's own IP address is missing. Each poll is one system call.
 const ADDRESS_POLL: Duration = Duration::from_millis(50);
 const BOOTSTRAP_FILE: &str = "bootstrap-token";
-/// How long open requests may take when the process begins anew.
-const GOODBYE: Duration = Duration::from_secs(2);
-/// The same when it ends: they have had the time in which its groups moved.
-const LAST_ANSWERS: Duration = Duration::from_millis(500);
-/// How long one member may take to hand over the authority.
-const AUTHORITY_TIMEOUT: Duration = Duration::from_millis(500);
-/// How long the first entry of a new cluster, or the admission of a node, may take.
+/// Grace period for open requests when the process restarts.
+const RESTART_GRACE: Duration = Duration::from_secs(2);
+/// Grace period for open requests at shutdown. It is short because they already had the time of the handover.
+const SHUTDOWN_GRACE: Duration = Duration::from_millis(500);
+/// Timeout for fetching the cluster CA from one member.
+const CA_FETCH_TIMEOUT: Duration = Duration::from_millis(500);
+/// Timeout for the first log entry of a new cluster, and for a join request.
 const START_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Why the daemon stopped.
+/// The reason why the daemon stopped.
 #[derive(Debug, thiserror::Error)]
 pub enum DaemonError {
-    /// A file of the data directory.
+    /// A file in the data directory cannot be read or written.
     #[error("{}: {source}", path.display())]
     File {
         /// The file.
         path: PathBuf,
-        /// Why.
+        /// The I/O error.
         source: std::io::Error,
     },
-    /// Certificates.
+    /// A certificate cannot be created or loaded.
     #[error("certificates: {0}")]
     Identity(#[from] raft_store::IdentityError),
-    /// The member part did not start.
+    /// The cluster member did not start.
     #[error(transparent)]
     Member(#[from] MemberError),
-    /// The API listener.
+    /// The API listener failed.
     #[error("cannot serve the API on {addr}: {source}")]
     Api {
-        /// Where.
+        /// The listen address.
         addr: std::net::SocketAddr,
-        /// Why.
+        /// The I/O error.
         source: std::io::Error,
     },
-    /// The secret of the environment is unusable.
+    /// `ABNG_API_SECRET` is invalid.
     #[error(
-        "ABNG_API_SECRET has fewer than 16 characters; give more, or unset it to use the cluster's own secret"
+        "ABNG_API_SECRET has fewer than 16 characters; set a longer one, or unset it to use the cluster's own secret"
     )]
     ApiSecret,
-    /// The store cannot go on.
-    #[error("this node stopped, and its groups go to another one: {0}")]
+    /// The Raft store failed.
+    #[error("this node stopped, and its groups fail over to another node: {0}")]
     Store(String),
-    /// The machine cannot keep the timer profile.
+    /// The disk is too slow for the timer profile.
     #[error(transparent)]
     Profile(#[from] disk::FastRefused),
-    /// The process has to begin anew, with the same arguments.
-    #[error("beginning anew: {0}")]
-    Again(&'static str),
+    /// The process must restart with the same arguments.
+    #[error("restarting: {0}")]
+    Restart(&'static str),
 }
 
 /// The running process.
 pub struct Daemon {
     process: Arc<Process>,
-    /// One init or join at a time.
+    /// Serialises bootstrap, join, restore and resume.
     starting: tokio::sync::Mutex<()>,
     tls: ApiTls,
-    /// Ends the process for a new start.
-    again: Notify,
+    /// Notified to restart the process.
+    restart: Notify,
 }
 
 impl Deref for Daemon {
@@ -119,11 +120,11 @@ impl Deref for Daemon {
 
 impl Membership for Daemon {
     fn init(&self, plan: InitPlan) -> BoxFuture<'_, Result<InitResponse, ApiError>> {
-        Box::pin(self.found(plan))
+        Box::pin(self.bootstrap_cluster(plan))
     }
 
     fn join(&self, ticket: JoinTicket) -> BoxFuture<'_, Result<JoinResponse, ApiError>> {
-        Box::pin(self.be_admitted(ticket))
+        Box::pin(self.join_cluster(ticket))
     }
 
     fn restore<'a>(
@@ -132,7 +133,7 @@ impl Membership for Daemon {
         key: &'a Secret,
         force: bool,
     ) -> BoxFuture<'a, Result<Restored, ApiError>> {
-        Box::pin(self.found_from(backup, key, force))
+        Box::pin(self.restore_backup(backup, key, force))
     }
 
     fn recover<'a>(
@@ -140,30 +141,34 @@ impl Membership for Daemon {
         member: &'a Arc<Member>,
         request: &'a RecoverRequest,
     ) -> BoxFuture<'a, Result<Recovering, ApiError>> {
-        Box::pin(self.go_on_alone(member, request))
+        Box::pin(self.recover_alone(member, request))
     }
 
     fn rejoin<'a>(
         &'a self,
         token: Option<&'a Secret>,
     ) -> BoxFuture<'a, Result<JoinResponse, ApiError>> {
-        Box::pin(self.come_back(token))
+        Box::pin(self.rejoin_cluster(token))
     }
 }
 
 impl Daemon {
-    /// Prepares files and TLS; starts nothing yet.
+    /// Prepares the data directory and TLS without starting anything.
     ///
     /// # Errors
-    /// [`DaemonError`].
+    /// [`DaemonError`] if a file, a certificate, the API secret or the timer profile is unusable.
     pub async fn prepare(config: Config) -> Result<Arc<Self>, DaemonError> {
         let dir = &config.data_dir;
-        std::fs::DirBuilder::new().recursive(true).mode(0o700).create(dir).map_err(at(dir))?;
+        std::fs::DirBuilder::new()
+            .recursive(true)
+            .mode(0o700)
+            .create(dir)
+            .map_err(file_error(dir))?;
         if config.profile == Profile::Fast {
             let measured = dir.clone();
             tokio::task::spawn_blocking(move || disk::check_fast(&measured))
                 .await
-                .map_err(|e| at(dir)(std::io::Error::other(e)))??;
+                .map_err(|e| file_error(dir)(std::io::Error::other(e)))??;
         }
         let bootstrap = bootstrap_token(&dir.join(BOOTSTRAP_FILE))?;
         let tls = api_tls(&config)?;
@@ -183,11 +188,11 @@ impl Daemon {
             process: Arc::new(process),
             starting: tokio::sync::Mutex::new(()),
             tls,
-            again: Notify::new(),
+            restart: Notify::new(),
         }))
     }
 
-    /// What its API does.
+    /// Returns the service behind the HTTP API.
     #[must_use]
     pub fn api(self: &Arc<Self>) -> Arc<Api> {
         Arc::new(Api::new(self.process.clone(), self.clone()))
@@ -196,32 +201,32 @@ impl Daemon {
     /// Serves until a signal or a fatal error.
     ///
     /// # Errors
-    /// [`DaemonError`]; the caller exits with failure.
+    /// [`DaemonError::Restart`] if the caller must restart the process; on any other error it exits with a failure.
     pub async fn run(self: Arc<Self>) -> Result<(), DaemonError> {
         let addr = self.config.api_listen;
         await_address(addr.ip()).await;
         let node: Arc<str> = self.config.name.as_str().into();
         let api = self.api();
-        let watched = |router: Router| {
+        let instrumented = |router: Router| {
             router
                 .layer(from_fn_with_state(self.process.clone(), live::count))
                 .layer(from_fn_with_state(node.clone(), telemetry::traced))
         };
         let Routers { own, aifw } = server::http::routers(api.clone());
-        let router = console::over(own.clone(), watched(own))
+        let router = console::over(own.clone(), instrumented(own))
             .into_make_service_with_connect_info::<std::net::SocketAddr>();
         let handle = axum_server::Handle::new();
         let server = connections::server(addr, self.tls.config(), self.connections.clone());
         let server = server.handle(handle.clone()).serve(router);
         let mut server = tokio::spawn(server);
         tokio::select! {
-            // `None` says that it never will, and then it ends.
+            // `None` means that binding failed; the server task then ends with the error.
             Some(_) = handle.listening() => {}
             ended = &mut server => return api_ended(addr, ended),
         }
         let reload = tokio::spawn(self.tls.clone().follow_files());
         let recording = tokio::spawn(record(api));
-        let aifw = aifw::follow(self.process.clone(), self.tls.clone(), watched(aifw));
+        let aifw = aifw::follow(self.process.clone(), self.tls.clone(), instrumented(aifw));
         let aifw = tokio::spawn(aifw);
         info!(%addr, name = self.config.name, "API listening");
         supervisor::ready();
@@ -232,27 +237,27 @@ impl Daemon {
         let ended = tokio::select! {
             ended = &mut server => api_ended(addr, ended),
             () = terminated() => Ok(()),
-            () = self.again.notified() => Err(DaemonError::Again("as asked through the API")),
-            () = self.is_mended() => Err(DaemonError::Again("the data plane opens now")),
+            () = self.restart.notified() => Err(DaemonError::Restart("requested through the API")),
+            () = self.dataplane_available() => Err(DaemonError::Restart("the data plane is available now")),
             fatal = self.store_failed() => Err(self.store_ended(fatal)),
         };
         reload.abort();
         recording.abort();
         aifw.abort();
         supervisor::stopping();
-        // Before anything is handed over: from here on another node takes the writes.
+        // Refuse writes before the handover, so that clients send them to another node.
         self.phase.stopping();
         match &ended {
-            Err(DaemonError::Store(_)) => self.let_go().await,
-            Err(DaemonError::Again(_)) => {
-                // Whoever asked for it gets its answer.
-                handle.graceful_shutdown(Some(GOODBYE));
+            Err(DaemonError::Store(_)) => self.release_all().await,
+            Err(DaemonError::Restart(_)) => {
+                // Let the request that triggered the restart get its response.
+                handle.graceful_shutdown(Some(RESTART_GRACE));
                 let _ = server.await;
-                self.let_go().await;
+                self.release_all().await;
             }
             Ok(()) => {
                 self.hand_over().await;
-                handle.graceful_shutdown(Some(LAST_ANSWERS));
+                handle.graceful_shutdown(Some(SHUTDOWN_GRACE));
                 let _ = server.await;
             }
             Err(_) => self.hand_over().await,
@@ -263,42 +268,42 @@ impl Daemon {
         ended
     }
 
-    /// Takes up the membership that the data directory tells of. An init or join that comes meanwhile waits, and one that
-    /// came first has written what would be read here.
+    /// Resumes the cluster membership stored in the data directory. A concurrent init or join waits for the lock; one
+    /// that got it first has already started the member.
     ///
-    /// A store that cannot be used leaves the API running, and the node serves nobody.
+    /// If the store is unusable, the API keeps running and the node stays out of service.
     async fn resume(self: Arc<Self>) -> Result<(), DaemonError> {
-        let _one = self.starting.lock().await;
+        let _guard = self.starting.lock().await;
         if self.member.get().is_some() {
             return Ok(());
         }
         let Some(identity) = load_identity(&self.config)? else {
             let token = self.config.data_dir.join(BOOTSTRAP_FILE);
-            info!(bootstrap_token = %token.display(), "belongs to no cluster: run `bngctl cluster init` or `bngctl cluster join`");
-            supervisor::status("belongs to no cluster yet: `bngctl cluster init` or `join`");
+            info!(bootstrap_token = %token.display(), "not a cluster member: run `bngctl cluster init` or `bngctl cluster join`");
+            supervisor::status("not a cluster member yet: run `bngctl cluster init` or `join`");
             return Ok(());
         };
         info!(node = %identity.node, cluster = %identity.cluster_id, "member of a cluster");
         await_address(self.config.raft_addr.ip()).await;
         let node = self.node_record(identity.node);
-        let (config, who) = (self.config.clone(), identity.clone());
+        let (config, own_identity) = (self.config.clone(), identity.clone());
         let recovered =
-            tokio::task::spawn_blocking(move || recovery::recover(&config, &who, &node));
+            tokio::task::spawn_blocking(move || recovery::recover(&config, &own_identity, &node));
         let recovered = recovered.await.map_err(|e| DaemonError::Store(e.to_string()))??;
-        if let Some(reason) = recovery::taken_out(&self.config) {
-            self.bar(reason);
+        if let Some(reason) = recovery::removal_reason(&self.config) {
+            self.go_out_of_service(reason);
             return Ok(());
         }
-        // Neither needs the other, and both take their time.
+        // Open the data plane and the store in parallel: both are slow, and they are independent.
         let config = self.config.clone();
         let packets = tokio::spawn(async move { Packets::open(&config).await });
         let packets = packets.unwrap_or_else(|panic| std::panic::resume_unwind(panic.into_panic()));
         let store = match self.open_store(&identity).await {
             Ok(store) => store,
             Err(error) => {
-                // Not left half open: who joins anew opens it once more.
+                // Wait for the data plane and close it, since a rejoin opens it again.
                 drop(packets.await);
-                return self.clone().without_store(error);
+                return self.clone().handle_open_error(error);
             }
         };
         self.phase.starting("opening its data plane".to_owned());
@@ -309,53 +314,54 @@ impl Daemon {
         Ok(())
     }
 
-    /// What becomes of a member whose store does not open.
-    fn without_store(self: Arc<Self>, error: OpenError) -> Result<(), DaemonError> {
+    /// Handles a store that does not open: fails, or goes out of service until the store appears or the node rejoins.
+    fn handle_open_error(self: Arc<Self>, error: OpenError) -> Result<(), DaemonError> {
         if !recovery::is_lost(&error) {
             return Err(MemberError::Store(error).into());
         }
-        self.bar(error.to_string());
+        self.go_out_of_service(error.to_string());
         if let Some(missing) = error.awaited() {
-            // Its device may only be late.
+            // The device may just be mounted late.
             tokio::spawn(async move {
-                recovery::appears(missing).await;
-                self.again.notify_one();
+                recovery::wait_for_file(missing).await;
+                self.restart.notify_one();
             });
         } else if self.config.auto_rejoin && matches!(error, OpenError::Corrupt { .. }) {
-            tokio::spawn(self.rejoin_by_itself());
+            tokio::spawn(self.auto_rejoin());
         }
         Ok(())
     }
 
-    /// Opens the store, and tells callers and supervisor how far it is.
+    /// Opens the store, and reports progress to API clients and the service manager.
     async fn open_store(&self, identity: &Identity) -> Result<Store, OpenError> {
         let opening = watch::Sender::new(Opening::Reading);
-        let mut told = opening.subscribe();
+        let mut progress = opening.subscribe();
         let opened = Store::open_watched(store_config(&self.config, identity), opening);
         tokio::pin!(opened);
         loop {
-            self.phase.starting(told.borrow_and_update().to_string());
+            self.phase.starting(progress.borrow_and_update().to_string());
             tokio::select! {
                 opened = &mut opened => return opened,
-                Ok(()) = told.changed() => {}
+                Ok(()) = progress.changed() => {}
             }
         }
     }
 
-    fn bar(&self, reason: String) {
+    fn go_out_of_service(&self, reason: String) {
         tracing::error!(
             event = "TANDEM-OUT-OF-SERVICE",
             reason,
-            "this node serves nobody: run `bngctl node rejoin` here"
+            "this node is out of service: run `bngctl node rejoin` on it"
         );
         self.phase.out_of_service(reason);
     }
 
-    /// What the end of the store means; a former member remembers that it is one.
+    /// Maps a store failure to the daemon's exit reason. If the node was removed from the cluster, records that on
+    /// disk.
     fn store_ended(&self, reason: String) -> DaemonError {
         if reason.starts_with(raft_store::TAKEN_OUT) {
-            return match recovery::note_taken_out(&self.config, &reason) {
-                Ok(()) => DaemonError::Again("the node was taken out of its cluster"),
+            return match recovery::mark_removed(&self.config, &reason) {
+                Ok(()) => DaemonError::Restart("the node was removed from its cluster"),
                 Err(error) => error,
             };
         }
@@ -366,26 +372,29 @@ impl Daemon {
         failure(&mut self.member.wait().await.local.store.fatal()).await
     }
 
-    async fn is_mended(&self) {
+    async fn dataplane_available(&self) {
         self.member.wait().await.is_mended().await;
     }
 
-    /// Shuts all fences at once: what this node would promise from here on is not kept.
-    async fn let_go(&self) {
+    /// Closes all fences immediately, without a handover, because the node can commit nothing more.
+    async fn release_all(&self) {
         let Some(member) = self.member.get() else { return };
         let local = &member.local;
-        // Also what is not open yet; of a group that is not held this does nothing.
+        // Release every group, including those whose fence is not open yet. This does nothing for a group that is not
+        // held.
         for group in local.store.state().groups() {
             local.lease.release(group.id);
         }
         let mut lease = local.lease.status();
         let shut = lease.wait_for(|s| s.open.is_empty());
         if tokio::time::timeout(HANDOVER, shut).await.is_err() {
-            warn!("the lease thread does not answer; the kernel's fences fall by themselves");
+            warn!(
+                "the quorum lease thread is not responding; the kernel fences will close when they expire"
+            );
         }
     }
 
-    /// Hands over what this node owns, then lets go of it.
+    /// Hands each active group over to another node, or releases it if that fails.
     async fn hand_over(&self) {
         let Some(member) = self.member.get() else { return };
         let local = &member.local;
@@ -396,13 +405,13 @@ impl Daemon {
                     let mut lease = local.lease.status();
                     let gone = lease.wait_for(|s| !s.open.contains_key(&group));
                     let _ = tokio::time::timeout(HANDOVER, gone).await;
-                    let told = member.traffic.parted(group);
-                    let _ = tokio::time::timeout(HANDOVER, told).await;
+                    let counters_sent = member.traffic.parted(group);
+                    let _ = tokio::time::timeout(HANDOVER, counters_sent).await;
                     tell::tell(local, &member.waiting, group, epoch).await;
                     info!(%group, to = %moved.to, "handed over");
                 }
                 Err(error) => {
-                    warn!(%group, error, "not handed over; the fence is shut now and the leader finds another owner");
+                    warn!(%group, error, "handover failed; closing the fence, the leader will select another active node");
                     local.lease.release(group);
                 }
             }
@@ -419,7 +428,7 @@ impl Daemon {
         let ca = load_ca(&self.config)?;
         if self.config.api_tls.is_none() {
             let (chain, key) = chain_of(&identity);
-            self.tls.replace(&chain, &key).map_err(at(&self.config.data_dir))?;
+            self.tls.replace(&chain, &key).map_err(file_error(&self.config.data_dir))?;
         }
         let mut fatal = store.fatal();
         let started = async {
@@ -436,7 +445,7 @@ impl Daemon {
             gateway::member::lease_timing(self.config.profile),
         ));
         if member.ca.get().is_none() {
-            tokio::spawn(fetch_authority(member.clone(), self.config.data_dir.join("ca")));
+            tokio::spawn(fetch_ca(member.clone(), self.config.data_dir.join("ca")));
         }
         supervisor::status(&format!(
             "node {} of cluster {}",
@@ -445,16 +454,16 @@ impl Daemon {
         let _ = self.member.set(member.clone());
         self.phase.serving();
         let dir = self.config.data_dir.clone();
-        tokio::spawn(recovery::remember_members(member.local.clone(), dir));
+        tokio::spawn(recovery::save_members(member.local.clone(), dir));
         tokio::spawn(compare_addresses(member.clone(), self.node_record(member.local.me)));
         Ok(member)
     }
 }
 
-/// What the API shows: the configured certificate, else the cluster's, else one of its own.
+/// Selects the API certificate: the configured one, else the cluster's, else a self-signed one.
 fn api_tls(config: &Config) -> Result<ApiTls, DaemonError> {
     let of_pem = |(chain, key): (Vec<u8>, Vec<u8>)| {
-        ApiTls::of_pem(&chain, &key).map_err(at(&config.data_dir))
+        ApiTls::of_pem(&chain, &key).map_err(file_error(&config.data_dir))
     };
     let cluster = load_identity(config)?.map(|identity| chain_of(&identity));
     let Some((chain, key)) = &config.api_tls else {
@@ -462,17 +471,18 @@ fn api_tls(config: &Config) -> Result<ApiTls, DaemonError> {
     };
     match (ApiTls::of_files(chain, key), cluster) {
         (Err(error), Some(cluster)) => {
-            // A member is needed for more than its API.
-            warn!(event = "TANDEM-TLS-REFUSED", chain = %chain.display(), %error, "showing the cluster's certificate until this one can be used");
+            // A bad API certificate must not keep a member from forwarding and voting.
+            warn!(event = "TANDEM-TLS-REFUSED", chain = %chain.display(), %error, "serving the cluster certificate until the configured one is usable");
             Ok(of_pem(cluster)?.until(chain, key))
         }
-        (given, _) => given.map_err(at(chain)),
+        (given, _) => given.map_err(file_error(chain)),
     }
 }
 
-/// Says so when the other members know this node under addresses that it does not have any more: they would wait for it there.
+/// Warns if the addresses that the cluster has on record for this node differ from the configured ones. Peers keep
+/// using those on record.
 async fn compare_addresses(member: Arc<Member>, own: Node) {
-    // What its own disk says: at other addresses it may hear nothing new.
+    // Use the local state: with changed addresses the node may receive no new entries.
     let mut applied = member.local.store.applied();
     while member.local.store.state().node(own.id).is_none() {
         if applied.changed().await.is_err() {
@@ -487,28 +497,28 @@ async fn compare_addresses(member: Arc<Member>, own: Node) {
             event = "TANDEM-ADDRESS-CHANGED",
             ?known,
             ?own,
-            "the members look for this node at the addresses with which it joined; put them back, or let it join anew"
+            "the cluster still uses the addresses that this node joined with; restore them, or rejoin the node"
         );
     }
 }
 
-/// Waits until the machine has an address: after a power cut, the switch on its cable may be back later than this daemon, and what it
-/// is set to by hand comes only then.
+/// Waits until an interface has `address`. After a power cut the switch may boot later than this daemon, and a static
+/// address is configured only once the link is up.
 async fn await_address(address: IpAddr) {
-    let mut is_told = false;
+    let mut warned = false;
     while let Err(error) = std::net::UdpSocket::bind((address, 0))
         && error.kind() == ErrorKind::AddrNotAvailable
     {
-        if !is_told {
-            is_told = true;
-            warn!(event = "TANDEM-ADDRESS-MISSING", %address, "no interface has the address of this node; waiting for it");
+        if !warned {
+            warned = true;
+            warn!(event = "TANDEM-ADDRESS-MISSING", %address, "no interface has this node's address; waiting for it");
             supervisor::status(&format!("waiting until an interface has the address {address}"));
         }
         clock::until(Some(clock::now() + ADDRESS_POLL)).await;
     }
 }
 
-/// Waits until the store fails, and says why.
+/// Waits until the store fails, and returns the reason.
 async fn failure(fatal: &mut watch::Receiver<Option<String>>) -> String {
     let failed = fatal.wait_for(Option::is_some).await.map(|f| f.clone());
     failed.ok().flatten().unwrap_or_else(|| "the store has stopped".into())
@@ -522,25 +532,25 @@ fn api_ended(
     ended.map_err(|source| DaemonError::Api { addr, source })
 }
 
-/// Copies the cluster's authority from a member, so that this node can admit others later.
-async fn fetch_authority(member: Arc<Member>, dir: PathBuf) {
+/// Copies the cluster CA from another member, so that this node can admit new nodes.
+async fn fetch_ca(member: Arc<Member>, dir: PathBuf) {
     let local = &member.local;
     loop {
         let others: Vec<NodeId> =
             local.store.state().nodes().map(|n| n.id).filter(|n| *n != local.me).collect();
         for node in others {
-            let answer: Result<(String, String), String> =
-                local.ask(node, &peer::Request::Authority, AUTHORITY_TIMEOUT).await;
-            if let Ok((cert_pem, key)) = answer {
+            let response: Result<(String, String), String> =
+                local.ask(node, &peer::Request::Authority, CA_FETCH_TIMEOUT).await;
+            if let Ok((cert_pem, key)) = response {
                 let ca = ClusterCa { cert_pem, key_pem: Secret::new(key) };
-                if let Err(error) = keep_ca(&dir, &ca) {
-                    warn!(%error, "the cluster's authority could not be kept");
+                if let Err(error) = save_ca(&dir, &ca) {
+                    warn!(%error, "cannot save the cluster CA");
                 }
                 let _ = member.ca.set(ca);
                 return;
             }
         }
-        clock::until(Some(clock::now() + AUTHORITY_TIMEOUT)).await;
+        clock::until(Some(clock::now() + CA_FETCH_TIMEOUT)).await;
     }
 }
 

@@ -1,4 +1,4 @@
-//! `bngd dev`: one node, no root, no packets. API and CLI work in full on simulated sessions.
+//! `bngd dev`: a single unprivileged node with simulated sessions and no data plane. The API and CLI work in full.
 
 use crate::daemon::{Daemon, DaemonError};
 use anyhow::{Context as _, Result, bail};
@@ -16,24 +16,24 @@ use std::time::Duration;
 use tokio::net::TcpStream;
 use tokio::task::JoinHandle;
 
-/// How long the node may take until it owns its group.
-const START: Duration = Duration::from_secs(60);
-/// Between two looks at whether it is ready.
-const LOOK: Duration = Duration::from_millis(10);
+/// Timeout for the node to become active for its group.
+const START_TIMEOUT: Duration = Duration::from_secs(60);
+/// Interval between readiness checks.
+const READY_POLL: Duration = Duration::from_millis(10);
 const GROUP: &str = "dev";
-/// Simulated sessions that come up at a time; the proposer's queue holds more.
-const TOGETHER: usize = 1024;
+/// Number of simulated sessions proposed at once; it must fit the proposer's queue.
+const BATCH_SIZE: usize = 1024;
 
-/// Flags of `bngd dev`.
+/// Options of `bngd dev`.
 #[derive(Clone, Debug, clap::Args)]
 pub struct DevArgs {
-    /// Where the API listens.
+    /// Listen address of the API.
     #[arg(long, default_value = "127.0.0.1:8443")]
     pub listen: SocketAddr,
-    /// Where state is kept; a temporary folder, removed at the end, when absent.
+    /// Data directory. By default a temporary directory, which is removed on exit.
     #[arg(long)]
     pub data_dir: Option<PathBuf>,
-    /// Simulated sessions to begin with, half PPPoE and half DHCP, at most 120,000.
+    /// Number of simulated sessions, half PPPoE and half DHCP; at most 120,000.
     #[arg(long, default_value_t = 10, value_parser = clap::value_parser!(u32).range(..=120_000))]
     pub sessions: u32,
     /// Password of the user `admin`.
@@ -44,7 +44,7 @@ pub struct DevArgs {
 /// Runs until Ctrl-C or SIGTERM.
 ///
 /// # Errors
-/// When the node cannot start.
+/// If the node cannot start.
 pub async fn run(args: DevArgs) -> Result<()> {
     let temporary = args.data_dir.is_none();
     let data_dir = match args.data_dir.clone() {
@@ -62,22 +62,22 @@ async fn run_in(args: &DevArgs, data_dir: PathBuf) -> Result<()> {
     let (_, served) = serve(args, data_dir).await?;
     let url = format!("https://{}", args.listen);
     println!(
-        "a single Tandem node without packets: {url} (documentation: {url}/api/docs)\n\n  \
-         bngctl --insecure --url {url} login --username admin --password {}\n  bngctl session list\n\nCtrl-C ends it",
+        "Tandem development node (no data plane): {url} (documentation: {url}/api/docs)\n\n  \
+         bngctl --insecure --url {url} login --username admin --password {}\n  bngctl session list\n\nPress Ctrl-C to stop.",
         args.password
     );
     Ok(served.await??)
 }
 
-/// Starts the node in the background and waits until it owns its group and has its sessions.
+/// Starts the node in the background, and waits until it is active and has its sessions.
 ///
 /// # Errors
-/// When the node cannot start.
+/// If the node cannot start.
 pub async fn start(args: &DevArgs, data_dir: PathBuf) -> Result<Arc<Daemon>> {
     serve(args, data_dir).await.map(|(daemon, _)| daemon)
 }
 
-/// As [`start`]; the task ends with the node.
+/// Like [`start`], but also returns the task that runs the node.
 async fn serve(
     args: &DevArgs,
     data_dir: PathBuf,
@@ -86,20 +86,20 @@ async fn serve(
     let mut served = tokio::spawn(daemon.clone().run());
     let ready = async {
         begin(&daemon, args).await?;
-        // Callers come at once.
+        // Callers connect as soon as this returns, so wait for the listener.
         while TcpStream::connect(args.listen).await.is_err() {
-            clock::until(Some(clock::now() + LOOK)).await;
+            clock::until(Some(clock::now() + READY_POLL)).await;
         }
         anyhow::Ok(())
     };
     tokio::select! {
         ready = ready => ready?,
-        ended = &mut served => bail!("the node ended: {:?}", ended?),
+        ended = &mut served => bail!("the node exited: {:?}", ended?),
     }
     Ok((daemon, served))
 }
 
-/// Settings of such a node.
+/// Returns the configuration of a development node.
 #[must_use]
 pub fn config(args: &DevArgs, data_dir: PathBuf) -> Config {
     let local = IpAddr::V4(Ipv4Addr::LOCALHOST);
@@ -167,12 +167,12 @@ fn init_request(args: &DevArgs) -> InitRequest {
     }
 }
 
-/// Makes the cluster and its simulated sessions, unless they are there.
+/// Bootstraps the cluster and creates the simulated sessions, unless they already exist.
 ///
 /// # Errors
-/// When the node does not become owner, or a session does not come up.
+/// If the node does not become active or a session does not come up.
 pub async fn begin(daemon: &Arc<Daemon>, args: &DevArgs) -> Result<()> {
-    let give_up = clock::now() + START;
+    let deadline = clock::now() + START_TIMEOUT;
     if !daemon.config.data_dir.join("identity").exists() {
         let plan = init_request(args).plan().map_err(|e| anyhow::anyhow!("{e:?}"))?;
         daemon.init(plan).await?;
@@ -184,10 +184,13 @@ pub async fn begin(daemon: &Arc<Daemon>, args: &DevArgs) -> Result<()> {
                 break (member.clone(), group, epoch);
             }
         }
-        if clock::now() >= give_up {
-            bail!("the node did not become owner of its group within {} s", START.as_secs());
+        if clock::now() >= deadline {
+            bail!(
+                "the node did not become active for its group within {} s",
+                START_TIMEOUT.as_secs()
+            );
         }
-        clock::until(Some(clock::now() + LOOK)).await;
+        clock::until(Some(clock::now() + READY_POLL)).await;
     };
     let (member, group, epoch) = open;
     if member.local.store.state().sessions().len() > 0 {
@@ -195,8 +198,8 @@ pub async fn begin(daemon: &Arc<Daemon>, args: &DevArgs) -> Result<()> {
     }
     let proposer = Proposer::start(member.local.store.clone(), member.local.me, group);
     let all: Vec<u32> = (0..args.sessions).collect();
-    for together in all.chunks(TOGETHER) {
-        let proposed = together.iter().map(|i| proposer.propose(epoch, simulated(*i)));
+    for batch in all.chunks(BATCH_SIZE) {
+        let proposed = batch.iter().map(|i| proposer.propose(epoch, simulated(*i)));
         let waiting: Option<Vec<_>> = proposed.collect();
         for outcome in waiting.context("the queue of session changes is full")? {
             match outcome.await? {
@@ -204,7 +207,7 @@ pub async fn begin(daemon: &Arc<Daemon>, args: &DevArgs) -> Result<()> {
                 OpOutcome::Committed(reply) => {
                     bail!("a simulated session did not come up: {reply:?}")
                 }
-                OpOutcome::Unknown => bail!("a simulated session got no answer"),
+                OpOutcome::Unknown => bail!("the outcome of a simulated session is unknown"),
             }
         }
     }

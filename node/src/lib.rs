@@ -1,6 +1,7 @@
-//! The process: files, certificates, the API's listener, and what ends it.
+//! The `bngd` process: data directory, certificates, API listener, cluster bootstrap and shutdown.
 //!
-//! Below it are `management` (what operators touch) and `gateway` (what follows the log and moves packets).
+//! It starts `management` (the operator-facing services) and `gateway` (which applies the Raft log and forwards
+//! packets).
 
 pub mod daemon;
 pub mod dev;

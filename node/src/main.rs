@@ -14,7 +14,7 @@ use std::os::unix::process::CommandExt as _;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
-/// A request makes and frees hundreds of small pieces on several threads, where the C library's allocator is slow.
+/// A request makes hundreds of small allocations across several threads, for which the C library's allocator is slow.
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
@@ -22,7 +22,7 @@ static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 #[derive(Parser)]
 #[command(name = "bngd", version, after_help = EXAMPLES)]
 struct Args {
-    /// Settings of this node.
+    /// Configuration file of this node.
     #[arg(
         long,
         short,
@@ -37,7 +37,7 @@ struct Args {
     /// Log as JSON, one object per line.
     #[arg(long, global = true, env = "BNGD_LOG_JSON", value_parser = FalseyValueParser::new())]
     log_json: bool,
-    /// Send traces to this OpenTelemetry collector: OTLP over gRPC, such as http://192.0.2.9:4317.
+    /// Send traces to this OpenTelemetry collector (OTLP over gRPC), such as http://192.0.2.9:4317.
     #[arg(long, global = true, env = "OTEL_EXPORTER_OTLP_ENDPOINT", value_name = "URL")]
     otlp: Option<String>,
     #[command(subcommand)]
@@ -48,14 +48,14 @@ struct Args {
 enum Task {
     /// Run the daemon (the default).
     Run,
-    /// Check the configuration and say what is wrong, with key and line.
+    /// Validate the configuration file and report errors with key and line number.
     CheckConfig,
-    /// Run a single node without root and without packets, for people who write API clients.
+    /// Run a single development node with simulated sessions; needs no root and forwards no packets.
     Dev(node::dev::DevArgs),
-    /// Write the manual pages, as roff, into a folder.
+    /// Write the man pages (roff) to a directory.
     #[command(hide = true)]
     Man {
-        /// Where to; it must exist.
+        /// Output directory; must exist.
         dir: PathBuf,
     },
 }
@@ -66,15 +66,14 @@ const EXAMPLES: &str = "Examples:
   bngd dev --sessions 20
 
 Exit codes:
-  0   stopped in order
-  1   failed; starting it again may help
-  2   wrong usage
+  0   clean shutdown
+  1   failure; a restart may help
+  2   usage error
   65  the store belongs to another node or cluster
-  77  the kernel refuses what a data node needs: capabilities are missing
-  78  the configuration is wrong";
+  77  missing capabilities for a data node
+  78  invalid configuration";
 
-/// Exit codes after which starting again changes nothing; the service unit names them too. The numbers are
-/// those of sysexits.h.
+/// Exit codes for which a restart does not help; the systemd unit lists them too. The numbers follow sysexits.h.
 const EXIT_USAGE: u8 = 2;
 const EXIT_STORE_FOREIGN: u8 = 65;
 const EXIT_NO_PERMISSION: u8 = 77;
@@ -83,7 +82,7 @@ const EXIT_CONFIG: u8 = 78;
 fn main() -> ExitCode {
     match run(Args::parse()) {
         Ok(()) => ExitCode::SUCCESS,
-        Err(error) if matches!(error.downcast_ref(), Some(DaemonError::Again(_))) => again(),
+        Err(error) if matches!(error.downcast_ref(), Some(DaemonError::Restart(_))) => restart(),
         Err(error) => {
             eprintln!("bngd: {error:#}");
             exit_code(&error)
@@ -91,11 +90,11 @@ fn main() -> ExitCode {
     }
 }
 
-/// Replaces this process by a fresh one with the same number, arguments and environment: a supervisor does not notice.
-fn again() -> ExitCode {
+/// Re-executes the daemon with the same PID, arguments and environment, so the service manager sees no exit.
+fn restart() -> ExitCode {
     let error =
         std::process::Command::new("/proc/self/exe").args(std::env::args_os().skip(1)).exec();
-    eprintln!("bngd: cannot begin anew: {error}");
+    eprintln!("bngd: cannot restart: {error}");
     ExitCode::FAILURE
 }
 
@@ -107,7 +106,7 @@ fn exit_code(error: &anyhow::Error) -> ExitCode {
         return ExitCode::from(EXIT_USAGE);
     }
     let daemon = error.downcast_ref::<DaemonError>();
-    // The machine does not keep the timer profile of the configuration: a restart changes nothing.
+    // The disk is too slow for the configured timer profile, which a restart does not fix.
     if let Some(DaemonError::Profile(_)) = daemon {
         return ExitCode::from(EXIT_CONFIG);
     }
@@ -127,12 +126,12 @@ fn exit_code(error: &anyhow::Error) -> ExitCode {
     }
 }
 
-/// One page for bngd and one for each of its commands, in section 8.
+/// Writes section 8 man pages for bngd and each of its subcommands.
 fn man(dir: &Path) -> anyhow::Result<()> {
     let mut command = Args::command().disable_help_subcommand(true);
     command.build();
-    let shown = command.get_subcommands().filter(|sub| !sub.is_hide_set());
-    for page in shown.chain([&command]) {
+    let visible = command.get_subcommands().filter(|sub| !sub.is_hide_set());
+    for page in visible.chain([&command]) {
         clap_mangen::Man::new(page.clone()).section("8").generate_to(dir)?;
     }
     Ok(())
@@ -149,9 +148,9 @@ fn run(args: Args) -> anyhow::Result<()> {
         Task::CheckConfig => {
             let config = Config::load(&args.config)?;
             gateway::kernel::links::check(&args.config, &config)?;
-            println!("{}: good: {} node {:?}", args.config.display(), role(&config), config.name);
-            for doubt in precheck::doubts(&config) {
-                println!("look again: {doubt}");
+            println!("{}: valid: {} node {:?}", args.config.display(), role(&config), config.name);
+            for warning in precheck::warnings(&config) {
+                println!("warning: {warning}");
             }
             Ok(())
         }
@@ -159,8 +158,8 @@ fn run(args: Args) -> anyhow::Result<()> {
             let config = Config::load(&args.config)?;
             telemetry.node.clone_from(&config.name);
             on_runtime(&telemetry, async move {
-                for doubt in precheck::doubts(&config) {
-                    tracing::warn!("look again at the configuration: {doubt}");
+                for warning in precheck::warnings(&config) {
+                    tracing::warn!("configuration warning: {warning}");
                 }
                 Ok(Daemon::prepare(config).await?.run().await?)
             })
@@ -183,7 +182,7 @@ fn on_runtime(
 ) -> anyhow::Result<()> {
     rustls::crypto::ring::default_provider()
         .install_default()
-        .map_err(|_| anyhow::anyhow!("a TLS provider is installed already"))?;
+        .map_err(|_| anyhow::anyhow!("a TLS provider is already installed"))?;
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build()?;
     let guard = runtime.block_on(async { telemetry::init(settings) })?;
     let outcome = runtime.block_on(main);
@@ -191,7 +190,7 @@ fn on_runtime(
         tracing::error!("{error:#}");
     }
     drop(guard);
-    // A thread that hangs on a failed disk must not keep the process from ending.
+    // A thread blocked on a failed disk must not prevent the process from exiting.
     runtime.shutdown_background();
     outcome
 }

@@ -1,5 +1,4 @@
-//! TLS of the API listener: protocol versions, certificate, and its reload without dropping
-//! connections.
+//! TLS for the API listener: protocol versions, and certificate reload without dropping connections.
 
 use axum_server::tls_rustls::RustlsConfig;
 use gateway::clock;
@@ -14,28 +13,28 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::signal::unix::{SignalKind, signal};
 
-/// How often the files are looked at. A certificate is replaced days before it expires.
+/// Interval between checks of the certificate files. Certificates are renewed days before they expire.
 const POLL: Duration = Duration::from_secs(5);
 
-fn wrong(cause: impl std::fmt::Display) -> io::Error {
+fn invalid_data(cause: impl std::fmt::Display) -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, cause.to_string())
 }
 
-/// Versions 1.2 and 1.3 and nothing else: RFC 8996 retires those before.
+/// Builds a server configuration for TLS 1.2 and 1.3 only; RFC 8996 deprecates the older versions.
 fn server_config(chain: &[u8], key: &[u8]) -> io::Result<Arc<ServerConfig>> {
     let chain: Vec<CertificateDer<'static>> =
-        CertificateDer::pem_slice_iter(chain).collect::<Result<_, _>>().map_err(wrong)?;
-    let key = PrivateKeyDer::from_pem_slice(key).map_err(wrong)?;
+        CertificateDer::pem_slice_iter(chain).collect::<Result<_, _>>().map_err(invalid_data)?;
+    let key = PrivateKeyDer::from_pem_slice(key).map_err(invalid_data)?;
     let provider = Arc::new(rustls::crypto::ring::default_provider());
     let mut config = ServerConfig::builder_with_provider(provider)
         .with_protocol_versions(&[&TLS13, &TLS12])
-        .map_err(wrong)?
+        .map_err(invalid_data)?
         .with_no_client_auth()
         .with_single_cert(chain, key)
-        .map_err(wrong)?;
-    // No HTTP/2: older versions of FreeRADIUS let libcurl choose it and cannot read its status line, and
-    // none of our own clients speaks it. It costs a browser a connection for each request under way,
-    // six at most: the seventh event stream of one browser from one node waits.
+        .map_err(invalid_data)?;
+    // No HTTP/2: older versions of FreeRADIUS let libcurl negotiate it and then cannot parse its status line, and none
+    // of our clients uses it. The cost is that a browser needs one connection per concurrent request, six at most, so
+    // its seventh event stream to one node waits.
     config.alpn_protocols = vec![b"http/1.1".to_vec()];
     Ok(Arc::new(config))
 }
@@ -45,7 +44,7 @@ fn digest(chain: &[u8], key: &[u8]) -> [u8; 32] {
     digest.chain_update(Sha256::digest(key)).finalize().into()
 }
 
-/// What the listener shows to new connections. Those that are there keep what they have.
+/// The listener's reloadable certificate. A reload affects only new connections.
 #[derive(Clone, Debug)]
 pub struct ApiTls {
     config: RustlsConfig,
@@ -56,24 +55,24 @@ pub struct ApiTls {
 struct Files {
     chain: PathBuf,
     key: PathBuf,
-    /// Of what is in use.
+    /// Hash of the file contents in use.
     digest: [u8; 32],
 }
 
 impl ApiTls {
-    /// Certificate chain and key from PEM text.
+    /// Loads the certificate chain and key from PEM text.
     ///
     /// # Errors
-    /// When they are none, or do not belong together.
+    /// If either is invalid, or the key does not match the certificate.
     pub fn of_pem(chain: &[u8], key: &[u8]) -> io::Result<Self> {
         let config = RustlsConfig::from_config(server_config(chain, key)?);
         Ok(Self { config, files: None })
     }
 
-    /// Certificate chain and key from PEM files, which [`ApiTls::follow_files`] looks at again.
+    /// Loads the certificate chain and key from PEM files, which [`ApiTls::follow_files`] then watches.
     ///
     /// # Errors
-    /// When they cannot be read, are none, or do not belong together.
+    /// If either is unreadable or invalid, or the key does not match the certificate.
     pub fn of_files(chain: &Path, key: &Path) -> io::Result<Self> {
         let (chain_pem, key_pem) = (std::fs::read(chain)?, std::fs::read(key)?);
         let digest = digest(&chain_pem, &key_pem);
@@ -81,51 +80,51 @@ impl ApiTls {
         Ok(Self { files: Some(files), ..Self::of_pem(&chain_pem, &key_pem)? })
     }
 
-    /// The same, until certificate and key can be had from these files.
+    /// Keeps the current certificate only until a valid one can be loaded from these files.
     #[must_use]
     pub fn until(self, chain: &Path, key: &Path) -> Self {
         let files = Files { chain: chain.to_owned(), key: key.to_owned(), digest: [0; 32] };
         Self { files: Some(files), ..self }
     }
 
-    /// For the server.
+    /// Returns the configuration for the HTTP server.
     #[must_use]
     pub fn config(&self) -> RustlsConfig {
         self.config.clone()
     }
 
-    /// Shows another certificate from now on.
+    /// Replaces the certificate.
     ///
     /// # Errors
-    /// As with [`ApiTls::of_pem`]; then nothing changes.
+    /// As for [`ApiTls::of_pem`]; the current certificate then stays in use.
     pub fn replace(&self, chain: &[u8], key: &[u8]) -> io::Result<()> {
         self.config.reload_from_config(server_config(chain, key)?);
         Ok(())
     }
 
-    /// Takes up changed files on SIGHUP, and without it after a while. Does not end.
+    /// Reloads changed files on SIGHUP and periodically. Never returns.
     pub async fn follow_files(self) {
         self.follow(POLL).await;
     }
 
     async fn follow(mut self, poll: Duration) {
-        // Without a handler the signal would end the process.
+        // Without a handler, SIGHUP would terminate the process.
         let Ok(mut hangup) = signal(SignalKind::hangup()) else {
             return std::future::pending().await;
         };
-        // The same fault is told once, not every few seconds.
-        let mut told = None;
+        // Log each error once, not at every poll.
+        let mut last_error = None;
         loop {
             tokio::select! {
-                _ = hangup.recv() => told = None,
+                _ = hangup.recv() => last_error = None,
                 () = clock::until(Some(clock::now() + poll)) => {}
             }
-            self.look(&mut told).await;
+            self.reload_if_changed(&mut last_error).await;
         }
     }
 
-    /// Takes up files that changed. The fault that is in `told` is not told again.
-    async fn look(&mut self, told: &mut Option<String>) {
+    /// Reloads the files if they changed. An error equal to `last_error` is not logged again.
+    async fn reload_if_changed(&mut self, last_error: &mut Option<String>) {
         let Some(files) = &mut self.files else { return };
         let read = async {
             io::Result::Ok((
@@ -144,22 +143,22 @@ impl ApiTls {
             Ok((config, digest)) => {
                 self.config.reload_from_config(config);
                 files.digest = digest;
-                *told = None;
+                *last_error = None;
                 tracing::info!(
                     event = "TANDEM-TLS-RELOADED",
                     chain = %files.chain.display(),
-                    "new connections get the new certificate"
+                    "certificate reloaded for new connections"
                 );
             }
-            // While two files are being replaced they do not belong together for a moment.
-            Err(error) if told.as_deref() != Some(error.to_string().as_str()) => {
+            // The two files briefly mismatch while they are being replaced.
+            Err(error) if last_error.as_deref() != Some(error.to_string().as_str()) => {
                 tracing::warn!(
                     event = "TANDEM-TLS-REFUSED",
                     chain = %files.chain.display(),
                     %error,
-                    "the certificate in use stays"
+                    "cannot load the certificate; keeping the current one"
                 );
-                *told = Some(error.to_string());
+                *last_error = Some(error.to_string());
             }
             Err(_) => {}
         }
@@ -179,11 +178,11 @@ mod tests {
     use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
     use tokio::net::TcpStream;
 
-    /// Believes everybody, and remembers the certificate it saw.
+    /// Accepts any certificate and records it.
     #[derive(Debug, Default)]
-    struct Witness(Mutex<Vec<u8>>);
+    struct RecordingVerifier(Mutex<Vec<u8>>);
 
-    impl ServerCertVerifier for Witness {
+    impl ServerCertVerifier for RecordingVerifier {
         fn verify_server_cert(
             &self,
             end_entity: &CertificateDer<'_>,
@@ -227,35 +226,35 @@ mod tests {
         to: SocketAddr,
         versions: &[&'static SupportedProtocolVersion],
     ) -> (Connection, Vec<u8>) {
-        let witness = Arc::new(Witness::default());
+        let verifier = Arc::new(RecordingVerifier::default());
         let provider = Arc::new(rustls::crypto::ring::default_provider());
         let mut config = ClientConfig::builder_with_provider(provider)
             .with_protocol_versions(versions)
             .unwrap()
             .dangerous()
-            .with_custom_certificate_verifier(witness.clone())
+            .with_custom_certificate_verifier(verifier.clone())
             .with_no_client_auth();
-        // As libcurl asks.
+        // Offer the same protocols as libcurl.
         config.alpn_protocols = vec![b"h2".to_vec(), b"http/1.1".to_vec()];
         let connector = tokio_rustls::TlsConnector::from(Arc::new(config));
         let socket = TcpStream::connect(to).await.unwrap();
         let name = ServerName::try_from("localhost").unwrap();
         let stream = connector.connect(name, socket).await.unwrap();
-        let seen = witness.0.lock().unwrap().clone();
+        let seen = verifier.0.lock().unwrap().clone();
         (stream, seen)
     }
 
-    async fn ask(connection: &mut Connection) -> String {
+    async fn get_root(connection: &mut Connection) -> String {
         let request = b"GET / HTTP/1.1\r\nhost: localhost\r\n\r\n";
         connection.write_all(request).await.unwrap();
-        let mut answer = Vec::new();
-        while !answer.ends_with(b"hello") {
+        let mut response = Vec::new();
+        while !response.ends_with(b"hello") {
             let mut part = [0; 512];
             let n = connection.read(&mut part).await.unwrap();
-            assert!(n > 0, "closed after {:?}", String::from_utf8_lossy(&answer));
-            answer.extend_from_slice(&part[..n]);
+            assert!(n > 0, "closed after {:?}", String::from_utf8_lossy(&response));
+            response.extend_from_slice(&part[..n]);
         }
-        String::from_utf8(answer).unwrap()
+        String::from_utf8(response).unwrap()
     }
 
     fn serve(tls: &ApiTls) -> SocketAddr {
@@ -268,31 +267,31 @@ mod tests {
         addr
     }
 
-    struct Made {
+    struct TestCert {
         chain: String,
         key: String,
         der: Vec<u8>,
     }
 
-    fn make() -> Made {
-        let made = rcgen::generate_simple_self_signed(vec!["localhost".to_owned()]).unwrap();
-        let (chain, der) = (made.cert.pem(), made.cert.der().to_vec());
-        Made { chain, key: made.signing_key.serialize_pem(), der }
+    fn generate() -> TestCert {
+        let cert = rcgen::generate_simple_self_signed(vec!["localhost".to_owned()]).unwrap();
+        let (chain, der) = (cert.cert.pem(), cert.cert.der().to_vec());
+        TestCert { chain, key: cert.signing_key.serialize_pem(), der }
     }
 
     #[tokio::test]
-    async fn versions_1_2_and_1_3_are_spoken_and_no_other() {
-        let made = make();
-        let tls = ApiTls::of_pem(made.chain.as_bytes(), made.key.as_bytes()).unwrap();
+    async fn only_tls_1_2_and_1_3_are_accepted() {
+        let cert = generate();
+        let tls = ApiTls::of_pem(cert.chain.as_bytes(), cert.key.as_bytes()).unwrap();
         let addr = serve(&tls);
         for version in [&TLS12, &TLS13] {
             let (mut connection, seen) = connect(addr, &[version]).await;
-            assert_eq!(seen, made.der);
+            assert_eq!(seen, cert.der);
             assert_eq!(connection.get_ref().1.alpn_protocol(), Some(b"http/1.1".as_slice()));
-            assert!(ask(&mut connection).await.starts_with("HTTP/1.1 200"));
+            assert!(get_root(&mut connection).await.starts_with("HTTP/1.1 200"));
         }
-        // A ClientHello of TLS 1.1 (RFC 4346 §7.4.1.2): record and handshake headers, version,
-        // 32 random octets, no session, one cipher suite, no compression.
+        // A TLS 1.1 ClientHello (RFC 4346 §7.4.1.2): record and handshake headers, version, 32 random octets, no
+        // session, one cipher suite, no compression.
         let mut hello = vec![3, 2];
         hello.extend([7; 32]);
         hello.extend([0, 0, 2, 0xc0, 0x13, 1, 0]);
@@ -301,10 +300,10 @@ mod tests {
         record.extend(hello);
         let mut socket = TcpStream::connect(addr).await.unwrap();
         socket.write_all(&record).await.unwrap();
-        let mut answer = Vec::new();
-        socket.read_to_end(&mut answer).await.unwrap();
-        assert_eq!(answer.first(), Some(&21), "an alert, RFC 5246 §7.2: {answer:?}");
-        assert_eq!(answer.get(5), Some(&2), "a fatal one: {answer:?}");
+        let mut response = Vec::new();
+        socket.read_to_end(&mut response).await.unwrap();
+        assert_eq!(response.first(), Some(&21), "an alert, RFC 5246 §7.2: {response:?}");
+        assert_eq!(response.get(5), Some(&2), "a fatal one: {response:?}");
     }
 
     /// Waits until a new connection sees this certificate.
@@ -318,40 +317,41 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_changed_certificate_is_taken_up_and_connections_stay() {
+    async fn a_changed_certificate_is_reloaded_without_dropping_connections() {
         let dir = tempfile::tempdir().unwrap();
         let (chain, key) = (dir.path().join("cert.pem"), dir.path().join("key.pem"));
-        let write = |made: &Made| {
-            std::fs::write(&chain, &made.chain).unwrap();
-            std::fs::write(&key, &made.key).unwrap();
+        let write = |cert: &TestCert| {
+            std::fs::write(&chain, &cert.chain).unwrap();
+            std::fs::write(&key, &cert.key).unwrap();
         };
-        let (first, second, third) = (make(), make(), make());
+        let (first, second, third) = (generate(), generate(), generate());
         write(&first);
         let tls = ApiTls::of_files(&chain, &key).unwrap();
         let addr = serve(&tls);
         let (mut old, seen) = connect(addr, &[&TLS13]).await;
         assert_eq!(seen, first.der);
         let polling = tokio::spawn(tls.clone().follow(Duration::from_millis(20)));
-        ask(&mut old).await;
+        get_root(&mut old).await;
 
-        // Files that do not belong together, or are none, change nothing.
+        // Mismatched or invalid files change nothing.
         std::fs::write(&chain, &second.chain).unwrap();
         std::fs::write(&key, "junk").unwrap();
-        let mut told = None;
-        tls.clone().look(&mut told).await;
-        assert!(told.is_some(), "it looked, and refused them");
+        let mut last_error = None;
+        tls.clone().reload_if_changed(&mut last_error).await;
+        assert!(last_error.is_some(), "the files were read and rejected");
         assert_eq!(connect(addr, &[&TLS13]).await.1, first.der);
         write(&second);
         wait_for(addr, &second.der).await;
-        assert!(ask(&mut old).await.starts_with("HTTP/1.1 200"), "the connection is kept");
+        assert!(get_root(&mut old).await.starts_with("HTTP/1.1 200"), "the connection is kept");
         polling.abort();
 
-        // By signal, long before it would look by itself.
+        // Reload by signal, long before the next poll.
         let following = tokio::spawn(tls.follow(Duration::from_secs(3600)));
         write(&third);
         let hung_up = async {
             loop {
-                // The handler may not be there yet: a signal to a process that has one is harmless.
+                // Repeat the signal, since the task may not be listening yet. The process already has a handler, so
+                // this is harmless.
                 tokio::time::sleep(Duration::from_millis(20)).await;
                 let me = std::process::id().to_string();
                 std::process::Command::new("kill").args(["-HUP", &me]).status().unwrap();
@@ -361,13 +361,13 @@ mod tests {
             }
         };
         tokio::time::timeout(Duration::from_secs(30), hung_up).await.expect("SIGHUP reloads");
-        assert!(ask(&mut old).await.starts_with("HTTP/1.1 200"), "the connection is kept");
+        assert!(get_root(&mut old).await.starts_with("HTTP/1.1 200"), "the connection is kept");
         following.abort();
     }
 
     #[test]
     fn a_key_of_another_certificate_is_refused() {
-        let (a, b) = (make(), make());
+        let (a, b) = (generate(), generate());
         assert!(ApiTls::of_pem(a.chain.as_bytes(), b.key.as_bytes()).is_err());
         assert!(ApiTls::of_pem(b"", a.key.as_bytes()).is_err());
         assert!(ApiTls::of_pem(a.chain.as_bytes(), b"").is_err());

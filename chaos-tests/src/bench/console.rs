@@ -1,5 +1,5 @@
-//! `bench console`: how soon pages of the console come, and what it costs a node when people watch it. The node is alone, with simulated
-//! sessions.
+//! `bench console`: page load times of the web console, and the CPU cost of live updates, on a single node with
+//! simulated sessions.
 
 use super::etcd::Scratch;
 use crate::lab::cluster::{ADMIN, eventually, pause, sibling};
@@ -19,36 +19,36 @@ use tokio::io::AsyncReadExt as _;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 
-/// Where the node listens: the loopback of the lab's operations is nobody else's.
+/// Address of the node. The port is free because the lab runs in its own network namespace.
 const LISTEN: &str = "127.0.0.1:8443";
-/// How long it may take until it has all its sessions.
-const STARTED_WITHIN: Duration = Duration::from_secs(120);
-const ANSWER_WITHIN: Duration = Duration::from_secs(30);
-/// What a browser loads with the first page.
+/// Timeout for the node to create all its sessions.
+const START_TIMEOUT: Duration = Duration::from_secs(120);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(30);
+/// Assets that a browser loads with the overview.
 const ASSETS: [&str; 2] = ["/console/style.css", "/console/script.js"];
-/// How often the first page is loaded, and the list read.
+/// Number of times that the overview and the list are loaded.
 const LOADS: usize = 15;
-/// Between two loads of the first page: a node keeps what it has made of one for a second.
-const BETWEEN: Duration = Duration::from_millis(1100);
-/// Subscribers that are read in a row.
+/// Pause between overview loads, longer than the node's one-second cache.
+const LOAD_INTERVAL: Duration = Duration::from_millis(1100);
+/// Number of subscribers read per pass through the list.
 const ROWS: usize = 1000;
 
-/// Flags of the benchmark.
+/// Options of the benchmark.
 #[derive(Clone, Copy, Debug, clap::Args)]
 pub struct ConsoleArgs {
-    /// Sessions while the first page is loaded and watched.
+    /// Number of sessions while the overview is measured.
     #[arg(long, default_value_t = 10_000)]
     pub sessions: u32,
-    /// Sessions while their list is read, at most 120,000.
+    /// Number of sessions while the list is measured, at most 120,000.
     #[arg(long, default_value_t = 100_000)]
     pub listed: u32,
-    /// Consoles that are open at the same time.
+    /// Number of consoles open at the same time.
     #[arg(long, default_value_t = 20)]
     pub watchers: usize,
-    /// How often the node is watched, and left alone for as long.
+    /// Number of rounds; each measures the node idle and then with open consoles.
     #[arg(long, default_value_t = 3)]
     pub rounds: u32,
-    /// How long that lasts each time.
+    /// Duration of each measurement.
     #[arg(long, value_name = "S", default_value_t = 10)]
     pub seconds: u64,
     /// Print only one line of JSON at the end.
@@ -56,28 +56,28 @@ pub struct ConsoleArgs {
     pub json: bool,
 }
 
-/// The last line.
+/// The JSON result line.
 #[derive(Debug, Serialize)]
 struct Report {
     first_page_ms: Percentiles,
-    /// With its style sheet and its script.
+    /// Size of the overview, including its style sheet and script.
     first_page_octets: usize,
-    /// Of one core, for all consoles together.
+    /// CPU use of all open consoles together, in percent of one core.
     watchers_cpu_percent: f64,
-    /// The same for everything else that the node does.
+    /// CPU use without open consoles.
     idle_cpu_percent: f64,
     watchers: usize,
     sessions: u32,
-    /// For 1,000 subscribers, in so many pages.
+    /// Time to read 1,000 subscribers, which takes `list_pages` pages.
     list_ms: Percentiles,
     list_pages: usize,
     listed_sessions: u32,
 }
 
-/// Runs the benchmark on a built network.
+/// Runs the benchmark on a lab network that is already built.
 ///
 /// # Errors
-/// When a node does not start, or a page does not come.
+/// If a node does not start or a page does not load.
 pub async fn run(args: ConsoleArgs) -> Result<()> {
     let scratch = Scratch::new()?;
     let node = Node::start(&scratch, args.sessions, args.json).await?;
@@ -108,9 +108,9 @@ pub async fn run(args: ConsoleArgs) -> Result<()> {
 fn print_table(report: &Report) {
     let ms = |ms: &Percentiles| format!("p50 {} ms, p99 {} ms, max {} ms", ms.p50, ms.p99, ms.max);
     let Report { first_page_octets, watchers, watchers_cpu_percent, idle_cpu_percent, .. } = report;
-    println!("\nfirst page: {}, {first_page_octets} octets", ms(&report.first_page_ms));
+    println!("\noverview: {}, {first_page_octets} bytes", ms(&report.first_page_ms));
     println!(
-        "{watchers} open consoles: {watchers_cpu_percent} % of a core; all else: {idle_cpu_percent} %"
+        "{watchers} open consoles: {watchers_cpu_percent} % of a core; idle: {idle_cpu_percent} %"
     );
     println!(
         "{ROWS} of {} subscribers in {} pages: {}",
@@ -120,7 +120,7 @@ fn print_table(report: &Report) {
     );
 }
 
-/// A node with the login of its administrator. Dropping it ends the process.
+/// A `bngd dev` process and an administrator's login. Dropping it kills the process.
 struct Node {
     process: Child,
     http: reqwest::Client,
@@ -132,25 +132,25 @@ impl Node {
         let step = spinner(quiet, &format!("a node with {sessions} sessions"));
         let dir = scratch.path().join(format!("console-{sessions}"));
         fs::create_dir_all(&dir)?;
-        let (said, log) = (dir.join("said"), dir.join("bngd.log"));
+        let (stdout, log) = (dir.join("said"), dir.join("bngd.log"));
         let http = reqwest::Client::builder()
             .tls_danger_accept_invalid_certs(true)
             .redirect(reqwest::redirect::Policy::none())
             .http1_only()
             .no_proxy()
-            .timeout(ANSWER_WITHIN)
+            .timeout(RESPONSE_TIMEOUT)
             .build()?;
         let process = Command::new(sibling("bngd")?)
             .args(["dev", "--listen", LISTEN, "--password", ADMIN.1])
             .args(["--sessions", &sessions.to_string(), "--data-dir"])
             .arg(dir.join("data"))
             .stdin(Stdio::null())
-            .stdout(File::create(&said)?)
+            .stdout(File::create(&stdout)?)
             .stderr(File::create(&log)?)
             .spawn()?;
         let mut this = Self { process, http, cookies: String::new() };
-        eventually("the node says that it is ready", STARTED_WITHIN, || async {
-            ensure!(!fs::read_to_string(&said)?.is_empty(), "it says nothing");
+        eventually("the node reports ready", START_TIMEOUT, || async {
+            ensure!(!fs::read_to_string(&stdout)?.is_empty(), "no output yet");
             Ok(())
         })
         .await
@@ -160,57 +160,57 @@ impl Node {
         Ok(this)
     }
 
-    /// As the form does it; returns what the browser sends along from then on.
+    /// Logs in through the login form and returns the cookies.
     async fn log_in(&self) -> Result<String> {
         let request = self.http.post(format!("https://{LISTEN}/login"));
-        let answer = request
+        let response = request
             .header(header::ORIGIN, format!("https://{LISTEN}"))
             .header(header::CONTENT_TYPE, "application/x-www-form-urlencoded")
             .body(format!("username={}&password={}", ADMIN.0, ADMIN.1))
             .send()
             .await?;
-        let cookies = answer.headers().get_all(header::SET_COOKIE).iter();
+        let cookies = response.headers().get_all(header::SET_COOKIE).iter();
         let cookies = cookies.filter_map(|cookie| cookie.to_str().ok()?.split(';').next());
         let cookies = cookies.collect::<Vec<_>>().join("; ");
-        ensure!(!cookies.is_empty(), "the login was answered with {}", answer.status());
+        ensure!(!cookies.is_empty(), "the login returned {}", response.status());
         Ok(cookies)
     }
 
-    /// Loads something, and returns how long that took.
+    /// Fetches a path and returns the body and the time taken.
     async fn load(&self, path: &str) -> Result<(String, Duration)> {
-        let asked = Instant::now();
+        let started = Instant::now();
         let request = self.http.get(format!("https://{LISTEN}{path}"));
-        let answer = request.header(header::COOKIE, &self.cookies).send().await?;
-        let text = answer.error_for_status()?.text().await?;
-        Ok((text, asked.elapsed()))
+        let response = request.header(header::COOKIE, &self.cookies).send().await?;
+        let text = response.error_for_status()?.text().await?;
+        Ok((text, started.elapsed()))
     }
 
-    /// How long the first page takes each time, and its octets with all that belongs to it.
+    /// Returns the load times of the overview, and its size in bytes including assets.
     async fn first_page(&self) -> Result<(Vec<Duration>, usize)> {
-        let (mut all, mut octets) = (Vec::new(), 0);
+        let (mut all, mut bytes) = (Vec::new(), 0);
         for _ in 0..LOADS {
-            pause(BETWEEN).await;
+            pause(LOAD_INTERVAL).await;
             let (page, took) = self.load("/").await?;
-            ensure!(page.contains("/console/live"), "the login does not hold");
-            octets = page.len();
+            ensure!(page.contains("/console/live"), "not logged in");
+            bytes = page.len();
             all.push(took);
         }
         for asset in ASSETS {
-            octets += self.load(asset).await?.0.len();
+            bytes += self.load(asset).await?.0.len();
         }
-        Ok((all, octets))
+        Ok((all, bytes))
     }
 
-    /// How long it takes each time to read some subscribers of a long list, and in how many pages they come.
+    /// Returns the times to read [`ROWS`] subscribers, and the number of pages that takes.
     async fn lists(&self) -> Result<(Vec<Duration>, usize)> {
         let (mut all, mut pages) = (Vec::new(), 0);
         for _ in 0..LOADS {
             let (mut rows, mut took, mut path) = (0, Duration::ZERO, "/subscribers".to_owned());
             pages = 0;
             while rows < ROWS {
-                let (page, within) = self.load(&path).await?;
+                let (page, elapsed) = self.load(&path).await?;
                 rows += page.matches("<th scope=\"row\">").count();
-                took += within;
+                took += elapsed;
                 pages += 1;
                 let next = page.split("after=").nth(1).context("the list ends early")?;
                 let next: String = next.chars().take_while(char::is_ascii_digit).collect();
@@ -221,15 +221,15 @@ impl Node {
         Ok((all, pages))
     }
 
-    /// The part of a core that the node takes when nobody looks at it, and when many do.
+    /// Returns the node's CPU use as a fraction of a core, idle and with open consoles.
     async fn watched(&self, args: &ConsoleArgs) -> Result<(f64, f64)> {
         let step = spinner(args.json, &format!("{} open consoles", args.watchers));
-        let lasts = Duration::from_secs(args.seconds);
+        let duration = Duration::from_secs(args.seconds);
         let (mut idle, mut watched) = (0.0, 0.0);
         for _ in 0..args.rounds {
-            idle += self.busy(lasts).await?;
+            idle += self.cpu_use(duration).await?;
             let watchers = self.watch(args.watchers).await?;
-            watched += self.busy(lasts).await?;
+            watched += self.cpu_use(duration).await?;
             watchers.check()?;
         }
         step.finish_with_message(format!("{} open consoles", args.watchers));
@@ -237,21 +237,21 @@ impl Node {
         Ok((idle / rounds, watched / rounds))
     }
 
-    /// The part of a core that it takes for some time.
-    async fn busy(&self, lasts: Duration) -> Result<f64> {
+    /// Measures the node's CPU use over `duration`, as a fraction of a core.
+    async fn cpu_use(&self, duration: Duration) -> Result<f64> {
         let clock = ClockId::pid_cpu_clock_id(Pid::from_raw(i32::try_from(self.process.id())?))?;
         let (began, before) = (Instant::now(), Duration::from(clock.now()?));
-        pause(lasts).await;
+        pause(duration).await;
         let used = Duration::from(clock.now()?).saturating_sub(before);
         Ok(used.as_secs_f64() / began.elapsed().as_secs_f64())
     }
 
-    /// Opens consoles, which take what the node sends until they are dropped.
+    /// Opens live-update WebSockets, which read until they are dropped.
     async fn watch(&self, consoles: usize) -> Result<Watchers> {
-        let mut watchers = Watchers { reading: JoinSet::new(), heard: Vec::new() };
+        let mut watchers = Watchers { reading: JoinSet::new(), received: Vec::new() };
         for _ in 0..consoles {
             let request = self.http.get(format!("https://{LISTEN}/console/live"));
-            let answer = request
+            let response = request
                 .header(header::COOKIE, &self.cookies)
                 .header(header::ORIGIN, format!("https://{LISTEN}"))
                 .header(header::CONNECTION, "upgrade")
@@ -260,13 +260,13 @@ impl Node {
                 .header(header::SEC_WEBSOCKET_KEY, "dGhlIHNhbXBsZSBub25jZQ==")
                 .send()
                 .await?;
-            let mut socket = answer.upgrade().await?;
-            let heard = Arc::new(AtomicUsize::new(0));
-            watchers.heard.push(heard.clone());
+            let mut socket = response.upgrade().await?;
+            let received = Arc::new(AtomicUsize::new(0));
+            watchers.received.push(received.clone());
             watchers.reading.spawn(async move {
-                let mut octets = [0; 16_384];
-                while let Ok(n @ 1..) = socket.read(&mut octets).await {
-                    heard.fetch_add(n, Ordering::AcqRel);
+                let mut bytes = [0; 16_384];
+                while let Ok(n @ 1..) = socket.read(&mut bytes).await {
+                    received.fetch_add(n, Ordering::AcqRel);
                 }
             });
         }
@@ -281,18 +281,19 @@ impl Drop for Node {
     }
 }
 
-/// Open consoles, and how many octets each has got.
+/// Open consoles, and the bytes that each has received.
 struct Watchers {
     reading: JoinSet<()>,
-    heard: Vec<Arc<AtomicUsize>>,
+    received: Vec<Arc<AtomicUsize>>,
 }
 
 impl Watchers {
-    /// Fails when one has got nothing, or was sent away.
+    /// Fails if a console received nothing or was disconnected.
     fn check(mut self) -> Result<()> {
         ensure!(self.reading.try_join_next().is_none(), "the node has closed a console");
-        let silent = self.heard.iter().filter(|heard| heard.load(Ordering::Acquire) == 0).count();
-        ensure!(silent == 0, "{silent} consoles were sent nothing");
+        let silent =
+            self.received.iter().filter(|received| received.load(Ordering::Acquire) == 0).count();
+        ensure!(silent == 0, "{silent} consoles received nothing");
         Ok(())
     }
 }

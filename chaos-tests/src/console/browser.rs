@@ -1,4 +1,5 @@
-//! Debian's Chromium through the W3C WebDriver protocol, used as a person does: by labels, buttons, links and words.
+//! Drives Debian's Chromium over W3C WebDriver. Elements are found as a user finds them: by label, button text or link
+//! text.
 
 use crate::lab::cluster::eventually;
 use crate::lab::topology::WORK_DIR;
@@ -9,42 +10,42 @@ use std::path::Path;
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
-/// Where the driver listens: the loopback of the lab's operations is nobody else's.
+/// Address of chromedriver. The port is free because the lab runs in its own network namespace.
 const DRIVER: &str = "http://127.0.0.1:9515";
-/// How long a page may take until it shows what is waited for.
-const PATIENCE: Duration = Duration::from_secs(10);
-/// How long one command may take, such as loading a page.
-const COMMAND_WITHIN: Duration = Duration::from_secs(30);
-/// Characters of a page's text that an error tells.
-const TOLD: usize = 500;
-/// The key of this name, as the protocol writes it.
+/// Timeout for a page to show the expected content.
+const TIMEOUT: Duration = Duration::from_secs(10);
+/// Timeout of one WebDriver command, such as a page load.
+const COMMAND_TIMEOUT: Duration = Duration::from_secs(30);
+/// Number of characters of page text included in an error.
+const ERROR_TEXT_CHARS: usize = 500;
+/// WebDriver's code for the Enter key.
 pub(super) const ENTER: char = '\u{e007}';
 
-/// Finds what a person would use.
+/// Script that finds an element by its visible name.
 const FIND: &str = include_str!("find.js");
-/// The words of a page, and those for its pictures.
-const WORDS: &str = "const pictures = document.querySelectorAll('[role=img]');
+/// Script that returns the page's text and the text alternatives of its images.
+const PAGE_TEXT: &str = "const pictures = document.querySelectorAll('[role=img]');
     return [document.body.innerText, ...Array.from(pictures, (one) => one.getAttribute('aria-label'))].join(' ');";
 
-/// A browser with one window. Dropping it ends the driver; the browser itself ends with the lab's namespaces.
+/// A browser with one window. Dropping it stops chromedriver; the browser exits with the lab's namespaces.
 pub(super) struct Browser {
     driver: Child,
     http: reqwest::Client,
-    /// Of the driver, and then of the window.
+    /// Base URL of the driver, and of the WebDriver session once there is one.
     url: String,
 }
 
 impl Browser {
-    /// Starts it with these lines of `/etc/hosts`, which no other program sees.
+    /// Starts the browser with `hosts` as its private `/etc/hosts`.
     ///
     /// # Errors
-    /// When it does not start.
+    /// If the browser does not start.
     pub(super) async fn start(hosts: &str) -> Result<Self> {
         let dir = Path::new(WORK_DIR).join("browser");
         fs::create_dir_all(&dir)?;
         fs::write(dir.join("hosts"), hosts)?;
         let log = File::create(dir.join("chromedriver.log"))?;
-        let http = reqwest::Client::builder().no_proxy().timeout(COMMAND_WITHIN).build()?;
+        let http = reqwest::Client::builder().no_proxy().timeout(COMMAND_TIMEOUT).build()?;
         let driver = Command::new("unshare")
             .args(["--mount", "sh", "-c"])
             .arg("mount --bind hosts /etc/hosts && exec chromedriver --port=9515")
@@ -56,25 +57,25 @@ impl Browser {
             .spawn()
             .context("cannot run unshare; is the package util-linux installed?")?;
         let mut this = Self { driver, http, url: DRIVER.to_owned() };
-        eventually("chromedriver answers", PATIENCE, || this.call("status", None))
+        eventually("chromedriver responds", TIMEOUT, || this.call("status", None))
             .await
             .context("are the packages chromium and chromium-driver installed?")?;
-        let made = this.call("session", Some(&wanted())).await?;
-        let session = made["sessionId"].as_str().context("the driver opened no window")?;
+        let created = this.call("session", Some(&capabilities())).await?;
+        let session = created["sessionId"].as_str().context("the driver opened no window")?;
         this.url = format!("{DRIVER}/session/{session}");
         Ok(this)
     }
 
-    /// One command of the protocol; with a body it is a POST.
+    /// Sends one WebDriver command: POST with a body, GET without.
     async fn call(&self, command: &str, body: Option<&Value>) -> Result<Value> {
         let url = format!("{}/{command}", self.url);
         let request = match body {
             Some(body) => self.http.post(url).json(body),
             None => self.http.get(url),
         };
-        let answer = request.send().await?;
-        let is_done = answer.status().is_success();
-        let value = answer.json::<Value>().await?["value"].take();
+        let response = request.send().await?;
+        let is_done = response.status().is_success();
+        let value = response.json::<Value>().await?["value"].take();
         if is_done {
             return Ok(value);
         }
@@ -82,18 +83,18 @@ impl Browser {
         bail!("{}: {}", value["error"].as_str().unwrap_or(command), why.unwrap_or_default())
     }
 
-    /// Runs a script in the page, and waits for what it promises.
+    /// Runs a script in the page, and awaits its result if that is a promise.
     ///
     /// # Errors
-    /// What it throws.
+    /// If the script throws.
     pub(super) async fn run(&self, script: &str, arguments: &Value) -> Result<Value> {
         self.call("execute/sync", Some(&json!({"script": script, "args": arguments}))).await
     }
 
-    /// Shows pages in a window of this width, and in the `light` or `dark` that the person's system has.
+    /// Sets the window width and the preferred colour scheme, `light` or `dark`.
     ///
     /// # Errors
-    /// When the browser refuses it.
+    /// If the browser rejects the command.
     pub(super) async fn resize(&self, width: u32, scheme: &str) -> Result<()> {
         let size = json!({"width": width, "height": 900, "deviceScaleFactor": 1, "mobile": false});
         let media = json!({"features": [{"name": "prefers-color-scheme", "value": scheme}]});
@@ -104,98 +105,117 @@ impl Browser {
         Ok(())
     }
 
-    /// Types an address.
+    /// Navigates to a URL.
     ///
     /// # Errors
-    /// When nobody answers there.
+    /// If the server does not respond.
     pub(super) async fn open(&self, url: &str) -> Result<()> {
         self.call("url", Some(&json!({"url": url}))).await.map(drop)
     }
 
-    /// Follows the first link whose text begins with this.
+    /// Clicks the first link whose text starts with `link`.
     ///
     /// # Errors
-    /// When the page has none.
+    /// If there is no such link.
     pub(super) async fn follow(&self, link: &str) -> Result<()> {
-        self.act(["link", link, ""], "click", &json!({})).await
+        self.act(Target::named("link", link), "click", &json!({})).await
     }
 
-    /// Follows the first link of the row with these words.
+    /// Clicks the first link in the table row that contains `text`.
     ///
     /// # Errors
-    /// When the page has none.
-    pub(super) async fn follow_row(&self, words: &str) -> Result<()> {
-        self.act(["link", "", words], "click", &json!({})).await
+    /// If there is no such link.
+    pub(super) async fn follow_row(&self, text: &str) -> Result<()> {
+        self.act(Target { kind: "link", name: "", row: text }, "click", &json!({})).await
     }
 
-    /// Presses a button.
+    /// Clicks a button.
     ///
     /// # Errors
-    /// When the page has none of this name.
+    /// If there is no such button.
     pub(super) async fn press(&self, button: &str) -> Result<()> {
-        self.act(["button", button, ""], "click", &json!({})).await
+        self.act(Target::named("button", button), "click", &json!({})).await
     }
 
-    /// Types into the field with this label, in place of what stands there.
+    /// Replaces the content of the field with this label.
     ///
     /// # Errors
-    /// When the page has none.
+    /// If there is no such field.
     pub(super) async fn fill(&self, label: &str, text: &str) -> Result<()> {
-        self.act(["field", label, ""], "clear", &json!({})).await?;
-        self.act(["field", label, ""], "value", &json!({"text": text})).await
+        self.act(Target::named("field", label), "clear", &json!({})).await?;
+        self.act(Target::named("field", label), "value", &json!({"text": text})).await
     }
 
-    /// Does something to an element as soon as the page has it: it may still be loading.
-    async fn act(&self, [kind, name, row]: [&str; 3], action: &str, body: &Value) -> Result<()> {
+    /// Sends `action` to an element, retrying while the page is still loading.
+    async fn act(&self, target: Target<'_>, action: &str, body: &Value) -> Result<()> {
+        let Target { kind, name, row } = target;
         let place = if row.is_empty() { String::new() } else { format!(" in the row {row:?}") };
         self.until(&format!("{action} of the {kind} {name:?}{place}"), async |this| {
             let found = this.run(FIND, &json!([kind, name, row])).await?;
-            // The protocol wraps an element's name into an object with one field.
+            // WebDriver wraps the element id in an object with a single field.
             let element = found.as_object().and_then(|one| one.values().next()?.as_str());
-            let element = element.context("there is none")?;
+            let element = element.context("no such element")?;
             this.call(&format!("element/{element}/{action}"), Some(body)).await.map(drop)
         })
         .await
     }
 
-    /// Says yes to the question that the page asks, and returns it.
+    /// Accepts the confirmation dialog and returns its text.
     ///
     /// # Errors
-    /// When it asks nothing.
-    pub(super) async fn agree(&self) -> Result<String> {
+    /// If no dialog opens.
+    pub(super) async fn accept_dialog(&self) -> Result<String> {
         let question =
-            self.until("the page asks", async |this| this.call("alert/text", None).await).await?;
+            self.until("a dialog opens", async |this| this.call("alert/text", None).await).await?;
         self.call("alert/accept", Some(&json!({}))).await?;
         Ok(question.as_str().unwrap_or_default().to_owned())
     }
 
-    /// Waits until the page says something.
+    /// Waits until the page contains `text`.
     ///
     /// # Errors
-    /// When it does not.
-    pub(super) async fn reads(&self, words: &str) -> Result<()> {
-        self.until(&format!("the page says {words:?}"), async |this| {
-            ensure!(this.words().await?.contains(words), "it does not");
+    /// On timeout.
+    pub(super) async fn wait_for_text(&self, text: &str) -> Result<()> {
+        self.until(&format!("the page contains {text:?}"), async |this| {
+            ensure!(this.page_text().await?.contains(text), "text not found");
             Ok(())
         })
         .await
     }
 
-    async fn words(&self) -> Result<String> {
-        let words = self.run(WORDS, &json!([])).await?;
-        let words = words.as_str().context("the page has no text")?;
-        Ok(words.split_whitespace().collect::<Vec<_>>().join(" "))
+    async fn page_text(&self) -> Result<String> {
+        let text = self.run(PAGE_TEXT, &json!([])).await?;
+        let text = text.as_str().context("the page has no text")?;
+        Ok(text.split_whitespace().collect::<Vec<_>>().join(" "))
     }
 
-    /// Tries until it succeeds; an error tells which page was there instead.
+    /// Retries `attempt` until it succeeds. On timeout the error includes the current URL and page text.
     async fn until<T>(&self, what: &str, attempt: impl AsyncFn(&Self) -> Result<T>) -> Result<T> {
-        let error = match eventually(what, PATIENCE, || attempt(self)).await {
+        let error = match eventually(what, TIMEOUT, || attempt(self)).await {
             Ok(done) => return Ok(done),
             Err(error) => error,
         };
         let url = self.call("url", None).await.unwrap_or_default();
-        let words: String = self.words().await.unwrap_or_default().chars().take(TOLD).collect();
-        Err(error.context(format!("{url} says {words:?}")))
+        let text: String =
+            self.page_text().await.unwrap_or_default().chars().take(ERROR_TEXT_CHARS).collect();
+        Err(error.context(format!("{url} shows {text:?}")))
+    }
+}
+
+/// An element to find with [`FIND`].
+#[derive(Clone, Copy)]
+struct Target<'a> {
+    /// `field`, `button` or `link`.
+    kind: &'a str,
+    /// Prefix of its label or text.
+    name: &'a str,
+    /// Text of the table row to search in; empty for the whole page.
+    row: &'a str,
+}
+
+impl<'a> Target<'a> {
+    fn named(kind: &'a str, name: &'a str) -> Self {
+        Self { kind, name, row: "" }
     }
 }
 
@@ -206,15 +226,15 @@ impl Drop for Browser {
     }
 }
 
-/// What the browser is started with.
-fn wanted() -> Value {
+/// Returns the WebDriver capabilities for the session.
+fn capabilities() -> Value {
     let flags = [
         "--headless=new",
-        // The lab is root, as whom Chromium has no sandbox.
+        // The lab runs as root, for which Chromium has no sandbox.
         "--no-sandbox",
         // A container may have too little shared memory.
         "--disable-dev-shm-usage",
-        // Its own resolver knows one address of a name in /etc/hosts, the system's knows all.
+        // Chromium's own resolver returns only one address per name from /etc/hosts; the system resolver returns all.
         "--disable-features=AsyncDns",
     ];
     let chrome = json!({"args": flags});

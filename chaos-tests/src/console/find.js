@@ -1,4 +1,5 @@
-// The field, button or link that a person takes for the one with this name, in the row of a table with this text if one is given.
+// Returns the first visible field, button or link whose name starts with `name`; if `row` is given, only within table
+// rows that contain it.
 const [kind, name, row] = arguments;
 const elements = { field: "input:not([type=hidden]), select, textarea", button: "button", link: "a[href]" }[kind];
 const plain = (text) => (text ?? "").replace(/\s+/g, " ").trim();

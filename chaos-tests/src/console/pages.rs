@@ -1,56 +1,62 @@
-//! What holds for every page: what strangers have written stays text, and everybody can read and use it.
+//! Checks for every page: untrusted input is rendered as text, and the page is accessible.
 
 use super::browser::Browser;
-use super::{CALLER, DHCP_FIRST, STRANGER, Site, odd};
+use super::{CALLER, DHCP_FIRST, Site, UNKNOWN_USER, with_markup};
 use crate::access::checks::Checks;
 use crate::lab::cluster::user_name;
 use anyhow::{Context as _, Result, ensure};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 
-/// The pages of the menu.
+/// Script that returns the menu entries.
 const MENU: &str = "return Array.from(document.querySelectorAll('nav[aria-label=Pages] a'), (one) => one.textContent);";
-/// Whether a script of a stranger has run, and how many elements of the page are a stranger's.
-const MADE: &str = "return [typeof ran !== 'undefined', document.querySelectorAll('img[src=x], script:not([src])').length];";
-/// What there is against a page as it looks now.
+/// Script that returns whether an injected script has run, and the number of injected elements.
+const INJECTED: &str = "return [typeof ran !== 'undefined', document.querySelectorAll('img[src=x], script:not([src])').length];";
+/// Script that returns the accessibility violations of the page.
 const FINDINGS: &str = include_str!("findings.js");
 
-/// Widths of a telephone and of a screen, in pixels.
+/// Widths of a phone and a desktop screen, in pixels.
 const WIDTHS: [u32; 2] = [360, 1400];
 const SCHEMES: [&str; 2] = ["light", "dark"];
 
-/// What strangers have written on a page of the menu, besides the name of the site, which is on all.
-fn written_on(page: &str) -> Vec<String> {
+/// Returns the untrusted strings that a page must show, besides the site name, which is on every page.
+fn untrusted_on(page: &str) -> Vec<String> {
     match page {
-        "Subscribers" => vec![odd(&user_name(0))],
-        "Configuration" => vec![odd("good"), odd("bad")],
-        "Access" => vec![odd("label")],
-        "Journal" => vec![odd(&user_name(CALLER))],
+        "Subscribers" => vec![with_markup(&user_name(0))],
+        "Configuration" => vec![with_markup("good"), with_markup("bad")],
+        "Firewall" => vec![with_markup("label")],
+        "Audit log" => vec![with_markup(&user_name(CALLER))],
         _ => vec![],
     }
 }
 
 impl Site {
-    /// Looks at all pages of the menu, at the list of refused logins, and at the pages of two subscribers.
+    /// Checks every page of the menu, the list of refused logins and the pages of two subscribers.
     ///
     /// # Errors
-    /// When there is no menu; what is wrong with a page is noted.
-    pub(super) async fn tour(&self, checks: &mut Checks) -> Result<()> {
+    /// If there is no menu. Problems with a page are recorded in `checks`.
+    pub(super) async fn check_all_pages(&self, checks: &mut Checks) -> Result<()> {
         let menu = self.browser.run(MENU, &json!([])).await?;
         let menu: Vec<&str> =
             menu.as_array().into_iter().flatten().filter_map(Value::as_str).collect();
         ensure!(!menu.is_empty(), "the page has no menu");
         for page in menu {
             let opened = self.browser.follow(page).await;
-            self.look(checks, page, opened, written_on(page)).await;
+            self.check_page(checks, page, opened, untrusted_on(page)).await;
         }
         let opened = self.refused().await;
-        self.look(checks, "Refused logins", opened, vec![odd(&user_name(STRANGER))]).await;
+        self.check_page(
+            checks,
+            "Refused logins",
+            opened,
+            vec![with_markup(&user_name(UNKNOWN_USER))],
+        )
+        .await;
         let opened = self.search(&user_name(0)).await;
-        self.look(checks, "PPPoE subscriber", opened, vec![odd(&user_name(0))]).await;
+        self.check_page(checks, "PPPoE subscriber", opened, vec![with_markup(&user_name(0))]).await;
         let opened = self.search_address(DHCP_FIRST).await;
-        let host = odd(&format!("cpe{DHCP_FIRST}"));
-        self.look(checks, "DHCP subscriber", opened, vec![host]).await;
+        let host = with_markup(&format!("cpe{DHCP_FIRST}"));
+        self.check_page(checks, "DHCP subscriber", opened, vec![host]).await;
         Ok(())
     }
 
@@ -61,25 +67,25 @@ impl Site {
 
     async fn search_address(&self, subscriber: usize) -> Result<()> {
         let address = self.lab.subscribers.shared().seen[subscriber].address();
-        self.search(&address.context("it has no address")?.to_string()).await
+        self.search(&address.context("the subscriber has no address")?.to_string()).await
     }
 
-    /// Notes what is wrong with a page that was opened just now.
-    async fn look(
+    /// Checks the page that was just opened and records the results.
+    async fn check_page(
         &self,
         checks: &mut Checks,
         page: &str,
         opened: Result<()>,
-        mut written: Vec<String>,
+        mut untrusted: Vec<String>,
     ) {
-        written.push(odd("site"));
+        untrusted.push(with_markup("site"));
         let text = match opened {
-            Ok(()) => self.browser.has_text_only(&written).await,
+            Ok(()) => self.browser.has_text_only(&untrusted).await,
             Err(error) => Err(error),
         };
         let is_open = text.is_ok();
         let text = text.map(|()| String::new());
-        checks.note("pages", &format!("{page}: what strangers wrote is text"), text);
+        checks.note("pages", &format!("{page}: untrusted input is escaped"), text);
         if let Some(axe) = self.axe.as_ref().filter(|_| is_open) {
             let accessible = self.browser.is_accessible(axe).await.map(|()| String::new());
             checks.note(
@@ -92,17 +98,20 @@ impl Site {
 }
 
 impl Browser {
-    /// Checks that the page says what strangers have written, and that none of it is more than text.
-    async fn has_text_only(&self, written: &[String]) -> Result<()> {
-        for words in written {
-            self.reads(words).await?;
+    /// Checks that the page shows the untrusted strings as text, and that none became markup or ran as a script.
+    async fn has_text_only(&self, untrusted: &[String]) -> Result<()> {
+        for expected in untrusted {
+            self.wait_for_text(expected).await?;
         }
-        let made = self.run(MADE, &json!([])).await?;
-        ensure!(made == json!([false, 0]), "a script has run, and elements were made: {made}");
+        let injected = self.run(INJECTED, &json!([])).await?;
+        ensure!(
+            injected == json!([false, 0]),
+            "injection succeeded (script ran, elements created): {injected}"
+        );
         Ok(())
     }
 
-    /// Lets `axe`, the text of axe-core, judge the page in each size and scheme.
+    /// Runs axe-core, given as source code, at each width and colour scheme.
     async fn is_accessible(&self, axe: &str) -> Result<()> {
         self.run(axe, &json!([])).await?;
         let mut all: BTreeMap<String, Vec<String>> = BTreeMap::new();
@@ -115,8 +124,8 @@ impl Browser {
                 }
             }
         }
-        let told = all.iter().map(|(one, views)| format!("{one} ({})", views.join(", ")));
-        ensure!(all.is_empty(), "{}", told.collect::<Vec<_>>().join("; "));
+        let messages = all.iter().map(|(one, views)| format!("{one} ({})", views.join(", ")));
+        ensure!(all.is_empty(), "{}", messages.collect::<Vec<_>>().join("; "));
         Ok(())
     }
 }

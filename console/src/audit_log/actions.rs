@@ -1,54 +1,54 @@
-//! What somebody did, in words.
+//! Descriptions of audit actions.
 
 use api::types::AuditEntry;
 use serde_json::Value;
 
 const COMMIT: &str = "config.commit";
 
-/// Acts of which the words say everything.
-const WHOLE: &[(&str, &str)] = &[
-    ("cluster.backup", "made a backup of the cluster"),
-    ("cluster.clock", "put the cluster's time right"),
-    ("cluster.join_token", "made a token that lets one node join"),
-    ("cluster.leader", "handed the lead on"),
+/// Actions whose description needs no object.
+const WITHOUT_OBJECT: &[(&str, &str)] = &[
+    ("cluster.backup", "created a cluster backup"),
+    ("cluster.clock", "corrected the cluster clock"),
+    ("cluster.join_token", "created a join token"),
+    ("cluster.leader", "transferred leadership"),
     ("config.confirm", "confirmed the configuration"),
-    ("config.discard", "dropped the changes of the configuration that were not committed"),
-    ("config.window_closed", "ended the time in which changes go back unless confirmed"),
-    ("config.window_opened", "began a time in which changes go back unless confirmed"),
-    ("kernel.reload", "let all nodes check their kernels"),
+    ("config.discard", "discarded the pending configuration changes"),
+    ("config.window_closed", "closed a commit-confirm window"),
+    ("config.window_opened", "opened a commit-confirm window"),
+    ("kernel.reload", "started a kernel state check on all nodes"),
     ("login", "logged in"),
     ("logout", "logged out"),
     ("member.join", "joined the cluster"),
-    ("token.reused", "came with an old login, which was ended"),
-    ("totp.disable", "switched the second factor off"),
-    ("totp.enable", "switched the second factor on"),
-    ("totp.setup", "began with a second factor"),
+    ("token.reused", "reused an old refresh token; the login was revoked"),
+    ("totp.disable", "disabled 2FA"),
+    ("totp.enable", "enabled 2FA"),
+    ("totp.setup", "started 2FA setup"),
 ];
 
-/// Acts on something that is named behind them.
-const ACTS: &[(&str, &str)] = &[
-    ("address.ask", "asked who had"),
-    ("group.failover", "moved"),
+/// Actions whose description is followed by the object's name.
+const WITH_OBJECT: &[(&str, &str)] = &[
+    ("address.ask", "looked up"),
+    ("group.failover", "failed over"),
     ("local_user.import", "imported customers into"),
-    ("member.promote", "gave a vote to"),
+    ("member.promote", "promoted"),
     ("session.disconnect", "disconnected"),
     ("session.rate", "changed the rate of"),
     ("user.register", "registered"),
 ];
 
-/// A field of what was there before, or is there now.
+/// Returns a field of the record's `before` value, or else of its `after` value.
 fn field<'a>(entry: &'a AuditEntry, name: &str) -> Option<&'a Value> {
     [&entry.before, &entry.after].into_iter().find_map(|value| value.get(name))
 }
 
-/// What it was done to: `alice`, `webhook https://crm.example`.
+/// Names the object of an action, such as `alice` or `webhook https://crm.example`.
 fn object(entry: &AuditEntry) -> String {
     let (kind, id) = entry.object.split_once('/').unwrap_or((&entry.object, ""));
     let name =
         ["username", "name", "url"].into_iter().find_map(|name| field(entry, name)?.as_str());
     let name = name.unwrap_or(id);
     match kind {
-        // Everybody knows them by their names.
+        // The name alone identifies a session or a member.
         "session" | "member" if name != id => name.to_owned(),
         "address" | "ban" => id.to_owned(),
         "local_user" => format!("customer {name}"),
@@ -56,41 +56,42 @@ fn object(entry: &AuditEntry) -> String {
     }
 }
 
-/// What somebody does to the configuration before it counts.
-fn edited(entry: &AuditEntry) -> String {
+/// Describes an edit of the candidate configuration.
+fn describe_edit(entry: &AuditEntry) -> String {
     match entry.after.as_array().map(Vec::as_slice) {
-        Some([one]) => format!("prepared a change of {}", one["path"].as_str().unwrap_or_default()),
-        Some(all @ [_, _, ..]) => format!("prepared {} changes", all.len()),
-        Some([]) | None => "edited the configuration, without committing it".to_owned(),
+        Some([one]) => format!("staged a change to {}", one["path"].as_str().unwrap_or_default()),
+        Some(all @ [_, _, ..]) => format!("staged {} changes", all.len()),
+        Some([]) | None => "edited the candidate configuration".to_owned(),
     }
 }
 
-/// Whether somebody only came or went.
+/// Whether the action is a login, a logout or the reuse of a token.
 pub(super) fn is_login(action: &str) -> bool {
     ["login", "logout", "token.reused"].contains(&action)
 }
 
-fn whole(action: &str) -> Option<&'static str> {
-    WHOLE.iter().find(|(known, _)| *known == action).map(|(_, words)| *words)
+fn without_object(action: &str) -> Option<&'static str> {
+    WITHOUT_OBJECT.iter().find(|(key, _)| *key == action).map(|(_, label)| *label)
 }
 
-/// Whether somebody wants something to be different.
+/// Whether the action requests a change.
 pub(super) fn is_change(action: &str) -> bool {
     !is_login(action) && action != "address.ask"
 }
 
-/// Whether something is different since.
-pub(crate) fn is_news(action: &str) -> bool {
-    let is_edit = action.starts_with("config.") && action != COMMIT && whole(action).is_none();
-    // A move is told as what the new owner has done.
+/// Whether the action belongs under "Recent activity": it takes effect, unlike an edit of the candidate.
+pub(crate) fn is_activity(action: &str) -> bool {
+    let is_edit =
+        action.starts_with("config.") && action != COMMIT && without_object(action).is_none();
+    // A manual failover is already listed as the new active node's takeover.
     is_change(action) && !is_edit && action != "group.failover"
 }
 
-/// The act of an audit record.
-pub(crate) fn words(entry: &AuditEntry) -> String {
+/// Describes the action of an audit record.
+pub(crate) fn describe(entry: &AuditEntry) -> String {
     let action = entry.action.as_str();
-    if let Some(words) = whole(action) {
-        return words.to_owned();
+    if let Some(label) = without_object(action) {
+        return label.to_owned();
     }
     if action == COMMIT {
         let why = entry.after["comment"].as_str().filter(|why| !why.is_empty());
@@ -98,20 +99,18 @@ pub(crate) fn words(entry: &AuditEntry) -> String {
         return format!("committed the configuration{why}");
     }
     if action.starts_with("config.") {
-        return edited(entry);
+        return describe_edit(entry);
     }
-    let act = ACTS.iter().find(|(known, _)| *known == action).map(|(_, words)| *words);
+    let phrase = WITH_OBJECT.iter().find(|(key, _)| *key == action).map(|(_, label)| *label);
     let verb = match action.rsplit(['.', '_']).next().unwrap_or_default() {
-        "drain" if entry.after.get("drained") == Some(&Value::Bool(false)) => {
-            "ended the maintenance of"
-        }
-        "drain" => "began the maintenance of",
+        "drain" if entry.after.get("drained") == Some(&Value::Bool(false)) => "undrained",
+        "drain" => "drained",
         "ban" if entry.after["banned"] == Value::Bool(true) => "banned",
-        "ban" => "lifted the ban of",
-        "create" => "made",
+        "ban" => "unbanned",
+        "create" => "created",
         "delete" | "remove" => "removed",
         "change" | "put" | "state" | "subscriber" | "update" => "changed",
-        _ => act.unwrap_or(action),
+        _ => phrase.unwrap_or(action),
     };
     format!("{verb} {}", object(entry))
 }
@@ -123,7 +122,7 @@ mod tests {
 
     #[test]
     #[expect(clippy::too_many_lines, reason = "a table")]
-    fn an_act_names_what_it_was_done_to() {
+    fn a_description_names_the_action_and_its_object() {
         let rows = [
             ("login", "user/ann", json!(null), json!(null), "logged in"),
             (
@@ -138,14 +137,14 @@ mod tests {
                 "member/2",
                 json!({ "name": "n2" }),
                 json!({ "drained": true }),
-                "began the maintenance of n2",
+                "drained n2",
             ),
             (
                 "member.drain",
                 "member/2",
                 json!({ "name": "n2" }),
                 json!({ "drained": false }),
-                "ended the maintenance of n2",
+                "undrained n2",
             ),
             (
                 "user.update",
@@ -173,14 +172,14 @@ mod tests {
                 "config/candidate",
                 json!(null),
                 json!(null),
-                "edited the configuration, without committing it",
+                "edited the candidate configuration",
             ),
             (
                 "config.set",
                 "config/candidate",
                 json!(null),
                 json!([{ "path": "system.name", "after": "south" }]),
-                "prepared a change of system.name",
+                "staged a change to system.name",
             ),
             (
                 "config.commit",
@@ -194,7 +193,7 @@ mod tests {
                 "webhook",
                 json!(null),
                 json!({ "url": "https://crm.example" }),
-                "made webhook https://crm.example",
+                "created webhook https://crm.example",
             ),
             (
                 "policy.ban",
@@ -208,7 +207,7 @@ mod tests {
                 "address/203.0.113.7",
                 json!(null),
                 json!({ "port": 40213 }),
-                "asked who had 203.0.113.7",
+                "looked up 203.0.113.7",
             ),
             ("moon.paint", "moon", json!(null), json!(null), "moon.paint moon"),
         ];
@@ -218,7 +217,7 @@ mod tests {
                 "credential": "token", "action": action, "object": object, "outcome": "done", "details": "",
                 "before": before, "after": after, "ip_addr": null, "request_id": "", "node": "n1"
             });
-            assert_eq!(words(&serde_json::from_value(entry).unwrap()), want);
+            assert_eq!(describe(&serde_json::from_value(entry).unwrap()), want);
         }
     }
 }

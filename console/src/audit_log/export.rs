@@ -1,8 +1,8 @@
-//! The journal as a table for spreadsheets.
+//! CSV export of the audit log.
 
-use super::timeline::{Entry, Place, Wanted, read};
-use super::{Asked, SEARCHED};
-use crate::client::{Console, Refused, User};
+use super::timeline::{Cursor, Entry, Filter, read};
+use super::{Params, RECORDS_SCANNED};
+use crate::client::{Console, RequestError, User};
 use crate::clock::Clock;
 use crate::download;
 use axum::Router;
@@ -19,19 +19,19 @@ fn row(entry: &Entry, clock: &Clock) -> String {
     download::row(&[&time, who, text, name, result, from, before, after])
 }
 
-/// Everything that a filter lets through.
-async fn send(user: User, Query(asked): Query<Asked>) -> Result<Response, Refused> {
-    let wanted = Wanted { records: SEARCHED, most: usize::MAX, ..asked.wanted() };
+/// Streams all entries that match the filter.
+async fn send(user: User, Query(params): Query<Params>) -> Result<Response, RequestError> {
+    let filter = Filter { records: RECORDS_SCANNED, entries_max: usize::MAX, ..params.filter() };
     let clock = user.clock().await;
-    let shown = clock.clone();
-    let rows = move |place| {
-        let (user, wanted, clock) = (user.clone(), wanted.clone(), shown.clone());
+    let row_clock = clock.clone();
+    let rows = move |cursor| {
+        let (user, filter, clock) = (user.clone(), filter.clone(), row_clock.clone());
         async move {
-            let part = read(&user, &wanted, place).await?;
+            let part = read(&user, &filter, cursor).await?;
             Ok((part.entries.iter().map(|entry| row(entry, &clock)).collect(), part.next))
         }
     };
-    download::table("journal", &clock, &TITLES, Place::default(), rows).await
+    download::table("journal", &clock, &TITLES, Cursor::default(), rows).await
 }
 
 pub(super) fn routes() -> Router<Console> {

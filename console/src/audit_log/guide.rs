@@ -1,9 +1,10 @@
-//! What the documents say of an event: `docs/events.md`, and the steps of `docs/failure-guide.md`.
+//! Event descriptions and runbook steps, parsed from the embedded `docs/reference/events.md` and
+//! `docs/operate/runbook.md`.
 
 const EVENTS: &str = include_str!("../../../docs/events.md");
 const STEPS: &str = include_str!("../../../docs/failure-guide.md");
 
-/// A part of a line.
+/// An inline Markdown element.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Span {
     Text(String),
@@ -11,7 +12,7 @@ pub(super) enum Span {
     Strong(String),
 }
 
-/// Something that stands between empty lines.
+/// A Markdown block: the text between two blank lines.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Block {
     Text(Vec<Span>),
@@ -19,12 +20,13 @@ pub(super) enum Block {
     Table { head: Vec<Vec<Span>>, rows: Vec<Vec<Vec<Span>>> },
 }
 
-/// What stands up to a mark, and what follows it.
-fn until<'a>(text: &'a str, open: &str, close: &str) -> Option<(&'a str, &'a str)> {
+/// If `text` starts with `open`, returns the text up to `close` and the remainder.
+fn delimited<'a>(text: &'a str, open: &str, close: &str) -> Option<(&'a str, &'a str)> {
     text.strip_prefix(open)?.split_once(close)
 }
 
-/// Reads the marks of Markdown that the documents have. A link becomes its words with the name of the document.
+/// Parses the inline Markdown that the manual uses. A link becomes its text, followed by the target file in
+/// parentheses.
 fn spans(mut text: &str) -> Vec<Span> {
     let mut spans = Vec::new();
     while let Some(at) = text.find(['`', '*', '[']) {
@@ -32,18 +34,18 @@ fn spans(mut text: &str) -> Vec<Span> {
         if !plain.is_empty() {
             spans.push(Span::Text(plain.to_owned()));
         }
-        if let Some((code, rest)) = until(rest, "`", "`") {
+        if let Some((code, rest)) = delimited(rest, "`", "`") {
             spans.push(Span::Code(code.to_owned()));
             text = rest;
         } else if let Some((strong, rest)) =
-            until(rest, "**", "**").or_else(|| until(rest, "*", "*"))
+            delimited(rest, "**", "**").or_else(|| delimited(rest, "*", "*"))
         {
             spans.push(Span::Strong(strong.to_owned()));
             text = rest;
-        } else if let Some((words, rest)) = until(rest, "[", "](")
+        } else if let Some((label, rest)) = delimited(rest, "[", "](")
             && let Some((target, rest)) = rest.split_once(')')
         {
-            spans.extend(self::spans(words));
+            spans.extend(self::spans(label));
             let document = target.split('#').next().unwrap_or_default();
             if !document.is_empty() {
                 spans.push(Span::Text(format!(" ({document})")));
@@ -65,13 +67,13 @@ fn cells(row: &str) -> Vec<Vec<Span>> {
     row.trim().trim_matches('|').split('|').map(|cell| spans(cell.trim())).collect()
 }
 
-/// The text of a list item behind its mark.
+/// Returns the text of a list item without its bullet or number.
 fn item(line: &str) -> Option<&str> {
     let numbered = line.split_once(". ").filter(|(n, _)| n.parse::<u8>().is_ok());
     line.strip_prefix("- ").or_else(|| numbered.map(|(_, rest)| rest))
 }
 
-/// Reads what stands between two empty lines.
+/// Parses one block.
 fn block(text: &str) -> Block {
     if text.starts_with('|') {
         let mut lines = text.lines();
@@ -89,30 +91,30 @@ fn block(text: &str) -> Block {
     Block::List(items.iter().map(|item| spans(item)).collect())
 }
 
-/// Whether a text has the name as a word of its own: `TANDEM-CLOCK-WRONG` is not in `TANDEM-CLOCK-WRONG-AGAIN`.
-fn names(text: &str, name: &str) -> bool {
+/// Whether `text` contains `name` as a whole word: `TANDEM-CLOCK-WRONG` does not match `TANDEM-CLOCK-WRONG-AGAIN`.
+fn mentions(text: &str, name: &str) -> bool {
     text.split(|c: char| !c.is_ascii_alphanumeric() && c != '-').any(|word| word == name)
 }
 
-/// What stands below the headings that have the name.
+/// Returns the blocks under all headings that mention `name`.
 fn sections(document: &str, name: &str) -> Vec<Block> {
     let all = document.split("\n#").filter_map(|section| section.split_once('\n'));
     let own =
-        all.filter(|(heading, _)| names(heading, name)).flat_map(|(_, text)| text.split("\n\n"));
+        all.filter(|(heading, _)| mentions(heading, name)).flat_map(|(_, text)| text.split("\n\n"));
     own.map(str::trim).filter(|text| !text.is_empty()).map(block).collect()
 }
 
-/// Whether the documents say what an event means.
+/// Whether the manual describes an event.
 pub(super) fn is_known(name: &str) -> bool {
     !name.is_empty() && EVENTS.contains(&format!("\n### {name}\n"))
 }
 
-/// What an event means.
+/// Returns the description of an event.
 pub(super) fn meaning(name: &str) -> Vec<Block> {
     sections(EVENTS, name)
 }
 
-/// What to do about an event or an alarm; nothing when it needs nobody at night.
+/// Returns the runbook steps for an event or alert; empty if it needs no urgent action.
 pub(super) fn steps(name: &str) -> Vec<Block> {
     let mut steps = sections(STEPS, name);
     let (mut head, mut before) = ("", "");
@@ -121,7 +123,7 @@ pub(super) fn steps(name: &str) -> Vec<Block> {
             head = line;
         }
         let first = line.trim_start_matches('|').split('|').next().unwrap_or_default();
-        if line.starts_with('|') && names(first, name) {
+        if line.starts_with('|') && mentions(first, name) {
             steps.push(Block::Table { head: cells(head), rows: vec![cells(line)] });
         }
         before = line;
@@ -141,7 +143,7 @@ mod tests {
     }
 
     #[test]
-    fn marks_become_parts_of_a_line() {
+    fn inline_markdown_is_parsed_into_spans() {
         let read =
             spans("run `a * b`, *now*, or [let `it`](operator-guide.md#x) be [here](#y): 2 * 3");
         assert_eq!(text(&read), "run a * b, now, or let it (operator-guide.md) be here: 2 * 3");
@@ -150,7 +152,7 @@ mod tests {
     }
 
     #[test]
-    fn every_event_has_its_meaning_without_leftover_marks() {
+    fn every_event_has_a_description_without_unparsed_markdown() {
         let headings = EVENTS.lines().filter_map(|line| line.strip_prefix("### "));
         let names: Vec<_> = headings.filter(|heading| heading.starts_with("TANDEM-")).collect();
         assert!(names.len() > 50, "{names:?}");

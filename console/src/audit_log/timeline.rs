@@ -1,47 +1,47 @@
-//! What people did and what the node has logged, in one line of time, the newest first.
+//! Merges audit records and the node's log into one timeline, newest first.
 
-use super::actions::{is_change, is_login, words};
-use crate::client::{Refused, User};
+use super::actions::{describe, is_change, is_login};
+use crate::client::{RequestError, User};
 use api::Permission;
 use api::types::status::{LogLine, LogList};
 use api::types::{AuditEntry, AuditList};
 use serde_json::Value;
 use std::iter::Peekable;
 
-/// Things that happened within so many seconds of each other may belong together.
-const TOGETHER_S: u64 = 10;
+/// Entries at most this many seconds apart are grouped as possibly related.
+const GROUP_WITHIN_S: u64 = 10;
 
-/// What is wanted of the journal.
+/// The category of entries to show.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(super) enum Show {
+pub(super) enum Category {
     #[default]
     All,
-    /// What people did, without logins.
+    /// User actions other than logins.
     Changes,
     Logins,
-    /// What the node has logged.
+    /// The node's log.
     Node,
-    /// Warnings, errors, and what was refused.
-    Trouble,
+    /// Warnings, errors and refused requests.
+    Warnings,
 }
 
-impl Show {
+impl Category {
     const NAMES: &[(&str, &str, Self)] = &[
-        ("all", "Everything", Self::All),
-        ("trouble", "Warnings and refusals", Self::Trouble),
-        ("changes", "What people changed", Self::Changes),
+        ("all", "All", Self::All),
+        ("trouble", "Warnings and refusals", Self::Warnings),
+        ("changes", "User changes", Self::Changes),
         ("logins", "Logins", Self::Logins),
-        ("node", "What the node logged", Self::Node),
+        ("node", "Node log", Self::Node),
     ];
 
-    /// By its name in an address; all of it for another one.
+    /// Parses the query parameter; an unknown value selects all entries.
     pub(super) fn read(name: &str) -> Self {
-        let found = Self::NAMES.iter().find(|(known, ..)| *known == name);
+        let found = Self::NAMES.iter().find(|(key, ..)| *key == name);
         found.map(|(.., show)| *show).unwrap_or_default()
     }
 
     pub(super) fn choices() -> Vec<(&'static str, &'static str)> {
-        Self::NAMES.iter().map(|(name, words, _)| (*name, *words)).collect()
+        Self::NAMES.iter().map(|(name, label, _)| (*name, *label)).collect()
     }
 
     pub(super) fn name(self) -> &'static str {
@@ -49,20 +49,20 @@ impl Show {
     }
 }
 
-/// One thing that happened.
+/// An audit record or a log line.
 #[derive(Clone, Debug)]
 pub(super) struct Entry {
     pub(super) at_s: u64,
     /// The user, or the node.
     pub(super) who: String,
-    pub(super) is_person: bool,
+    pub(super) is_user_action: bool,
     pub(super) text: String,
-    /// Its stable name: `TANDEM-CARRIER-LOST`, `session.rate`.
+    /// The event id or audit action, such as `TANDEM-CARRIER-LOST` or `session.rate`.
     pub(super) name: String,
-    /// `done` or why not; for the node `info`, `warn` or `error`.
+    /// The outcome of an audit record (`done`, or the reason for failure), or the log level.
     pub(super) result: String,
-    pub(super) is_trouble: bool,
-    /// The browser's address, and the values before and after.
+    pub(super) is_warning: bool,
+    /// The client's IP address.
     pub(super) from: String,
     pub(super) before: String,
     pub(super) after: String,
@@ -77,11 +77,11 @@ impl From<&AuditEntry> for Entry {
         Self {
             at_s: entry.created_at,
             who: entry.user_id.clone(),
-            is_person: true,
-            text: words(entry),
+            is_user_action: true,
+            text: describe(entry),
             name: entry.action.clone(),
             result: entry.outcome.clone(),
-            is_trouble: !["done", "requested"].contains(&entry.outcome.as_str()),
+            is_warning: !["done", "requested"].contains(&entry.outcome.as_str()),
             from: entry.ip_addr.clone().unwrap_or_default(),
             before: value(&entry.before),
             after: value(&entry.after),
@@ -94,24 +94,24 @@ impl Entry {
         Self {
             at_s: line.timestamp,
             who: node.to_owned(),
-            is_person: false,
+            is_user_action: false,
             text: line.details.clone(),
             name: line.action.clone(),
             result: line.level.clone(),
-            is_trouble: line.level != "info",
+            is_warning: line.level != "info",
             from: String::new(),
             before: String::new(),
             after: String::new(),
         }
     }
 
-    fn fits(&self, show: Show, search: &str) -> bool {
+    fn matches(&self, show: Category, search: &str) -> bool {
         let is_shown = match show {
-            Show::All => true,
-            Show::Changes => self.is_person && is_change(&self.name),
-            Show::Logins => self.is_person && is_login(&self.name),
-            Show::Node => !self.is_person,
-            Show::Trouble => self.is_trouble,
+            Category::All => true,
+            Category::Changes => self.is_user_action && is_change(&self.name),
+            Category::Logins => self.is_user_action && is_login(&self.name),
+            Category::Node => !self.is_user_action,
+            Category::Warnings => self.is_warning,
         };
         let has = |text: &String| text.to_lowercase().contains(search);
         is_shown
@@ -119,22 +119,23 @@ impl Entry {
     }
 }
 
-/// Where a page begins: behind this record, and behind this line of the node's log.
+/// Position in the timeline: the last audit record and the last log line already shown.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(super) struct Place {
+pub(super) struct Cursor {
     pub(super) audit: Option<String>,
     pub(super) log: Option<u64>,
 }
 
-/// A part of the journal.
+/// One page of the timeline.
 #[derive(Debug, Default)]
-pub(super) struct Stretch {
+pub(super) struct Batch {
     pub(super) entries: Vec<Entry>,
-    /// Where the next part begins; none at the end.
-    pub(super) next: Option<Place>,
+    /// Cursor of the next page; `None` at the end.
+    pub(super) next: Option<Cursor>,
 }
 
-/// The newer one of two heads; a node's line stands above the act of the same second that it may be a consequence of.
+/// Whether the next log line is newer than the next audit record. Within one second the log line counts as newer, since
+/// the user action may have caused it.
 fn is_log_next(audit: Option<&&AuditEntry>, log: Option<&&LogLine>) -> bool {
     match (audit, log) {
         (Some(audit), Some(log)) => log.timestamp >= audit.created_at,
@@ -143,75 +144,82 @@ fn is_log_next(audit: Option<&&AuditEntry>, log: Option<&&LogLine>) -> bool {
     }
 }
 
-/// Lays both into one line, until `most` entries fit, or older records have to be asked for.
+/// Merges both sources until `entries_max` entries match or older audit records must be fetched.
 fn merge(
-    (audit, logs): (&AuditList, &LogList),
-    mut place: Place,
-    fits: impl Fn(&Entry) -> bool,
-    most: usize,
-) -> Stretch {
-    let mut acts: Peekable<_> = audit.audit.iter().peekable();
-    let after = place.log;
+    audit: &AuditList,
+    logs: &LogList,
+    mut cursor: Cursor,
+    matches: impl Fn(&Entry) -> bool,
+    entries_max: usize,
+) -> Batch {
+    let mut records: Peekable<_> = audit.audit.iter().peekable();
+    let after = cursor.log;
     let mut lines = logs.logs.iter().filter(|line| after.is_none_or(|id| line.id < id)).peekable();
     let mut entries = Vec::new();
-    while entries.len() < most {
-        let entry = if is_log_next(acts.peek(), lines.peek()) {
-            // Older records may still be newer than this line.
-            if acts.peek().is_none() && audit.next.is_some() {
+    while entries.len() < entries_max {
+        let entry = if is_log_next(records.peek(), lines.peek()) {
+            // Audit records that are not fetched yet may be newer than this line.
+            if records.peek().is_none() && audit.next.is_some() {
                 break;
             }
             let Some(line) = lines.next() else { break };
-            place.log = Some(line.id);
+            cursor.log = Some(line.id);
             Entry::logged(&logs.node, line)
         } else {
-            let Some(act) = acts.next() else { break };
-            place.audit = Some(act.id.clone());
-            Entry::from(act)
+            let Some(record) = records.next() else { break };
+            cursor.audit = Some(record.id.clone());
+            Entry::from(record)
         };
-        if fits(&entry) {
+        if matches(&entry) {
             entries.push(entry);
         }
     }
-    let is_more = acts.peek().is_some() || lines.peek().is_some() || audit.next.is_some();
-    Stretch { entries, next: is_more.then_some(place) }
+    let is_more = records.peek().is_some() || lines.peek().is_some() || audit.next.is_some();
+    Batch { entries, next: is_more.then_some(cursor) }
 }
 
-/// What is asked for.
+/// The filter and size of a timeline read.
 #[derive(Clone, Debug)]
-pub(super) struct Wanted {
-    pub(super) show: Show,
-    /// In small letters.
+pub(super) struct Filter {
+    pub(super) show: Category,
+    /// Search text, in lower case.
     pub(super) search: String,
-    /// Records of the audit trail that are read at once, and the most entries.
+    /// Number of audit records to fetch per request.
     pub(super) records: usize,
-    pub(super) most: usize,
+    pub(super) entries_max: usize,
 }
 
-/// Reads the journal from a place on, as far as the user may.
-pub(super) async fn read(user: &User, wanted: &Wanted, place: Place) -> Result<Stretch, Refused> {
+/// Reads the timeline from a cursor, limited to the sources that the user may read.
+pub(super) async fn read(
+    user: &User,
+    filter: &Filter,
+    cursor: Cursor,
+) -> Result<Batch, RequestError> {
     let mut audit = AuditList { audit: Vec::new(), count: 0, next: None };
     let mut logs = LogList { node: String::new(), logs: Vec::new(), count: 0 };
-    if user.may().contains(Permission::UsersRead) && wanted.show != Show::Node {
-        let before = place.audit.as_deref().map(crate::text::encoded);
+    if user.permissions().contains(Permission::UsersRead) && filter.show != Category::Node {
+        let before = cursor.audit.as_deref().map(crate::text::url_encode);
         let before = before.map(|id| format!("&before={id}")).unwrap_or_default();
-        let records = wanted.records;
+        let records = filter.records;
         let path = format!("/api/v1/auth/audit?consistency=local&limit={records}{before}");
         audit = user.get(&path).await?;
     }
-    if user.may().contains(Permission::LogsView) {
+    if user.permissions().contains(Permission::LogsView) {
         logs = user.get("/api/v1/logs?limit=1000").await?;
     }
-    let fits = |entry: &Entry| entry.fits(wanted.show, &wanted.search);
-    Ok(merge((&audit, &logs), place, fits, wanted.most))
+    let matches = |entry: &Entry| entry.matches(filter.show, &filter.search);
+    Ok(merge(&audit, &logs, cursor, matches, filter.entries_max))
 }
 
-/// Things that happened shortly after each other.
+/// Groups entries that are close together in time.
 pub(super) fn blocks(entries: Vec<Entry>) -> Vec<Vec<Entry>> {
     let mut blocks: Vec<Vec<Entry>> = Vec::new();
     for entry in entries {
         let newer = blocks.last().and_then(|block| block.last()).map(|newer| newer.at_s);
         match blocks.last_mut() {
-            Some(block) if newer.is_some_and(|at| at.saturating_sub(entry.at_s) <= TOGETHER_S) => {
+            Some(block)
+                if newer.is_some_and(|at| at.saturating_sub(entry.at_s) <= GROUP_WITHIN_S) =>
+            {
                 block.push(entry);
             }
             _ => blocks.push(vec![entry]),
@@ -243,46 +251,50 @@ mod tests {
         serde_json::from_value(json!({ "node": "n1", "logs": all, "count": all.len() })).unwrap()
     }
 
-    fn times(stretch: &Stretch) -> Vec<u64> {
-        stretch.entries.iter().map(|entry| entry.at_s).collect()
+    fn times(batch: &Batch) -> Vec<u64> {
+        batch.entries.iter().map(|entry| entry.at_s).collect()
     }
 
     #[test]
     fn pages_follow_each_other_without_a_gap_or_a_repetition() {
         let lines = logs(&[95, 90, 55, 40, 5]);
-        let first = merge((&audit(&[91, 60], Some("a60")), &lines), Place::default(), |_| true, 9);
-        assert_eq!(times(&first), [95, 91, 90, 60], "records of 59 to 55 may be still to come");
-        let second = merge((&audit(&[50, 30], None), &lines), first.next.unwrap(), |_| true, 3);
+        let first = merge(&audit(&[91, 60], Some("a60")), &lines, Cursor::default(), |_| true, 9);
+        assert_eq!(
+            times(&first),
+            [95, 91, 90, 60],
+            "records of 59 to 55 may not have been fetched yet"
+        );
+        let second = merge(&audit(&[50, 30], None), &lines, first.next.unwrap(), |_| true, 3);
         assert_eq!(times(&second), [55, 50, 40]);
-        let third = merge((&audit(&[30], None), &lines), second.next.unwrap(), |_| true, 3);
+        let third = merge(&audit(&[30], None), &lines, second.next.unwrap(), |_| true, 3);
         assert_eq!((times(&third), third.next), (vec![30, 5], None));
     }
 
     #[test]
-    fn a_filter_leaves_the_place_behind_what_it_passed_over() {
+    fn the_cursor_advances_past_filtered_entries() {
         let (records, lines) = (audit(&[80, 70], Some("a70")), logs(&[75]));
-        let fits = |entry: &Entry| entry.fits(Show::Trouble, "odd");
-        let found = merge((&records, &lines), Place::default(), fits, 9);
+        let matches = |entry: &Entry| entry.matches(Category::Warnings, "odd");
+        let found = merge(&records, &lines, Cursor::default(), matches, 9);
         assert_eq!(times(&found), [75]);
-        assert_eq!(found.next, Some(Place { audit: Some("a70".to_owned()), log: Some(75) }));
-        let entry = &merge((&records, &lines), Place::default(), |_| true, 1).entries[0];
-        let fits = [
-            (Show::All, "ANN"),
-            (Show::All, "ann"),
-            (Show::Changes, ""),
-            (Show::Logins, ""),
-            (Show::Node, ""),
+        assert_eq!(found.next, Some(Cursor { audit: Some("a70".to_owned()), log: Some(75) }));
+        let entry = &merge(&records, &lines, Cursor::default(), |_| true, 1).entries[0];
+        let matches = [
+            (Category::All, "ANN"),
+            (Category::All, "ann"),
+            (Category::Changes, ""),
+            (Category::Logins, ""),
+            (Category::Node, ""),
         ];
         assert_eq!(
-            fits.map(|(show, search)| entry.fits(show, search)),
+            matches.map(|(show, search)| entry.matches(show, search)),
             [false, true, true, false, false]
         );
     }
 
     #[test]
-    fn what_happened_shortly_after_each_other_is_one_block() {
+    fn entries_close_in_time_form_one_block() {
         let all =
-            merge((&audit(&[100, 50], None), &logs(&[93, 84, 61])), Place::default(), |_| true, 9);
+            merge(&audit(&[100, 50], None), &logs(&[93, 84, 61]), Cursor::default(), |_| true, 9);
         let sizes: Vec<_> = blocks(all.entries).iter().map(Vec::len).collect();
         assert_eq!(sizes, [3, 1, 1]);
     }

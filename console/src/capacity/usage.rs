@@ -1,31 +1,31 @@
-//! What can run full: addresses, port blocks and IPv6 prefixes of the pools, and when they will.
+//! Pool usage (addresses, CGNAT port blocks, IPv6 prefixes) and the exhaustion forecast.
 
 use api::types::address::PoolInfo;
 use api::types::status::Point;
 use std::collections::BTreeMap;
 
-/// Seconds of a week: the evenings of one are compared with those of another.
+/// Seconds per week. The forecast compares weekly peaks.
 const WEEK_S: u64 = 604_800;
-/// From here on somebody has to act.
+/// Usage at which a pool counts as nearly full.
 const FULL_PERCENT: u64 = 90;
-/// Nobody plans for longer.
+/// Forecast horizon.
 const DAYS_MAX: f64 = 365.0;
 
-/// Something of a pool that can run full.
+/// Usage of one resource of a pool.
 #[derive(Clone, Debug, PartialEq)]
 pub(super) struct Usage {
     pub(super) pool: String,
     pub(super) group: String,
-    /// Such as `addresses`.
-    pub(super) what: &'static str,
-    /// Where they are from; empty when the API does not tell.
+    /// Name of the resource, such as `addresses`.
+    pub(super) resource: &'static str,
+    /// The address range; empty if the API does not report it.
     pub(super) range: String,
     pub(super) used: u64,
     pub(super) total: u64,
 }
 
 impl Usage {
-    /// Less than 100 while anything is left.
+    /// Returns the usage in percent, which is below 100 as long as anything is free.
     pub(super) fn percent(&self) -> u64 {
         if self.free() == 0 {
             return 100;
@@ -42,18 +42,18 @@ impl Usage {
         self.percent() >= FULL_PERCENT
     }
 
-    /// The class of the bar.
+    /// Returns the CSS class of the usage bar.
     pub(super) fn class(&self) -> &'static str {
         if self.is_almost_full() { "full" } else { "used" }
     }
 
-    /// In how many days nothing is left, when it grows by this part of itself a day.
+    /// Returns the days until exhaustion, given the daily growth as a fraction of current usage.
     pub(super) fn days(&self, growth: Option<f64>) -> Option<f64> {
-        let a_day = self.used as f64 * growth.filter(|growth| *growth > 0.0)?;
-        Some(self.free() as f64 / a_day).filter(|days| *days <= DAYS_MAX)
+        let per_day = self.used as f64 * growth.filter(|growth| *growth > 0.0)?;
+        Some(self.free() as f64 / per_day).filter(|days| *days <= DAYS_MAX)
     }
 
-    /// The same in words.
+    /// Formats the forecast; empty if there is none.
     pub(super) fn full_in(&self, growth: Option<f64>) -> String {
         match (self.free(), self.days(growth)) {
             (0, _) => "full".to_owned(),
@@ -64,12 +64,12 @@ impl Usage {
     }
 }
 
-/// Addresses and port blocks of a pool.
+/// Returns the address and port block usage of a pool.
 pub(super) fn of_pool(pool: &PoolInfo) -> Vec<Usage> {
-    let usage = |what, range: &str, used, total| Usage {
+    let usage = |resource, range: &str, used, total| Usage {
         pool: pool.name.clone(),
         group: pool.group.clone(),
-        what,
+        resource,
         range: range.to_owned(),
         used,
         total,
@@ -81,38 +81,39 @@ pub(super) fn of_pool(pool: &PoolInfo) -> Vec<Usage> {
     std::iter::once(addresses).chain(blocks).collect()
 }
 
-/// The labels and the value of a metric's line.
+/// Parses a metric line into its `pool` and `use` labels and its value.
 fn sample<'a>(line: &'a str, name: &str) -> Option<((&'a str, &'a str), u64)> {
     let (pool, rest) =
         line.strip_prefix(name)?.strip_prefix("{pool=\"")?.split_once("\",use=\"")?;
-    let (what, value) = rest.split_once("\"} ")?;
-    Some(((pool, what), value.trim().parse().ok()?))
+    let (resource, value) = rest.split_once("\"} ")?;
+    Some(((pool, resource), value.trim().parse().ok()?))
 }
 
-/// IPv6 prefixes of the pools, which stand in the metrics alone.
+/// Returns the IPv6 prefix usage of the pools, which only the metrics report.
 pub(super) fn of_metrics(metrics: &str, pools: &[PoolInfo]) -> Vec<Usage> {
     let samples = |name: &'static str| metrics.lines().filter_map(move |line| sample(line, name));
     let free: BTreeMap<_, _> = samples("tandem_pool_prefixes_free").collect();
-    let usage = |((pool, what), total): ((&str, &str), u64)| Usage {
+    let usage = |((pool, resource), total): ((&str, &str), u64)| Usage {
         pool: pool.to_owned(),
         group: pools
             .iter()
-            .find(|known| known.name == pool)
+            .find(|info| info.name == pool)
             .map(|p| p.group.clone())
             .unwrap_or_default(),
-        what: match what {
-            "link" => "IPv6 networks of lines",
-            "delegated" => "IPv6 networks behind routers",
+        resource: match resource {
+            "link" => "IPv6 link prefixes",
+            "delegated" => "delegated IPv6 prefixes",
             _ => "IPv6 addresses",
         },
         range: String::new(),
-        used: total.saturating_sub(free.get(&(pool, what)).copied().unwrap_or(total)),
+        used: total.saturating_sub(free.get(&(pool, resource)).copied().unwrap_or(total)),
         total,
     };
     samples("tandem_pool_prefixes").map(usage).collect()
 }
 
-/// By which part of itself the number of sessions grows a day: the highest of the last week against that of the first whole week.
+/// Returns the daily growth of the session count as a fraction, from the peaks of the last week and the first full
+/// week.
 pub(super) fn growth(sessions: &[Point], now_s: u64) -> Option<f64> {
     let oldest = sessions.first()?.t;
     let weeks = now_s.saturating_sub(oldest) / WEEK_S;
@@ -132,13 +133,13 @@ mod tests {
 
     fn usage(used: u64, total: u64) -> Usage {
         let text = String::new;
-        Usage { pool: text(), group: text(), what: "addresses", range: text(), used, total }
+        Usage { pool: text(), group: text(), resource: "addresses", range: text(), used, total }
     }
 
     #[test]
-    fn a_pool_is_full_when_its_sessions_go_on_growing() {
+    fn exhaustion_is_forecast_from_session_growth() {
         let point = |day: u64, v: f64| Point { t: day * 86_400, v, min: v, max: v };
-        // Ten more each week, with quiet nights.
+        // Ten more sessions each week, with a low every night.
         let month: Vec<_> = (0..29_u32)
             .flat_map(|day| {
                 [point(day.into(), 70.0 + f64::from(day / 7) * 10.0), point(day.into(), 1.0)]
@@ -150,14 +151,14 @@ mod tests {
         assert_eq!(usage(100, 110).full_in(Some(0.01)), "about 10 days");
         assert_eq!(usage(100, 101).full_in(Some(0.01)), "about a day");
         assert_eq!(usage(100, 100).full_in(None), "full");
-        assert_eq!(usage(1, 65_536).full_in(Some(0.01)), "", "nobody plans for decades");
+        assert_eq!(usage(1, 65_536).full_in(Some(0.01)), "", "beyond the forecast horizon");
         assert_eq!(usage(100, 110).full_in(Some(-0.01)), "");
-        assert_eq!(super::growth(&month[..20], 9 * 86_400), None, "one week says nothing");
+        assert_eq!(super::growth(&month[..20], 9 * 86_400), None, "one week is too little data");
         assert_eq!(super::growth(&[], now_s), None);
     }
 
     #[test]
-    fn a_bar_never_leaves_its_frame() {
+    fn usage_never_exceeds_100_percent() {
         let rows = [
             (0, 0, 100),
             (0, 10, 0),
@@ -181,10 +182,7 @@ mod tests {
                     tandem_pool_prefixes_free{pool=\"home\",use=\"delegated\"} 0\n\
                     tandem_pool_addresses{pool=\"home\"} 9\n";
         let read: Vec<_> =
-            of_metrics(text, &[]).iter().map(|u| (u.what, u.used, u.total)).collect();
-        assert_eq!(
-            read,
-            [("IPv6 networks of lines", 5, 255), ("IPv6 networks behind routers", 100, 100)]
-        );
+            of_metrics(text, &[]).iter().map(|u| (u.resource, u.used, u.total)).collect();
+        assert_eq!(read, [("IPv6 link prefixes", 5, 255), ("delegated IPv6 prefixes", 100, 100)]);
     }
 }

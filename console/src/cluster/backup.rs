@@ -1,8 +1,8 @@
-//! A backup of the cluster, as a file for the browser.
+//! Download of an encrypted cluster backup.
 
-use crate::client::{Console, Refused, User};
+use crate::client::{Console, RequestError, User};
 use crate::download;
-use crate::layout::{Frame, again, html};
+use crate::layout::{Layout, html, with_error_status};
 use api::Permission;
 use api::types::operations::BackupRequest;
 use askama::Template;
@@ -16,50 +16,50 @@ use serde::Deserialize;
 #[derive(Template)]
 #[template(path = "cluster/backup.html")]
 struct Page {
-    frame: Frame,
+    layout: Layout,
     key: Secret,
-    wrong: Option<String>,
-    why_not: Option<String>,
+    error: Option<String>,
+    disabled_reason: Option<String>,
 }
 
-async fn page(user: &User, key: Secret, wrong: Option<String>) -> Page {
-    let frame = Frame::of(user, "/cluster", "Backup").await;
-    let why_not = user.lacks(Permission::HaManage);
-    Page { frame, key, wrong, why_not }
+async fn page(user: &User, key: Secret, error: Option<String>) -> Page {
+    let layout = Layout::of(user, "/cluster", "Backup").await;
+    let disabled_reason = user.missing_permission(Permission::HaManage);
+    Page { layout, key, error, disabled_reason }
 }
 
-async fn show(user: User) -> Result<Response, Refused> {
-    let key = BackupRequest::new_key().map_err(Refused::fault)?;
+async fn show(user: User) -> Result<Response, RequestError> {
+    let key = BackupRequest::new_key().map_err(RequestError::internal)?;
     Ok(html(&page(&user, key, None).await))
 }
 
 #[derive(Deserialize)]
-struct Wanted {
+struct BackupForm {
     key: Secret,
-    /// Whether the person says that it is kept.
+    /// Set if the user confirmed that the key is stored.
     kept: Option<String>,
 }
 
 async fn download(
     user: User,
-    Form(Wanted { key, kept }): Form<Wanted>,
-) -> Result<Response, Refused> {
+    Form(BackupForm { key, kept }): Form<BackupForm>,
+) -> Result<Response, RequestError> {
     let key = Secret::new(key.expose().trim());
     if kept.is_none() {
-        let wrong = "Keep the key first: without it nobody can read the file.".to_owned();
-        let page = page(&user, key, Some(wrong)).await;
+        let error = "Store the key first: the backup cannot be read without it.".to_owned();
+        let page = page(&user, key, Some(error)).await;
         return Ok((StatusCode::UNPROCESSABLE_ENTITY, html(&page)).into_response());
     }
     let request = BackupRequest { key };
     match user.open(Method::POST, "/api/v1/cluster/backup", Some(&request)).await {
-        Ok(made) => {
+        Ok(backup) => {
             let clock = user.clock().await;
-            let name = ("tandem", "backup");
-            Ok(download::file("application/octet-stream", name, &clock, made.into_body()))
+            let name = download::dated_name("tandem", "backup", &clock);
+            Ok(download::file("application/octet-stream", &name, backup.into_body()))
         }
         Err(refused) => {
             let page = page(&user, request.key, Some(refused.to_string())).await;
-            Ok(again(&refused, &page))
+            Ok(with_error_status(&refused, &page))
         }
     }
 }

@@ -1,33 +1,33 @@
-//! Takeovers and planned moves of groups, in words.
+//! Descriptions of failovers, planned and unplanned.
 
-use crate::client::{Refused, User};
+use crate::client::{RequestError, User};
 use crate::text;
 use api::types::past::{Takeover, TakeoverList};
 use model::UnixMs;
 
-/// The newest ones, as the answering node knows them, the newest first.
-pub(crate) async fn takeovers(user: &User) -> Result<Vec<Takeover>, Refused> {
+/// Fetches the recent failovers, newest first.
+pub(crate) async fn takeovers(user: &User) -> Result<Vec<Takeover>, RequestError> {
     let list = user.get::<TakeoverList>("/api/v1/groups/takeovers?limit=100").await?;
     Ok(list.takeovers)
 }
 
-/// Why a group got another owner.
+/// Describes the reason for a failover.
 pub(crate) fn why(takeover: &Takeover) -> &str {
     match takeover.reason.as_deref() {
-        Some("operator") => "somebody moved it",
-        Some("drained") => "maintenance of its node",
-        Some("stopping") => "its node was stopped",
-        Some("preferred") => "a preferred node was ready again",
-        Some("better_found") => "a better node was ready",
-        Some("owner_lost") => "its node was not heard any more",
-        Some("given_up") => "its node had a fault",
-        Some("no_owner") => "it was new, or its owner had been removed",
+        Some("operator") => "manual failover",
+        Some("drained") => "node drained",
+        Some("stopping") => "node stopped",
+        Some("preferred") => "preferred node eligible again",
+        Some("better_found") => "better node eligible",
+        Some("owner_lost") => "active node unreachable",
+        Some("given_up") => "fault on the active node",
+        Some("no_owner") => "new group, or active node removed",
         Some(other) => other,
-        None => "not known",
+        None => "unknown",
     }
 }
 
-/// The event whose page says what to look for; none where there is nothing.
+/// Returns the id of the event whose runbook entry applies, if any.
 pub(crate) fn event(takeover: &Takeover) -> Option<&'static str> {
     match takeover.reason.as_deref()? {
         "owner_lost" => Some("TANDEM-OWNER-FAILED"),
@@ -36,28 +36,28 @@ pub(crate) fn event(takeover: &Takeover) -> Option<&'static str> {
     }
 }
 
-/// For how long nobody served the group. When only the daemon had died it is the smaller number, and after the death of the whole machine nearer
-/// to the larger one.
+/// Formats the outage of a failover. The lower bound applies if only the daemon failed; if the whole machine failed,
+/// the outage was closer to the upper bound.
 pub(crate) fn gap(takeover: &Takeover) -> Option<String> {
     let (least, most) = takeover.no_fence_ms.zip(takeover.unheard_ms)?;
     Some(if least < most { format!("{least} to {most} ms") } else { format!("{least} ms") })
 }
 
-/// How long ago a node last had to take over, and what that cost. Planned moves are none, and neither is the first owner of a new group.
+/// Describes the age and outage of the last unplanned failover. The first assignment of a new group does not count.
 pub(crate) fn last(takeovers: &[Takeover], now: UnixMs) -> Option<String> {
     let last = takeovers.iter().find(|one| !one.planned && one.from.is_some())?;
-    let ago = text::ago(now.as_secs().saturating_sub(last.at));
+    let duration = text::duration(now.as_secs().saturating_sub(last.at));
     let gap = gap(last).map(|gap| format!(", {gap}")).unwrap_or_default();
-    Some(format!("Last takeover {ago} ago{gap}."))
+    Some(format!("Last failover {duration} ago{gap}."))
 }
 
-/// Takeovers for tests.
+/// Test fixtures.
 #[cfg(test)]
 pub(crate) mod example {
     use super::*;
     use model::Epoch;
 
-    /// `n2` took `south` over from `n1`.
+    /// Returns a failover of `south` from `n1` to `n2`.
     pub(crate) fn takeover(at: u64, reason: &str, gap: Option<(u64, u64)>) -> Takeover {
         Takeover {
             at,
@@ -79,7 +79,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_last_takeover_is_the_last_that_nobody_had_planned() {
+    fn the_last_failover_ignores_planned_ones() {
         let all = [
             takeover(990, "operator", Some((4, 4))),
             takeover(980, "no_owner", None),
@@ -87,13 +87,13 @@ mod tests {
             takeover(300, "given_up", Some((3, 3))),
         ];
         let last = |all| last(all, UnixMs(1_000_000));
-        assert_eq!(last(&all).as_deref(), Some("Last takeover 10 minutes ago, 14 to 204 ms."));
-        assert_eq!(last(&all[3..]).as_deref(), Some("Last takeover 11 minutes ago, 3 ms."));
+        assert_eq!(last(&all).as_deref(), Some("Last failover 10 minutes ago, 14 to 204 ms."));
+        assert_eq!(last(&all[3..]).as_deref(), Some("Last failover 11 minutes ago, 3 ms."));
         assert_eq!(last(&all[..2]), None);
         let fresh = takeover(999, "owner_lost", None);
         assert_eq!(
             last(&[fresh]).as_deref(),
-            Some("Last takeover 1 second ago."),
+            Some("Last failover 1 second ago."),
             "not measured yet"
         );
     }

@@ -1,10 +1,10 @@
-//! A former version: what going back to it would change, and what it changed itself.
+//! Page of one configuration version: its own changes, and the changes that a rollback to it would make.
 
 use super::{Change, changes};
-use crate::client::{Refused, User};
-use crate::form::{Part, Wanted};
-use crate::layout::{Frame, html};
-use crate::text::things;
+use crate::client::{RequestError, User};
+use crate::form::{Paged, Pagination};
+use crate::layout::{Layout, html};
+use crate::text::plural;
 use api::types::config::{ArchiveEntry, ArchiveList, CompareResponse};
 use api::types::history::DiffResponse;
 use api::{ApiError, Permission};
@@ -13,30 +13,30 @@ use axum::extract::{Path, Query};
 use axum::response::Response;
 
 /// A version in the history.
-pub(super) struct Former {
+pub(super) struct Version {
     pub(super) version: u64,
     pub(super) when: String,
     pub(super) author: String,
     pub(super) comment: String,
     pub(super) changed: String,
-    /// What is special about it.
-    pub(super) mark: &'static str,
+    /// Status label, such as `running`; usually empty.
+    pub(super) status: &'static str,
 }
 
-impl Former {
-    pub(super) fn of(entry: ArchiveEntry, frame: &Frame) -> Self {
-        let mark = match (entry.running, entry.taken_back) {
-            (true, _) => "runs now",
-            (false, true) => "went back: nobody confirmed it",
+impl Version {
+    pub(super) fn of(entry: ArchiveEntry, layout: &Layout) -> Self {
+        let status = match (entry.running, entry.taken_back) {
+            (true, _) => "running",
+            (false, true) => "rolled back (not confirmed)",
             (false, false) => "",
         };
         Self {
             version: entry.version,
-            when: frame.clock.when(entry.at),
-            changed: things(entry.changed as u64, "value"),
+            when: layout.clock.when(entry.at),
+            changed: plural(entry.changed as u64, "value"),
             author: entry.author,
             comment: entry.comment,
-            mark,
+            status,
         }
     }
 }
@@ -44,54 +44,57 @@ impl Former {
 #[derive(Template)]
 #[template(path = "configuration/version.html")]
 struct Page {
-    frame: Frame,
-    this: Former,
+    layout: Layout,
+    this: Version,
     is_running: bool,
-    sentence: String,
-    /// What going back to it would change.
-    back: Part<Change>,
+    summary: String,
+    /// Changes that a rollback to this version would make.
+    rollback_changes: Paged<Change>,
     preview: CompareResponse,
-    /// What it changed when it came; absent for the oldest one.
-    then: Option<Part<Change>>,
-    keeps: Option<String>,
+    /// Changes from the preceding version; `None` for the oldest one.
+    own_changes: Option<Paged<Change>>,
+    denied: Option<String>,
 }
 
 pub(super) async fn show(
     user: User,
     Path(version): Path<u64>,
-    Query(wanted): Query<Wanted>,
-) -> Result<Response, Refused> {
+    Query(pagination): Query<Pagination>,
+) -> Result<Response, RequestError> {
     let preview = format!("/api/v1/config/restore-preview?version={version}");
-    let (frame, list, preview) = tokio::join!(
-        Frame::of(&user, "/configuration", format!("Version {version}")),
+    let (layout, list, preview) = tokio::join!(
+        Layout::of(&user, "/configuration", format!("Version {version}")),
         user.get::<ArchiveList>("/api/v1/system/config/archive"),
         user.get::<CompareResponse>(&preview),
     );
     let mut preview = preview?;
     let mut newest_first = list?.versions.into_iter().skip_while(|one| one.version != version);
-    let gone = || Refused::from(ApiError::not_found(format!("version {version}")));
+    let gone = || RequestError::from(ApiError::not_found(format!("version {version}")));
     let this = newest_first.next().ok_or_else(gone)?;
-    let then = match newest_first.next() {
+    let own_changes = match newest_first.next() {
         Some(before) => {
             let path = format!("/api/v1/config/diff?v1={}&v2={version}", before.version);
             let diff = user.get::<DiffResponse>(&path).await?;
-            Some(Part::of(changes(diff.changes), wanted.page("then")))
+            Some(Paged::of(changes(diff.changes), pagination.page("then")))
         }
         None => None,
     };
-    let sentence = match (this.running, preview.count) {
-        (true, _) => "This version runs.".to_owned(),
-        (false, 0) => "What runs has the same values.".to_owned(),
-        (false, n) => format!("Going back to it would change {}.", things(n as u64, "value")),
+    let summary = match (this.running, preview.count) {
+        (true, _) => "This is the running version.".to_owned(),
+        (false, 0) => "It is identical to the running version.".to_owned(),
+        (false, n) => format!("A rollback would change {}.", plural(n as u64, "value")),
     };
     Ok(html(&Page {
         is_running: this.running,
-        this: Former::of(this, &frame),
-        sentence,
-        back: Part::of(changes(std::mem::take(&mut preview.changes)), wanted.page("back")),
+        this: Version::of(this, &layout),
+        summary,
+        rollback_changes: Paged::of(
+            changes(std::mem::take(&mut preview.changes)),
+            pagination.page("back"),
+        ),
         preview,
-        then,
-        keeps: user.lacks(Permission::BackupWrite),
-        frame,
+        own_changes,
+        denied: user.missing_permission(Permission::BackupWrite),
+        layout,
     }))
 }

@@ -1,12 +1,12 @@
-//! Why packets were dropped, as the node that answers has counted them.
+//! Drop counters of the local node, with an explanation of each reason.
 
 use crate::client::User;
 use crate::text;
 
-/// The counter in the text of `/metrics`.
+/// Prefix of the counter's lines in `/metrics`.
 const COUNTER: &str = "tandem_dataplane_dropped_total{reason=\"";
 
-/// Packets of one reason.
+/// The drop count for one reason.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Dropped {
     pub(super) count: u64,
@@ -20,55 +20,52 @@ impl Dropped {
     }
 }
 
-/// What a reason means, and what to do.
-fn words(reason: &str) -> (&str, &'static str) {
+/// Returns the description of a drop reason and the suggested action.
+fn explain(reason: &str) -> (&str, &'static str) {
     match reason {
         "no_session" => (
-            "No subscriber has the address",
-            "A device whose session has ended logs in again by itself. One with a fixed address needs to be let in.",
+            "No session for the address",
+            "A device whose session has ended reconnects automatically. A static address must be allowed first.",
         ),
-        "spoofed_source" => (
-            "The sender used an address that is not its own",
-            "Look at the addresses that the subscriber's router has.",
-        ),
+        "spoofed_source" => {
+            ("Spoofed source address", "Check the addresses configured on the subscriber's router.")
+        }
         "fence_shut" => {
-            ("They came to a node that does not serve them", "Normal on a node that stands by.")
+            ("Received by a node that is not active for the group", "Normal on a standby node.")
         }
-        "policed" => ("The subscriber's rate was used up", "Normal. The rate stands on its page."),
-        "malformed" => ("They cannot be read", "Look for a broken cable or device on the line."),
-        "other_mac" => ("They were for another device of the network", "Normal."),
-        "not_ipv4" => ("They are neither IPv4 nor IPv6", "Normal."),
+        "policed" => ("Rate limit exceeded", "Normal. The subscriber's page shows the limit."),
+        "malformed" => ("Malformed packet", "Check the access line for a faulty cable or device."),
+        "other_mac" => ("Addressed to another MAC address", "Normal."),
+        "not_ipv4" => ("Neither IPv4 nor IPv6", "Normal."),
         "no_group" => (
-            "No group serves the VLAN",
-            "Compare the VLANs of the line with those in the file of the node.",
+            "VLAN belongs to no group",
+            "Compare the access line's VLANs with those in the node's bngd.toml.",
         ),
-        "foreign_frame" => ("The node itself sent them, and no subscriber needs them", "Normal."),
-        "segment_offload" | "no_room" => {
-            ("The kernel could not wrap them", "Look into the log of the node's kernel.")
-        }
-        "stale_flow" => ("They were for whoever had the address before", "Normal."),
+        "foreign_frame" => ("Sent by the node itself and not meant for a subscriber", "Normal."),
+        "segment_offload" | "no_room" => ("Encapsulation failed", "Check the node's kernel log."),
+        "stale_flow" => ("Stale flow of the address's previous holder", "Normal."),
         "untranslated" => (
-            "They cannot be translated",
-            "Only TCP, UDP and ping pass from private addresses. Others need a public one.",
+            "Not supported by CGNAT",
+            "CGNAT translates only TCP, UDP and ping. Other protocols need a public address.",
         ),
-        "banned" => ("A ban", "The bans are below."),
-        "disallowed" => ("The subscriber is kept out", "The subscribers are below."),
-        "link_local" => ("Their IPv6 addresses are for the line alone", "Normal."),
-        "no_mapping" => ("They came from outside to a port that nobody has open", "Normal."),
+        "banned" => ("Banned address", "See the bans on this page."),
+        "disallowed" => ("Blocked subscriber", "See the blocked subscribers on this page."),
+        "link_local" => ("Link-local IPv6 address", "Normal."),
+        "no_mapping" => ("Inbound packet without a NAT mapping", "Normal."),
         "no_port" => (
-            "The subscriber has used all its ports",
-            "The log names the subscriber. A larger port block helps.",
+            "NAT port block exhausted",
+            "The node log names the subscriber. Use a larger port block.",
         ),
         other => (other, ""),
     }
 }
 
-/// Reads the counters, the largest first.
+/// Parses the non-zero counters, largest first.
 fn read(metrics: &str) -> Vec<Dropped> {
     let read = |line: &str| {
         let (reason, count) = line.strip_prefix(COUNTER)?.split_once("\"} ")?;
         let count = count.split(' ').next()?.parse().ok().filter(|count| *count > 0)?;
-        let (why, step) = words(reason);
+        let (why, step) = explain(reason);
         Some(Dropped { count, why: why.to_owned(), step })
     };
     let mut all: Vec<_> = metrics.lines().filter_map(read).collect();
@@ -76,7 +73,7 @@ fn read(metrics: &str) -> Vec<Dropped> {
     all
 }
 
-/// What the node that answers has dropped; `None` when it does not say.
+/// Returns the local node's drop counters; `None` if its metrics are unavailable.
 pub(super) async fn drops(user: &User) -> Option<Vec<Dropped>> {
     let metrics = user.metrics().await;
     (!metrics.is_empty()).then(|| read(&metrics))
@@ -87,13 +84,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_most_frequent_reason_comes_first_and_what_never_happened_not_at_all() {
+    fn reasons_are_sorted_by_count_and_zero_counts_are_omitted() {
         let metrics = "# TYPE tandem_dataplane_dropped_total counter\n\
                        tandem_dataplane_dropped_total{reason=\"banned\"} 3\n\
                        tandem_dataplane_dropped_total{reason=\"policed\"} 0\n\
                        tandem_dataplane_dropped_total{reason=\"new_one\"} 12\n\
                        tandem_sessions{type=\"dhcp\"} 9\n";
-        let told: Vec<_> = read(metrics).into_iter().map(|drop| (drop.count, drop.why)).collect();
-        assert_eq!(told, [(12, "new_one".to_owned()), (3, "A ban".to_owned())]);
+        let drops_found: Vec<_> =
+            read(metrics).into_iter().map(|drop| (drop.count, drop.why)).collect();
+        assert_eq!(drops_found, [(12, "new_one".to_owned()), (3, "Banned address".to_owned())]);
     }
 }

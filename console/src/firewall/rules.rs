@@ -1,10 +1,10 @@
-//! Rules of the firewall and of address translation: in a list, and one by one.
+//! Firewall and NAT rules: table rows and the edit form.
 
-use super::after;
-use crate::client::{Console, Refused, User};
-use crate::form::Sent;
-use crate::layout::{Frame, again, go_to, html};
-use crate::text::encoded;
+use super::finish;
+use crate::client::{Console, RequestError, User};
+use crate::form::FormData;
+use crate::layout::{Layout, html, redirect, with_error_status};
+use crate::text::url_encode;
 use api::Permission;
 use api::types::firewall::{
     IpVersion, NatItem, NatList, NatType, Rule, RuleAction, RuleDirection, RuleHitList, RuleList,
@@ -19,7 +19,7 @@ use axum::{Form, Router};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
-/// Both lists work alike, and each has paths of its own in the API.
+/// The rule list. Both lists have the same operations, under different API paths.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub(super) enum Kind {
@@ -28,7 +28,7 @@ pub(super) enum Kind {
 }
 
 impl Kind {
-    /// Also the name of its form and of its place on the page.
+    /// Returns the path segment, which also names the form and its anchor on the page.
     fn path(self) -> &'static str {
         match self {
             Self::Rules => "rules",
@@ -40,7 +40,7 @@ impl Kind {
         format!("/api/v1/{}", self.path())
     }
 
-    pub(super) fn needs(self) -> Permission {
+    pub(super) fn write_permission(self) -> Permission {
         match self {
             Self::Rules => Permission::RulesWrite,
             Self::Nat => Permission::NatWrite,
@@ -48,40 +48,40 @@ impl Kind {
     }
 }
 
-/// A rule as a row.
-pub(super) struct Line {
+/// Table row for a rule.
+pub(super) struct RuleRow {
     pub(super) id: String,
-    pub(super) does: String,
-    /// Class of the style sheet for what it does.
+    pub(super) action: String,
+    /// CSS class of the action.
     pub(super) class: &'static str,
     pub(super) packets: String,
     pub(super) label: String,
-    pub(super) is_on: bool,
-    /// Beside the state: a schedule, a log.
-    pub(super) also: String,
-    /// Packets that it has matched; `None` when no node counts any.
+    pub(super) is_enabled: bool,
+    /// Options shown next to the status: schedule, logging, not quick.
+    pub(super) options: String,
+    /// Packets matched; `None` if no node has a counter for the rule.
     pub(super) hits: Option<u64>,
 }
 
-/// The name of a value, as the API writes it.
+/// Returns the API's name for an enum value.
 fn name(value: impl Serialize) -> String {
     let value = serde_json::to_value(value).unwrap_or_default();
     value.as_str().unwrap_or_default().to_owned()
 }
 
-fn end(word: &str, address: &str, port: Option<&str>) -> String {
+fn endpoint(preposition: &str, address: &str, port: Option<&str>) -> String {
     match (address, port) {
         ("any", None) => String::new(),
-        ("any", Some(port)) => format!(" {word} port {port}"),
-        (address, None) => format!(" {word} {address}"),
-        (address, Some(port)) => format!(" {word} {address} port {port}"),
+        ("any", Some(port)) => format!(" {preposition} port {port}"),
+        (address, None) => format!(" {preposition} {address}"),
+        (address, Some(port)) => format!(" {preposition} {address} port {port}"),
     }
 }
 
 fn protocol(protocol: RuleProtocol) -> String {
     match protocol {
-        RuleProtocol::Any => "Everything".to_owned(),
-        RuleProtocol::TcpUdp => "TCP and UDP".to_owned(),
+        RuleProtocol::Any => "Any protocol".to_owned(),
+        RuleProtocol::TcpUdp => "TCP/UDP".to_owned(),
         RuleProtocol::Icmp6 => "ICMPv6".to_owned(),
         RuleProtocol::Tcp
         | RuleProtocol::Udp
@@ -92,44 +92,44 @@ fn protocol(protocol: RuleProtocol) -> String {
     }
 }
 
-/// Which packets a rule is about, such as `TCP to port 25 that comes in by access`.
+/// Describes what a rule matches, such as `TCP to port 25 in on access`.
 fn packets(rule: &Rule) -> String {
     let ends = &rule.rule_match;
-    let from = end("from", &ends.src_addr, ends.src_port.as_deref());
-    let to = end("to", &ends.dst_addr, ends.dst_port.as_deref());
-    let way = match (&rule.interface, rule.direction) {
+    let from = endpoint("from", &ends.src_addr, ends.src_port.as_deref());
+    let to = endpoint("to", &ends.dst_addr, ends.dst_port.as_deref());
+    let direction = match (&rule.interface, rule.direction) {
         (None, RuleDirection::Any) => String::new(),
-        (None, RuleDirection::In) => " that comes in".to_owned(),
-        (None, RuleDirection::Out) => " that goes out".to_owned(),
-        (Some(by), RuleDirection::Any) => format!(" through {by}"),
-        (Some(by), RuleDirection::In) => format!(" that comes in by {by}"),
-        (Some(by), RuleDirection::Out) => format!(" that goes out by {by}"),
+        (None, RuleDirection::In) => " inbound".to_owned(),
+        (None, RuleDirection::Out) => " outbound".to_owned(),
+        (Some(interface), RuleDirection::Any) => format!(" on {interface}"),
+        (Some(interface), RuleDirection::In) => format!(" in on {interface}"),
+        (Some(interface), RuleDirection::Out) => format!(" out on {interface}"),
     };
     let version = match rule.ip_version {
         IpVersion::Inet => ", IPv4 only",
         IpVersion::Inet6 => ", IPv6 only",
         IpVersion::Both => "",
     };
-    format!("{}{from}{to}{way}{version}", protocol(rule.protocol))
+    format!("{}{from}{to}{direction}{version}", protocol(rule.protocol))
 }
 
-impl From<Rule> for Line {
+impl From<Rule> for RuleRow {
     fn from(rule: Rule) -> Self {
-        let (does, class) = match rule.action {
-            RuleAction::Pass => ("may pass", "good"),
-            RuleAction::Block | RuleAction::BlockDrop => ("is dropped", "bad"),
-            RuleAction::BlockReturn => ("is refused", "bad"),
+        let (action, class) = match rule.action {
+            RuleAction::Pass => ("accept", "good"),
+            RuleAction::Block | RuleAction::BlockDrop => ("drop", "bad"),
+            RuleAction::BlockReturn => ("reject", "bad"),
         };
-        let mut also = Vec::new();
-        also.extend(rule.schedule_id.as_ref().map(|id| format!("at the times of {id}")));
-        also.extend(rule.log.then(|| "logged".to_owned()));
-        also.extend((!rule.quick).then(|| "unless another rule decides".to_owned()));
+        let mut options = Vec::new();
+        options.extend(rule.schedule_id.as_ref().map(|id| format!("schedule {id}")));
+        options.extend(rule.log.then(|| "logged".to_owned()));
+        options.extend((!rule.quick).then(|| "not quick".to_owned()));
         Self {
             packets: packets(&rule),
-            does: does.to_owned(),
+            action: action.to_owned(),
             class,
-            is_on: rule.status == RuleStatus::Active,
-            also: also.join(", "),
+            is_enabled: rule.status == RuleStatus::Active,
+            options: options.join(", "),
             hits: None,
             id: rule.id,
             label: rule.label,
@@ -137,26 +137,26 @@ impl From<Rule> for Line {
     }
 }
 
-impl From<NatItem> for Line {
+impl From<NatItem> for RuleRow {
     fn from(rule: NatItem) -> Self {
-        let from = end("from", &rule.src_addr, rule.src_port.as_deref());
-        let to = end("to", &rule.dst_addr, rule.dst_port.as_deref());
+        let from = endpoint("from", &rule.src_addr, rule.src_port.as_deref());
+        let to = endpoint("to", &rule.dst_addr, rule.dst_port.as_deref());
         let target = rule.redirect.address.clone().unwrap_or_default();
-        let target = end("", &target, rule.redirect.port.as_deref());
-        let by = &rule.interface;
-        let (way, does) = match rule.nat_type {
-            NatType::Dnat => ("comes in", format!("is sent on to{target}")),
-            NatType::Snat => ("goes out", format!("gets the source{target}")),
-            NatType::Masquerade => ("goes out", format!("gets the address of {by} as source")),
-            NatType::Binat => ("passes", format!("has{target} outside, both ways")),
-            NatType::Nat64 | NatType::Nat46 => ("passes", "is not translated".to_owned()),
+        let target = endpoint("", &target, rule.redirect.port.as_deref());
+        let interface = &rule.interface;
+        let (direction, action) = match rule.nat_type {
+            NatType::Dnat => ("in on", format!("DNAT to{target}")),
+            NatType::Snat => ("out on", format!("SNAT to{target}")),
+            NatType::Masquerade => ("out on", format!("masquerade as {interface}")),
+            NatType::Binat => ("on", format!("1:1 NAT to{target}")),
+            NatType::Nat64 | NatType::Nat46 => ("on", "not translated".to_owned()),
         };
         Self {
-            packets: format!("{}{from}{to} that {way} by {by}", protocol(rule.protocol)),
-            does,
+            packets: format!("{}{from}{to} {direction} {interface}", protocol(rule.protocol)),
+            action,
             class: "",
-            is_on: rule.status == RuleStatus::Active,
-            also: String::new(),
+            is_enabled: rule.status == RuleStatus::Active,
+            options: String::new(),
             hits: None,
             id: rule.id,
             label: rule.label,
@@ -164,8 +164,8 @@ impl From<NatItem> for Line {
     }
 }
 
-/// All rules of a kind, in the order of their evaluation.
-async fn list(user: &User, kind: Kind) -> Result<Vec<Line>, Refused> {
+/// Fetches the rules in evaluation order.
+async fn list(user: &User, kind: Kind) -> Result<Vec<RuleRow>, RequestError> {
     let path = kind.api();
     Ok(match kind {
         Kind::Rules => {
@@ -175,8 +175,8 @@ async fn list(user: &User, kind: Kind) -> Result<Vec<Line>, Refused> {
     })
 }
 
-/// The same with what each has matched.
-pub(super) async fn counted(user: &User, kind: Kind) -> Result<Vec<Line>, Refused> {
+/// Fetches the rules with their hit counters.
+pub(super) async fn list_with_hits(user: &User, kind: Kind) -> Result<Vec<RuleRow>, RequestError> {
     let path = format!("{}/hits", kind.api());
     let (lines, counted) = tokio::join!(list(user, kind), user.get::<RuleHitList>(&path));
     let (mut lines, counted) = (lines?, counted.unwrap_or_default());
@@ -189,22 +189,22 @@ pub(super) async fn counted(user: &User, kind: Kind) -> Result<Vec<Line>, Refuse
 type Choices = &'static [(&'static str, &'static str)];
 
 const ACTIONS: Choices = &[
-    ("pass", "May pass"),
-    ("blockreturn", "Is refused: the sender is told"),
-    ("block", "Is dropped without a word"),
+    ("pass", "Accept"),
+    ("blockreturn", "Reject (notify the sender)"),
+    ("block", "Drop (silently)"),
 ];
 const TRANSLATIONS: Choices = &[
-    ("dnat", "Port forward: another destination"),
-    ("snat", "Another source address"),
-    ("masquerade", "The address of the interface as source"),
-    ("binat", "One for one: the from address is seen as the new one"),
+    ("dnat", "Port forward (DNAT)"),
+    ("snat", "Source NAT (SNAT)"),
+    ("masquerade", "Masquerade (interface address)"),
+    ("binat", "1:1 NAT (source address to translation address)"),
 ];
-const DIRECTIONS: Choices = &[("any", "Both ways"), ("in", "Coming in"), ("out", "Going out")];
+const DIRECTIONS: Choices = &[("any", "Both"), ("in", "In"), ("out", "Out")];
 const PROTOCOLS: Choices = &[
     ("any", "Any"),
     ("tcp", "TCP"),
     ("udp", "UDP"),
-    ("tcp/udp", "TCP and UDP"),
+    ("tcp/udp", "TCP/UDP"),
     ("icmp", "ICMP"),
     ("icmp6", "ICMPv6"),
     ("esp", "ESP"),
@@ -212,29 +212,30 @@ const PROTOCOLS: Choices = &[
     ("gre", "GRE"),
 ];
 const VERSIONS: Choices = &[("both", "IPv4 and IPv6"), ("inet", "IPv4"), ("inet6", "IPv6")];
-const LOGS: Choices = &[("no", "No"), ("yes", "Yes, at most 10 lines a second")];
-const QUICK: Choices = &[("yes", "At once"), ("no", "Only if no other rule does")];
-const STATES: Choices = &[("active", "On"), ("disabled", "Off")];
+const LOGS: Choices = &[("no", "No"), ("yes", "Yes, at most 10 entries per second")];
+const QUICK: Choices =
+    &[("yes", "Yes: apply on match"), ("no", "No: apply only if no other rule matches")];
+const STATES: Choices = &[("active", "Enabled"), ("disabled", "Disabled")];
 
 #[derive(Template)]
 #[template(path = "firewall/rule.html")]
 struct Page {
-    frame: Frame,
+    layout: Layout,
     kind: Kind,
-    /// Absent for a new one.
+    /// `None` for a new rule.
     id: Option<String>,
-    form: Sent,
+    form: FormData,
     schedules: Vec<(String, String)>,
-    keeps: Option<String>,
+    denied: Option<String>,
 }
 
-/// A rule as its form shows it.
-fn form_of_rule(rule: Rule) -> Sent {
+/// Fills the edit form from a rule.
+fn form_of_rule(rule: Rule) -> FormData {
     let ends = rule.rule_match;
     let is_drop = rule.action == RuleAction::BlockDrop;
     let action = if is_drop { RuleAction::Block } else { rule.action };
-    let is = |yes| if yes { "yes" } else { "no" }.to_owned();
-    Sent::from([
+    let yes_no = |yes| if yes { "yes" } else { "no" }.to_owned();
+    FormData::from([
         ("action", name(action)),
         ("protocol", name(rule.protocol)),
         ("src_addr", ends.src_addr),
@@ -245,15 +246,15 @@ fn form_of_rule(rule: Rule) -> Sent {
         ("direction", name(rule.direction)),
         ("ip_version", name(rule.ip_version)),
         ("schedule_id", rule.schedule_id.unwrap_or_default()),
-        ("log", is(rule.log)),
-        ("quick", is(rule.quick)),
+        ("log", yes_no(rule.log)),
+        ("quick", yes_no(rule.quick)),
         ("label", rule.label),
         ("status", name(rule.status)),
     ])
 }
 
-fn form_of_nat(rule: NatItem) -> Sent {
-    Sent::from([
+fn form_of_nat(rule: NatItem) -> FormData {
+    FormData::from([
         ("nat_type", name(rule.nat_type)),
         ("protocol", name(rule.protocol)),
         ("src_addr", rule.src_addr),
@@ -268,8 +269,8 @@ fn form_of_nat(rule: NatItem) -> Sent {
     ])
 }
 
-/// What a form asks the API for. An empty text is none; an address is any then.
-fn request(kind: Kind, form: &Sent) -> Value {
+/// Builds the API request from the form. An empty field is unset; an empty address means `any`.
+fn request(kind: Kind, form: &FormData) -> Value {
     let text = |name: &str| form.text(name).to_owned();
     let address = |name: &str| form.given(name).unwrap_or_else(|| "any".to_owned());
     let mut request = json!({
@@ -294,37 +295,45 @@ fn request(kind: Kind, form: &Sent) -> Value {
     request
 }
 
-async fn page(user: &User, kind: Kind, id: Option<String>, form: Sent) -> Result<Page, Refused> {
+async fn page(
+    user: &User,
+    kind: Kind,
+    id: Option<String>,
+    form: FormData,
+) -> Result<Page, RequestError> {
     let title = match kind {
         Kind::Rules => "Firewall rule",
-        Kind::Nat => "Address translation",
+        Kind::Nat => "NAT rule",
     };
-    let (frame, schedules) = tokio::join!(
-        Frame::of(user, "/access", title),
+    let (layout, schedules) = tokio::join!(
+        Layout::of(user, "/access", title),
         user.get::<ScheduleList>("/api/v1/schedules"),
     );
     let mut choices = vec![(String::new(), "Always".to_owned())];
-    let known = schedules.into_iter().flat_map(|list| list.schedules);
-    choices.extend(known.map(|schedule| (schedule.id, schedule.name)));
-    // A schedule that is gone stays named until somebody takes it out.
+    let existing = schedules.into_iter().flat_map(|list| list.schedules);
+    choices.extend(existing.map(|schedule| (schedule.id, schedule.name)));
+    // Keep a deleted schedule selectable while the rule still refers to it.
     let named = form.text("schedule_id");
     if !choices.iter().any(|(id, _)| id == named) {
-        choices.push((named.to_owned(), format!("{named} (there is none: always)")));
+        choices.push((named.to_owned(), format!("{named} (not defined: always applies)")));
     }
-    let keeps = user.lacks(kind.needs());
-    Ok(Page { frame, kind, id, form, schedules: choices, keeps })
+    let denied = user.missing_permission(kind.write_permission());
+    Ok(Page { layout, kind, id, form, schedules: choices, denied })
 }
 
-async fn show_new(user: User, Path(kind): Path<Kind>) -> Result<Response, Refused> {
-    let form = Sent::from([
+async fn show_new(user: User, Path(kind): Path<Kind>) -> Result<Response, RequestError> {
+    let form = FormData::from([
         ("quick", "yes".to_owned()),
         ("interface", if kind == Kind::Nat { "core" } else { "" }.to_owned()),
     ]);
     Ok(html(&page(&user, kind, None, form).await?))
 }
 
-async fn show(user: User, Path((kind, id)): Path<(Kind, String)>) -> Result<Response, Refused> {
-    let path = format!("{}/{}", kind.api(), encoded(&id));
+async fn show(
+    user: User,
+    Path((kind, id)): Path<(Kind, String)>,
+) -> Result<Response, RequestError> {
+    let path = format!("{}/{}", kind.api(), url_encode(&id));
     let form = match kind {
         Kind::Rules => form_of_rule(user.get(&path).await?),
         Kind::Nat => form_of_nat(user.get(&path).await?),
@@ -332,74 +341,76 @@ async fn show(user: User, Path((kind, id)): Path<(Kind, String)>) -> Result<Resp
     Ok(html(&page(&user, kind, Some(id), form).await?))
 }
 
-/// Back to the list, or the form once more.
-async fn saved(
+/// Saves the rule and redirects to the list, or renders the form with the errors.
+async fn save(
     user: &User,
     kind: Kind,
     id: Option<String>,
-    form: Sent,
-) -> Result<Response, Refused> {
+    form: FormData,
+) -> Result<Response, RequestError> {
     let request = request(kind, &form);
     let (method, path) = match &id {
-        Some(id) => (Method::PUT, format!("{}/{}", kind.api(), encoded(id))),
+        Some(id) => (Method::PUT, format!("{}/{}", kind.api(), url_encode(id))),
         None => (Method::POST, kind.api()),
     };
     match user.send::<Value>(method, &path, Some(&request)).await {
-        Ok(_) => Ok(go_to(&format!("/access#{}", kind.path()))),
-        Err(refused) => Ok(again(&refused, &page(user, kind, id, form.refused(&refused)).await?)),
+        Ok(_) => Ok(redirect(&format!("/access#{}", kind.path()))),
+        Err(refused) => {
+            Ok(with_error_status(&refused, &page(user, kind, id, form.refused(&refused)).await?))
+        }
     }
 }
 
 async fn add(
     user: User,
     Path(kind): Path<Kind>,
-    Form(form): Form<Sent>,
-) -> Result<Response, Refused> {
-    saved(&user, kind, None, form).await
+    Form(form): Form<FormData>,
+) -> Result<Response, RequestError> {
+    save(&user, kind, None, form).await
 }
 
 async fn change(
     user: User,
     Path((kind, id)): Path<(Kind, String)>,
-    Form(form): Form<Sent>,
-) -> Result<Response, Refused> {
-    saved(&user, kind, Some(id), form).await
+    Form(form): Form<FormData>,
+) -> Result<Response, RequestError> {
+    save(&user, kind, Some(id), form).await
 }
 
 async fn remove(
     user: User,
     Path(kind): Path<Kind>,
-    Form(form): Form<Sent>,
-) -> Result<Response, Refused> {
-    let path = format!("{}/{}", kind.api(), encoded(form.text("id")));
+    Form(form): Form<FormData>,
+) -> Result<Response, RequestError> {
+    let path = format!("{}/{}", kind.api(), url_encode(form.text("id")));
     let done = user.send::<Value>(Method::DELETE, &path, None::<&()>).await;
-    after(&user, (kind.path(), Sent::default()), done).await
+    finish(&user, (kind.path(), FormData::default()), done).await
 }
 
 async fn switch(
     user: User,
     Path(kind): Path<Kind>,
-    Form(form): Form<Sent>,
-) -> Result<Response, Refused> {
-    let path = format!("{}/{}", kind.api(), encoded(form.text("id")));
+    Form(form): Form<FormData>,
+) -> Result<Response, RequestError> {
+    let path = format!("{}/{}", kind.api(), url_encode(form.text("id")));
     let request = json!({ "status": form.text("status") });
     let done = user.send::<Value>(Method::PUT, &path, Some(&request)).await;
-    after(&user, (kind.path(), Sent::default()), done).await
+    finish(&user, (kind.path(), FormData::default()), done).await
 }
 
-/// The ids with one of them at another place, counted from 1.
-fn moved(mut ids: Vec<String>, id: &str, place: usize) -> Vec<String> {
-    if let Some(at) = ids.iter().position(|known| known == id) {
+/// Moves `id` to the 1-based position `position`.
+fn moved(mut ids: Vec<String>, id: &str, position: usize) -> Vec<String> {
+    if let Some(at) = ids.iter().position(|existing| existing == id) {
         let id = ids.remove(at);
-        ids.insert(place.saturating_sub(1).min(ids.len()), id);
+        ids.insert(position.saturating_sub(1).min(ids.len()), id);
     }
     ids
 }
 
-async fn reorder(user: &User, kind: Kind, form: &Sent) -> Result<Value, Refused> {
+async fn reorder(user: &User, kind: Kind, form: &FormData) -> Result<Value, RequestError> {
     let ids = list(user, kind).await?.into_iter().map(|line| line.id).collect();
-    let place = form.text("place").parse().unwrap_or(1);
-    let rule_ids = Some(moved(ids, form.text("id"), place));
+    let position = form.text("place").parse().unwrap_or(1);
+    let rule_ids = Some(moved(ids, form.text("id"), position));
     let path = format!("{}/reorder", kind.api());
     user.send(Method::PUT, &path, Some(&RuleOrder { rule_ids, order: None })).await
 }
@@ -407,10 +418,10 @@ async fn reorder(user: &User, kind: Kind, form: &Sent) -> Result<Value, Refused>
 async fn order(
     user: User,
     Path(kind): Path<Kind>,
-    Form(form): Form<Sent>,
-) -> Result<Response, Refused> {
+    Form(form): Form<FormData>,
+) -> Result<Response, RequestError> {
     let done = reorder(&user, kind, &form).await;
-    after(&user, (kind.path(), Sent::default()), done).await
+    finish(&user, (kind.path(), FormData::default()), done).await
 }
 
 pub(super) fn routes() -> Router<Console> {
@@ -426,7 +437,7 @@ pub(super) fn routes() -> Router<Console> {
 mod tests {
     use super::*;
 
-    #[expect(clippy::needless_pass_by_value, reason = "rows are written in place")]
+    #[expect(clippy::needless_pass_by_value, reason = "callers pass literals")]
     fn rule(value: Value) -> Rule {
         let mut rule = json!({
             "id": "mail", "priority": 10, "action": "pass", "direction": "any", "interface": null, "ip_version": "both",
@@ -439,17 +450,17 @@ mod tests {
     }
 
     #[test]
-    fn a_rule_reads_as_a_sentence() {
+    fn a_rule_is_described_by_its_match() {
         let ends = |from: &str, port: Option<&str>| json!({ "src_addr": from, "src_port": null, "dst_addr": "any", "dst_port": port });
         for (value, want) in [
-            (json!({}), "Everything"),
+            (json!({}), "Any protocol"),
             (
                 json!({ "protocol": "tcp", "rule_match": ends("mailers", Some("25")) }),
                 "TCP from mailers to port 25",
             ),
             (
                 json!({ "protocol": "tcp/udp", "interface": "access", "direction": "in", "ip_version": "inet6" }),
-                "TCP and UDP that comes in by access, IPv6 only",
+                "TCP/UDP in on access, IPv6 only",
             ),
         ] {
             assert_eq!(packets(&rule(value.clone())), want, "{value}");
@@ -457,7 +468,7 @@ mod tests {
     }
 
     #[test]
-    fn a_rule_that_is_saved_as_it_was_shown_stays_as_it_is() {
+    fn saving_an_unedited_form_leaves_the_rule_unchanged() {
         let rule = rule(json!({ "action": "blockdrop", "interface": "access", "quick": false }));
         let request = request(Kind::Rules, &form_of_rule(rule));
         let request: api::types::firewall::RuleRequest = serde_json::from_value(request).unwrap();
@@ -468,12 +479,12 @@ mod tests {
     }
 
     #[test]
-    fn a_rule_moves_to_the_place_that_it_is_given() {
+    fn a_rule_moves_to_the_requested_position() {
         let ids = || ["a", "b", "c"].map(str::to_owned).to_vec();
-        for (id, place, want) in
+        for (id, position, want) in
             [("a", 2, "bac"), ("c", 1, "cab"), ("b", 9, "acb"), ("b", 0, "bac"), ("x", 1, "abc")]
         {
-            assert_eq!(moved(ids(), id, place).concat(), want, "{id} to {place}");
+            assert_eq!(moved(ids(), id, position).concat(), want, "{id} to {position}");
         }
     }
 }

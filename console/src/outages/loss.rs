@@ -1,74 +1,81 @@
-//! Subscribers who were lost at one place, in words that a support desk can read to callers.
+//! Groups dropped sessions by port and VLAN, and describes each group for the support desk.
 
 use crate::clock::Clock;
-use crate::subscriber::snapshot::is_part;
-use crate::text::{ago, count, encoded};
+use crate::subscriber::snapshot::is_in_outage;
+use crate::text::{count, duration, url_encode};
 use api::types::past::{Disturbance, PastSession};
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Why sessions end that nobody has ended.
-const LOST: &[&str] = &["lost_carrier", "expired", "replaced"];
-/// What stands between the parts of a line's name, such as `olt1 0/3/7`.
+/// Terminate causes of sessions that neither the customer nor an operator ended.
+const DROP_CAUSES: &[&str] = &["lost_carrier", "expired", "replaced"];
+/// Separators within a circuit ID such as `olt1 0/3/7`.
 const SEPARATORS: &[char] = &[' ', '/', ':'];
 
 pub(super) struct Loss {
     /// Port and outer VLAN, or the port alone.
     pub(super) place: String,
-    /// None where only a few were lost at a time.
-    pub(super) together: Option<Disturbance>,
-    /// Each of them once; who was lost last comes first.
+    /// The mass outage; `None` for isolated drops.
+    pub(super) mass: Option<Disturbance>,
+    /// One session per subscriber, most recent drop first.
     pub(super) sessions: Vec<PastSession>,
 }
 
-/// What all names of lines begin with; empty when they have nothing in common.
-fn common<'a>(mut names: impl Iterator<Item = &'a str>) -> &'a str {
-    let mut common = names.next().unwrap_or_default();
+/// Returns the common prefix of circuit IDs, cut at a separator; empty if there is none.
+fn common_prefix<'a>(mut names: impl Iterator<Item = &'a str>) -> &'a str {
+    let mut common_prefix = names.next().unwrap_or_default();
     for name in names {
-        let same = common.chars().zip(name.chars()).take_while(|(a, b)| a == b);
-        let octets: usize = same.map(|(a, _)| a.len_utf8()).sum();
-        common = &common[..octets];
+        let same = common_prefix.chars().zip(name.chars()).take_while(|(a, b)| a == b);
+        let len: usize = same.map(|(a, _)| a.len_utf8()).sum();
+        common_prefix = &common_prefix[..len];
     }
-    common.rfind(SEPARATORS).map_or("", |end| common[..end].trim_end_matches(SEPARATORS))
+    common_prefix
+        .rfind(SEPARATORS)
+        .map_or("", |end| common_prefix[..end].trim_end_matches(SEPARATORS))
 }
 
-fn pace(all: &Disturbance) -> String {
-    if all.seconds < 120 { format!("{} s", all.seconds.max(1)) } else { ago(all.seconds) }
+fn period(outage: &Disturbance) -> String {
+    if outage.seconds < 120 {
+        format!("{} s", outage.seconds.max(1))
+    } else {
+        duration(outage.seconds)
+    }
 }
 
-fn back(all: &Disturbance) -> String {
-    match all.back {
+fn back(outage: &Disturbance) -> String {
+    match outage.back {
         0 => "none back yet".to_owned(),
-        back if back >= all.lost => "all back".to_owned(),
+        back if back >= outage.lost => "all back".to_owned(),
         back => format!("{} back", count(back as u64)),
     }
 }
 
-/// How many were lost, and how many are back.
-pub(crate) fn lost_and_back(all: &Disturbance) -> String {
-    format!("{} lost in {}, {}", count(all.lost as u64), pace(all), back(all))
+/// Describes how many subscribers dropped and how many are back online.
+pub(crate) fn lost_and_back(outage: &Disturbance) -> String {
+    format!("{} dropped in {}, {}", count(outage.lost as u64), period(outage), back(outage))
 }
 
 impl Loss {
-    /// What the lines have in common, such as `olt1 0/3`. Of a list that was not read to its end nobody knows.
-    pub(super) fn lines(&self) -> &str {
-        let is_whole = self.together.as_ref().is_none_or(|all| all.lost <= self.sessions.len());
+    /// Returns the common circuit ID prefix, such as `olt1 0/3`; empty if the session list is incomplete.
+    pub(super) fn circuit_prefix(&self) -> &str {
+        let is_complete =
+            self.mass.as_ref().is_none_or(|outage| outage.lost <= self.sessions.len());
         let names = self.sessions.iter().map(|one| one.circuit_id.as_deref().unwrap_or_default());
-        if is_whole { common(names) } else { "" }
+        if is_complete { common_prefix(names) } else { "" }
     }
 
-    /// A sentence for callers.
-    pub(super) fn sentence(&self, clock: &Clock) -> String {
-        let place = match self.lines() {
+    /// Describes the outage in one line.
+    pub(super) fn summary(&self, clock: &Clock) -> String {
+        let place = match self.circuit_prefix() {
             "" => self.place.clone(),
-            lines => format!("{} ({lines})", self.place),
+            circuit_prefix => format!("{} ({circuit_prefix})", self.place),
         };
-        match &self.together {
-            Some(all) => {
-                let (lost, at) = (count(all.lost as u64), clock.when(all.started_at));
-                format!("{place}: {lost} lost at {at} in {}, {}", pace(all), back(all))
+        match &self.mass {
+            Some(outage) => {
+                let (lost, at) = (count(outage.lost as u64), clock.when(outage.started_at));
+                format!("{place}: {lost} dropped at {at} in {}, {}", period(outage), back(outage))
             }
-            None => format!("{place}: {} lost, the last at {}", self.lost(), self.last(clock)),
+            None => format!("{place}: {} dropped, the last at {}", self.lost(), self.last(clock)),
         }
     }
 
@@ -80,46 +87,47 @@ impl Loss {
         self.sessions.first().map(|last| clock.when(last.ended_at)).unwrap_or_default()
     }
 
-    /// The page that lists them.
+    /// Returns the URL of the list of affected subscribers.
     pub(super) fn link(&self, since: u64) -> String {
-        let at = self.together.as_ref().map(|all| format!("&at={}", all.started_at));
-        let (place, at) = (encoded(&self.place), at.unwrap_or_default());
+        let at = self.mass.as_ref().map(|outage| format!("&at={}", outage.started_at));
+        let (place, at) = (url_encode(&self.place), at.unwrap_or_default());
         format!("/disturbances/lost?since={since}&place={place}{at}")
     }
 }
 
-/// Port and outer VLAN of an access line.
+/// Returns the port and outer VLAN of an interface name.
 fn place(interface: &str) -> &str {
     interface.match_indices('.').nth(1).map_or(interface, |(inner, _)| &interface[..inner])
 }
 
-/// Gives everybody who was lost to a disturbance, or to the few of the same VLAN. Disturbances come first, the newest before the others, and then
-/// the places with most.
+/// Assigns each dropped session to a mass outage, or to the isolated drops of its VLAN. Mass outages come first, newest
+/// first; isolated drops follow, largest group first.
 pub(super) fn losses(disturbances: Vec<Disturbance>, ended: Vec<PastSession>) -> Vec<Loss> {
-    let together = |all: Disturbance| Loss {
-        place: all.interface.clone(),
-        together: Some(all),
+    let mass = |outage: Disturbance| Loss {
+        place: outage.interface.clone(),
+        mass: Some(outage),
         sessions: Vec::new(),
     };
-    let mut losses: Vec<Loss> = disturbances.into_iter().map(together).collect();
-    let mut few: BTreeMap<String, Vec<PastSession>> = BTreeMap::new();
-    for one in ended.into_iter().filter(|one| LOST.contains(&one.reason.as_str())) {
-        let has_it =
-            |loss: &&mut Loss| loss.together.as_ref().is_some_and(|all| is_part(&one, all));
-        // Who was lost with a VLAN does not count for its port again.
-        match losses.iter_mut().filter(has_it).max_by_key(|loss| loss.place.len()) {
+    let mut losses: Vec<Loss> = disturbances.into_iter().map(mass).collect();
+    let mut isolated: BTreeMap<String, Vec<PastSession>> = BTreeMap::new();
+    for one in ended.into_iter().filter(|one| DROP_CAUSES.contains(&one.reason.as_str())) {
+        let contains_session =
+            |loss: &&mut Loss| loss.mass.as_ref().is_some_and(|outage| is_in_outage(&one, outage));
+        // A session that dropped with its VLAN is not counted again for the port.
+        match losses.iter_mut().filter(contains_session).max_by_key(|loss| loss.place.len()) {
             Some(loss) => loss.sessions.push(one),
-            None => few.entry(place(&one.interface).to_owned()).or_default().push(one),
+            None => isolated.entry(place(&one.interface).to_owned()).or_default().push(one),
         }
     }
-    let few = few.into_iter().map(|(place, sessions)| Loss { place, together: None, sessions });
-    losses.extend(few);
+    let isolated =
+        isolated.into_iter().map(|(place, sessions)| Loss { place, mass: None, sessions });
+    losses.extend(isolated);
     for loss in &mut losses {
-        let mut known = BTreeSet::new();
-        loss.sessions.retain(|one| known.insert((one.interface.clone(), one.mac_address)));
+        let mut seen = BTreeSet::new();
+        loss.sessions.retain(|one| seen.insert((one.interface.clone(), one.mac_address)));
     }
-    losses.sort_by_key(|loss| match &loss.together {
-        Some(all) => (false, Reverse(all.started_at)),
+    losses.sort_by_key(|loss| match &loss.mass {
+        Some(outage) => (false, Reverse(outage.started_at)),
         None => (true, Reverse(loss.sessions.len() as u64)),
     });
     losses
@@ -131,7 +139,7 @@ mod tests {
     use super::*;
     use crate::subscriber::snapshot::example::past;
 
-    /// Somebody who was lost so many seconds ago.
+    /// Returns a session that dropped `ago_s` seconds ago.
     fn lost(interface: &str, mac: u8, circuit: &str, ago_s: u64) -> PastSession {
         PastSession {
             interface: interface.to_owned(),
@@ -142,7 +150,7 @@ mod tests {
     }
 
     #[test]
-    fn lines_have_in_common_what_all_their_names_begin_with() {
+    fn the_common_circuit_id_prefix_ends_at_a_separator() {
         let rows: &[(&[&str], &str)] = &[
             (&["olt1 0/3/7", "olt1 0/3/12", "olt1 0/3/1"], "olt1 0/3"),
             (&["olt1 0/3/7", "olt1 1/3/7"], "olt1"),
@@ -152,12 +160,12 @@ mod tests {
             (&[], ""),
         ];
         for (names, want) in rows {
-            assert_eq!(common(names.iter().copied()), *want, "{names:?}");
+            assert_eq!(common_prefix(names.iter().copied()), *want, "{names:?}");
         }
     }
 
     #[test]
-    fn everybody_who_was_lost_counts_once_and_at_one_place() {
+    fn each_dropped_subscriber_is_counted_once() {
         let disturbances = vec![disturbance("port1", 110, 2), disturbance("port1.200", 100, 2)];
         let ended = vec![
             lost("port1.200.8", 8, "olt1 0/3/8", 10),
@@ -170,28 +178,28 @@ mod tests {
             lost("port1.202.7", 5, "olt1 0/3/7", 105),
             lost("port2", 4, "", 3000),
         ];
-        let told: Vec<_> =
-            losses(disturbances, ended).iter().map(|loss| loss.sentence(&clock())).collect();
+        let texts: Vec<_> =
+            losses(disturbances, ended).iter().map(|loss| loss.summary(&clock())).collect();
         let want = [
-            "port1.200 (olt1 0/3): 2 lost at 13:58 in 20 s, none back yet",
-            "port1: 2 lost at 13:58 in 20 s, none back yet",
-            "port1.200 (olt1 0/3): 2 lost, the last at 13:59",
-            "port2: 1 lost, the last at 13:10",
+            "port1.200 (olt1 0/3): 2 dropped at 13:58 in 20 s, none back yet",
+            "port1: 2 dropped at 13:58 in 20 s, none back yet",
+            "port1.200 (olt1 0/3): 2 dropped, the last at 13:59",
+            "port2: 1 dropped, the last at 13:10",
         ];
-        assert_eq!(told, want);
+        assert_eq!(texts, want);
     }
 
     #[test]
-    fn what_was_not_read_to_its_end_says_nothing_of_its_lines() {
+    fn a_truncated_list_shows_no_circuit_id_prefix() {
         let ended = vec![lost("port1.200.7", 7, "olt1 0/3/7", 95)];
         let losses = losses(vec![disturbance("port1.200", 100, 312)], ended);
         assert_eq!(
-            losses[0].sentence(&clock()),
-            "port1.200: 312 lost at 13:58 in 20 s, none back yet"
+            losses[0].summary(&clock()),
+            "port1.200: 312 dropped at 13:58 in 20 s, none back yet"
         );
-        let all = Disturbance { seconds: 0, back: 290, ..disturbance("port1", 100, 312) };
-        assert_eq!(lost_and_back(&all), "312 lost in 1 s, 290 back");
-        let all = Disturbance { seconds: 300, back: 312, ..all };
-        assert_eq!(lost_and_back(&all), "312 lost in 5 minutes, all back");
+        let outage = Disturbance { seconds: 0, back: 290, ..disturbance("port1", 100, 312) };
+        assert_eq!(lost_and_back(&outage), "312 dropped in 1 s, 290 back");
+        let outage = Disturbance { seconds: 300, back: 312, ..outage };
+        assert_eq!(lost_and_back(&outage), "312 dropped in 5 minutes, all back");
     }
 }

@@ -1,54 +1,54 @@
-//! What needs somebody: things with a next step, each with the page where to take it.
+//! Alerts of the overview: conditions that need an operator, each with a link to the relevant page.
 
 use crate::clock::Clock;
-use crate::outages::PAST_S;
+use crate::outages::WINDOW_S;
 use crate::text;
 use api::types::ClusterStatus;
 use api::types::history::Pending;
 use api::types::past::Disturbance;
 use model::UnixMs;
 
-/// Something with a next step.
-pub(super) struct Need {
+/// A condition that needs an operator.
+pub(super) struct Alert {
     pub(super) text: String,
-    /// The page where to take it.
+    /// The page on which to act.
     pub(super) link: &'static str,
 }
 
-/// Places where most of those who were lost a moment ago are still away.
-pub(super) fn lost(disturbances: &[Disturbance], clock: &Clock) -> Vec<Need> {
-    let away = |all: &Disturbance| {
-        // The page that it leads to looks back as far.
-        let is_fresh = all.started_at + PAST_S > clock.now.as_secs();
-        let away = all.lost.saturating_sub(all.back);
-        let subscribers = text::things(away as u64, "subscriber");
-        let (place, since) = (&all.interface, clock.when(all.started_at));
-        let text = format!("{subscribers} of {place} away since {since}");
-        (is_fresh && away > all.back).then_some(Need { text, link: "/disturbances" })
+/// Returns an alert for each recent outage in which most subscribers are still offline.
+pub(super) fn outage_alerts(disturbances: &[Disturbance], clock: &Clock) -> Vec<Alert> {
+    let offline = |all: &Disturbance| {
+        // Use the same window as the Outages page, which the alert links to.
+        let is_fresh = all.started_at + WINDOW_S > clock.now.as_secs();
+        let offline = all.lost.saturating_sub(all.back);
+        let subscribers = text::plural(offline as u64, "subscriber");
+        let (interface, since) = (&all.interface, clock.when(all.started_at));
+        let text = format!("{subscribers} on {interface} offline since {since}");
+        (is_fresh && offline > all.back).then_some(Alert { text, link: "/disturbances" })
     };
-    disturbances.iter().filter_map(away).collect()
+    disturbances.iter().filter_map(offline).collect()
 }
 
-/// A commit that goes back unless somebody confirms it.
-pub(super) fn waiting(pending: Option<&Pending>, now: UnixMs) -> Option<Need> {
+/// Returns an alert if a commit awaits confirmation.
+pub(super) fn commit_alert(pending: Option<&Pending>, now: UnixMs) -> Option<Alert> {
     let left = text::countdown(pending?.confirm_deadline?.saturating_sub(now.as_secs()));
-    let text = format!("A commit waits for its confirmation, {left} left");
-    Some(Need { text, link: "/configuration" })
+    let text = format!("A commit awaits confirmation, {left} left");
+    Some(Alert { text, link: "/configuration" })
 }
 
-/// What nodes and groups lack.
-pub(super) fn lacking(status: &ClusterStatus) -> Vec<Need> {
-    let silent = status.nodes.iter().filter(|node| !node.reachable);
-    let silent = silent.map(|node| format!("{} is not heard", node.name));
+/// Returns alerts for unreachable nodes, drained nodes and VRID conflicts.
+pub(super) fn cluster_alerts(status: &ClusterStatus) -> Vec<Alert> {
+    let unreachable = status.nodes.iter().filter(|node| !node.reachable);
+    let unreachable = unreachable.map(|node| format!("{} is unreachable", node.name));
     let drained = status.nodes.iter().filter(|node| node.drained);
-    let drained = drained.map(|node| format!("{} is in maintenance", node.name));
+    let drained = drained.map(|node| format!("{} is drained for maintenance", node.name));
     let groups = status.groups.iter().filter(|group| !group.strangers.is_empty());
-    let strangers = groups.map(|group| {
+    let conflicts = groups.map(|group| {
         let who: Vec<_> = group.strangers.iter().map(ToString::to_string).collect();
-        format!("{} uses the router id of {}", who.join(", "), group.name)
+        format!("VRID conflict: {} uses the VRID of {}", who.join(", "), group.name)
     });
-    let all = silent.chain(drained).chain(strangers);
-    all.map(|text| Need { text, link: "/cluster" }).collect()
+    let all = unreachable.chain(drained).chain(conflicts);
+    all.map(|text| Alert { text, link: "/cluster" }).collect()
 }
 
 #[cfg(test)]
@@ -56,16 +56,16 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_place_needs_somebody_while_most_of_it_is_away() {
+    fn an_outage_raises_an_alert_while_most_subscribers_are_offline() {
         let clock = Clock::new("", UnixMs(1_798_120_800_000)); // 2026-12-24 14:00 UTC
-        let need = |ago_s, back| {
+        let alert = |ago_s, back| {
             let started_at = clock.now.as_secs() - ago_s;
             let interface = "port1.100".to_owned();
             let all = Disturbance { interface, started_at, seconds: 20, lost: 312, back };
-            lost(&[all], &clock).pop().map(|need| need.text)
+            outage_alerts(&[all], &clock).pop().map(|alert| alert.text)
         };
-        let want = "302 subscribers of port1.100 away since 13:50";
-        assert_eq!(need(600, 10).as_deref(), Some(want));
-        assert_eq!((need(600, 200), need(7200, 10)), (None, None));
+        let want = "302 subscribers on port1.100 offline since 13:50";
+        assert_eq!(alert(600, 10).as_deref(), Some(want));
+        assert_eq!((alert(600, 200), alert(7200, 10)), (None, None));
     }
 }

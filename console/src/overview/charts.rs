@@ -1,6 +1,6 @@
-//! The last hours as curves, and what happened meanwhile as marks on them.
+//! Session and traffic charts of the overview, with markers for commits and failovers.
 
-use super::activity::taken;
+use super::activity::describe_takeover;
 use crate::chart::{self, Curve};
 use crate::client::User;
 use crate::clock::Clock;
@@ -10,11 +10,11 @@ use api::types::past::Takeover;
 use api::types::status::Series;
 use std::cmp::Reverse;
 
-/// Something that happened at one moment of the curves. Lines and signs tell the kinds apart without colours.
+/// A marker on the charts. Line style and symbol identify its kind without relying on colour.
 pub(super) struct Mark {
     at_s: u64,
     pub(super) x: u64,
-    /// For the style sheet: `commit`, or `takeover`.
+    /// CSS class: `commit` or `takeover`.
     pub(super) class: &'static str,
     pub(super) sign: &'static str,
     pub(super) text: String,
@@ -28,33 +28,34 @@ fn highest(series: &Series) -> f64 {
     series.points.iter().map(|point| point.max).fold(0.0, f64::max)
 }
 
-/// A value of a series as a whole number, as people read it.
+/// Truncates a sample to a non-negative integer for display.
 #[expect(clippy::cast_possible_truncation, clippy::cast_sign_loss, reason = "a value for display")]
-fn whole(value: f64) -> u64 {
+fn to_integer(value: f64) -> u64 {
     value.max(0.0) as u64
 }
 
-/// Writes a value of a series.
-type Say = fn(u64) -> String;
+/// Formats a sample.
+type Format = fn(u64) -> String;
 
 pub(super) async fn curves(user: &User, span: (u64, u64)) -> Vec<Curve> {
-    let shown: [(&str, &str, Say); 3] = [
+    let shown: [(&str, &str, Format); 3] = [
         ("sessions", "sessions.total", text::count),
-        ("down", "traffic.bps_out", text::rate),
-        ("up", "traffic.bps_in", text::rate),
+        ("download", "traffic.bps_out", text::rate),
+        ("upload", "traffic.bps_in", text::rate),
     ];
     let mut curves = Vec::new();
-    for (name, series, say) in shown {
+    for (name, series, format_value) in shown {
         let path = format!("/api/v1/metrics/series?name={series}&range_secs={}", span.1 - span.0);
         let Ok(series) = user.get::<Series>(&path).await else { continue };
         let line = chart::line(&series.points, span, u64::from(series.interval_secs));
-        let (now, most) = (say(whole(newest(&series))), say(whole(highest(&series))));
-        curves.push(Curve { name, now, most, line });
+        let (now, peak) =
+            (format_value(to_integer(newest(&series))), format_value(to_integer(highest(&series))));
+        curves.push(Curve { name, now, peak, line });
     }
     curves
 }
 
-/// Lays commits and takeovers on the axis of time, the newest first.
+/// Returns the markers for commits and failovers within `span`, newest first.
 pub(super) fn marks(
     commits: Vec<HistoryEntry>,
     takeovers: &[Takeover],
@@ -63,7 +64,7 @@ pub(super) fn marks(
 ) -> Vec<Mark> {
     let mark = |at_s, class, sign, what: String| {
         let text = format!("{} {what}", clock.when(at_s));
-        Mark { at_s, x: chart::place(at_s, span), class, sign, text }
+        Mark { at_s, x: chart::x_of(at_s, span), class, sign, text }
     };
     let commits = commits.into_iter().map(|one| {
         let what = format!("{} committed version {}", one.created_by, one.version);
@@ -71,7 +72,7 @@ pub(super) fn marks(
     });
     let takeovers = takeovers
         .iter()
-        .map(|one| mark(one.at, "takeover", "┃", format!("{} {}", one.to, taken(one))));
+        .map(|one| mark(one.at, "takeover", "┃", format!("{} {}", one.to, describe_takeover(one))));
     let mut marks: Vec<_> = commits.chain(takeovers).filter(|mark| mark.at_s > span.0).collect();
     marks.sort_by_key(|mark| Reverse(mark.at_s));
     marks

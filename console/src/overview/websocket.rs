@@ -1,4 +1,4 @@
-//! The first page as it moves.
+//! WebSocket for live updates of the overview.
 
 use super::latest;
 use crate::client::User;
@@ -8,14 +8,15 @@ use axum::extract::ws::WebSocket;
 use axum::response::Response;
 use std::time::Duration;
 
-/// Between two frames.
-const BEAT: Duration = Duration::from_secs(1);
+/// Interval between frames.
+const FRAME_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Sends frames until the browser goes away, the login ends, or the API has no answer: the script then looks for another node.
+/// Sends frames until the browser disconnects, the login expires or the API fails. The script then reconnects, possibly
+/// to another node.
 async fn watch(socket: WebSocket, user: User) {
-    let mut viewer = Viewer::new(socket, BEAT);
+    let mut viewer = Viewer::new(socket, FRAME_INTERVAL);
     while viewer.is_due().await {
-        let Ok(user) = user.again().await else { return };
+        let Ok(user) = user.revalidate().await else { return };
         let Ok(now) = latest(&user).await else { return };
         if !viewer.show(now).await {
             return;

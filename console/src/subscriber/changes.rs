@@ -1,27 +1,27 @@
-//! What people have changed about a subscriber, in words.
+//! Change history of a subscriber, from the audit log.
 
-use super::Known;
+use super::Snapshot;
 use super::details::rates;
 use api::types::{AuditEntry, SessionType};
 use model::Ipv4Net;
 use serde_json::Value;
 
-/// Something that somebody did.
-pub(super) struct Deed {
+/// One operator action.
+pub(super) struct Change {
     pub(super) at: u64,
     pub(super) who: String,
     pub(super) what: String,
 }
 
-/// Whether a record is about the subscriber.
-fn is_about(entry: &AuditEntry, known: &Known) -> bool {
+/// Whether an audit record concerns the subscriber.
+fn is_about(entry: &AuditEntry, snapshot: &Snapshot) -> bool {
     let (kind, id) = entry.object.split_once('/').unwrap_or((&entry.object, ""));
-    let session = known.session.as_ref();
+    let session = snapshot.session.as_ref();
     match kind {
-        // The name also stands in records of sessions that have ended.
-        "session" => entry.before["username"] == *known.name,
-        "local_user" | "radius_user" => id == known.name,
-        // The address of others belonged to somebody else yesterday.
+        // Match by username, which also covers sessions that have ended.
+        "session" => entry.before["username"] == *snapshot.name,
+        "local_user" | "radius_user" => id == snapshot.name,
+        // Skip PPPoE sessions: their address may have belonged to another subscriber earlier.
         "subscriber" => session.is_some_and(|session| {
             session.session_type != SessionType::Pppoe && id == session.ip_address.to_string()
         }),
@@ -30,44 +30,46 @@ fn is_about(entry: &AuditEntry, known: &Known) -> bool {
     }
 }
 
-fn what(entry: &AuditEntry) -> String {
+fn describe(entry: &AuditEntry) -> String {
     let rate = |name: &str| entry.after[name].as_u64().unwrap_or_default();
     let done = match (entry.action.as_str(), &entry.after) {
-        ("session.disconnect", _) => "disconnected it".to_owned(),
+        ("session.disconnect", _) => "disconnected the session".to_owned(),
         ("session.rate", _) => {
-            format!("set its rate to {}", rates(rate("rate_down"), rate("rate_up")))
+            format!("set the rate to {}", rates(rate("rate_down"), rate("rate_up")))
         }
-        ("local_user.state", after) if after["state"] == "suspended" => "suspended it".to_owned(),
-        ("local_user.state", _) => "let it in again".to_owned(),
+        ("local_user.state", after) if after["state"] == "suspended" => {
+            "suspended the customer".to_owned()
+        }
+        ("local_user.state", _) => "reactivated the customer".to_owned(),
         ("local_user.put" | "radius.user_update", _) => {
-            "changed its plan, rate, address or password".to_owned()
+            "changed the plan, rate, address or password".to_owned()
         }
         ("local_user.remove" | "radius.user_remove", _) => "removed the customer".to_owned(),
         ("policy.ban", after) if after["banned"] == Value::Bool(true) => {
-            "banned its address".to_owned()
+            "banned the address".to_owned()
         }
-        ("policy.ban", _) => "lifted the ban of its address".to_owned(),
-        ("policy.subscriber", _) => "changed what its address may do".to_owned(),
+        ("policy.ban", _) => "unbanned the address".to_owned(),
+        ("policy.subscriber", _) => "changed the address policy".to_owned(),
         (other, _) => other.to_owned(),
     };
     if entry.outcome == "done" { done } else { format!("{done} ({})", entry.outcome) }
 }
 
-/// What people did about the subscriber, in the order of the records.
-pub(super) fn deeds(audit: Vec<AuditEntry>, known: &Known) -> Vec<Deed> {
-    let about = audit.into_iter().filter(|entry| is_about(entry, known));
+/// Returns the actions that concern the subscriber, in the order of `audit`.
+pub(super) fn changes(audit: Vec<AuditEntry>, snapshot: &Snapshot) -> Vec<Change> {
+    let about = audit.into_iter().filter(|entry| is_about(entry, snapshot));
     about
-        .map(|entry| Deed { at: entry.created_at, what: what(&entry), who: entry.user_id })
+        .map(|entry| Change { at: entry.created_at, what: describe(&entry), who: entry.user_id })
         .collect()
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::subscriber::snapshot::example::{known, session};
+    use crate::subscriber::snapshot::example::{session, snapshot};
     use serde_json::json;
 
-    #[expect(clippy::needless_pass_by_value, reason = "rows are written in place")]
+    #[expect(clippy::needless_pass_by_value, reason = "callers pass literals")]
     fn entry(action: &str, object: &str, before: Value, after: Value) -> AuditEntry {
         let entry = json!({
             "id": "1", "revision": 1, "created_at": 9, "actor_id": "eve", "user_id": "eve", "role": "support",
@@ -78,7 +80,7 @@ mod tests {
     }
 
     #[test]
-    fn only_what_is_about_the_subscriber_is_told() {
+    fn only_records_about_the_subscriber_are_listed() {
         let ann = || json!({ "username": "ann" });
         let rates = json!({ "rate_down": 50_000_000, "rate_up": 0 });
         let audit = vec![
@@ -95,11 +97,15 @@ mod tests {
             entry("policy.subscriber", "subscriber/100.64.0.7", Value::Null, Value::Null),
             entry("config.commit", "config/running", Value::Null, Value::Null),
         ];
-        let told = deeds(audit, &known(Some(session("active", 60))));
-        let told: Vec<_> = told.iter().map(|deed| deed.what.as_str()).collect();
+        let listed = changes(audit, &snapshot(Some(session("active", 60))));
+        let listed: Vec<_> = listed.iter().map(|change| change.what.as_str()).collect();
         assert_eq!(
-            told,
-            ["set its rate to 50 Mbit/s down, unlimited up", "disconnected it", "suspended it"]
+            listed,
+            [
+                "set the rate to 50 Mbit/s down, unlimited up",
+                "disconnected the session",
+                "suspended the customer"
+            ]
         );
     }
 }

@@ -1,6 +1,6 @@
-//! What is known of a subscriber, line by line: for the page, and as text for a ticket.
+//! Subscriber details as labelled values, for the page and as plain text for a ticket.
 
-use super::Known;
+use super::Snapshot;
 use super::history::why;
 use crate::clock::Clock;
 use crate::text::{self, limit};
@@ -10,17 +10,17 @@ use api::types::local_user::{LocalUser, UserState};
 use model::UnixMs;
 use std::fmt::{Display, Write as _};
 
-/// Past sessions, and as many refused logins, in a ticket.
+/// Number of past sessions, and of refused logins, in a ticket.
 const LAST: usize = 5;
 
-/// Something that is known, under its name.
+/// A labelled value.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Fact {
+pub(super) struct Detail {
     pub(super) name: &'static str,
     pub(super) value: String,
 }
 
-/// Both directions of a rate.
+/// Formats the download and upload rate limits.
 pub(crate) fn rates(down: u64, up: u64) -> String {
     match (down, up) {
         (0, 0) => limit(0),
@@ -28,108 +28,108 @@ pub(crate) fn rates(down: u64, up: u64) -> String {
     }
 }
 
-/// The rate that a customer has by its plan.
+/// Formats the rate limit of a customer's plan.
 pub(crate) fn plan_rate(customer: &LocalUser) -> String {
     let rate = customer.rate_down.zip(customer.rate_up);
-    rate.map_or_else(|| "that of its pool".to_owned(), |(down, up)| rates(down, up))
+    rate.map_or_else(|| "Pool default".to_owned(), |(down, up)| rates(down, up))
 }
 
-fn facts<const N: usize>(all: [(&'static str, Option<String>); N]) -> Vec<Fact> {
-    let known = all.into_iter().filter_map(|(name, value)| Some(Fact { name, value: value? }));
-    known.filter(|fact| !fact.value.is_empty()).collect()
+fn details<const N: usize>(all: [(&'static str, Option<String>); N]) -> Vec<Detail> {
+    let live = all.into_iter().filter_map(|(name, value)| Some(Detail { name, value: value? }));
+    live.filter(|detail| !detail.value.is_empty()).collect()
 }
 
-fn shown(value: Option<impl Display>) -> Option<String> {
+fn to_text(value: Option<impl Display>) -> Option<String> {
     value.map(|value| value.to_string())
 }
 
-/// Where a session is, and who serves it.
-pub(super) fn line(session: &SubscriberDetail) -> Vec<Fact> {
+/// Returns the details of a session's access line and active node.
+pub(super) fn line(session: &SubscriberDetail) -> Vec<Detail> {
     let node = session.node.as_deref().unwrap_or("no node");
-    facts([
-        ("Line", session.circuit_id.clone()),
-        ("Its other name", session.remote_id.clone()),
-        ("Port and VLANs", Some(session.access_interface.clone())),
+    details([
+        ("Circuit ID", session.circuit_id.clone()),
+        ("Remote ID", session.remote_id.clone()),
+        ("Interface", Some(session.access_interface.clone())),
         ("MAC address", Some(session.mac_address.to_string())),
-        ("Behind the router", shown(session.router_mac)),
-        ("Host name", session.hostname.clone()),
-        ("Kind", Some(session.session_type.to_string())),
-        ("Served by", Some(format!("{node}, group {}", session.group))),
-        ("Accounting id", Some(session.acct_session_id.clone())),
+        ("Router MAC address", to_text(session.router_mac)),
+        ("Hostname", session.hostname.clone()),
+        ("Type", Some(session.session_type.to_string())),
+        ("Active node", Some(format!("{node}, group {}", session.group))),
+        ("Acct-Session-Id", Some(session.acct_session_id.clone())),
     ])
 }
 
-/// What a session has of addresses, and its rate.
-pub(super) fn addresses(session: &SubscriberDetail, clock: &Clock) -> Vec<Fact> {
+/// Returns a session's addresses and rate limit.
+pub(super) fn addresses(session: &SubscriberDetail, clock: &Clock) -> Vec<Detail> {
     let nat = session.nat.as_ref();
     let ipv6 = session.ipv6.as_ref();
     let full = Some(session.refused_packets).filter(|packets| *packets > 0);
-    facts([
-        ("Address", Some(session.ip_address.to_string())),
+    details([
+        ("IPv4 address", Some(session.ip_address.to_string())),
         ("Public address", nat.map(|nat| nat.public.to_string())),
         ("Public ports", nat.map(|nat| format!("{} to {}", nat.first_port, nat.last_port))),
         (
-            "Ports were full",
-            full.map(|packets| format!("{} were dropped", text::things(packets, "packet"))),
+            "Port block exhausted",
+            full.map(|packets| format!("{} dropped", text::plural(packets, "packet"))),
         ),
-        ("IPv6 prefix", ipv6.and_then(|ipv6| shown(ipv6.delegated))),
-        ("IPv6 on its link", ipv6.and_then(|ipv6| shown(ipv6.link))),
-        ("IPv6 address", ipv6.and_then(|ipv6| shown(ipv6.address))),
-        ("Gateway", shown(session.gateway)),
+        ("Delegated IPv6 prefix", ipv6.and_then(|ipv6| to_text(ipv6.delegated))),
+        ("IPv6 link prefix", ipv6.and_then(|ipv6| to_text(ipv6.link))),
+        ("IPv6 address", ipv6.and_then(|ipv6| to_text(ipv6.address))),
+        ("Gateway", to_text(session.gateway)),
         ("Pool", Some(session.pool.clone())),
-        ("Lease until", session.lease_expires_at.map(|at| clock.when(at))),
-        ("Rate", Some(rates(session.rate_down_bps, session.rate_up_bps))),
+        ("Lease expires", session.lease_expires_at.map(|at| clock.when(at))),
+        ("Rate limit", Some(rates(session.rate_down_bps, session.rate_up_bps))),
     ])
 }
 
-/// What the cluster keeps of a customer.
-pub(super) fn contract(customer: &LocalUser) -> Vec<Fact> {
+/// Returns the details of a customer record.
+pub(super) fn customer_details(customer: &LocalUser) -> Vec<Detail> {
     let is_suspended = customer.state == UserState::Suspended;
-    facts([
+    details([
         ("Plan", Some(customer.plan.clone())),
-        ("Rate of the plan", Some(plan_rate(customer))),
-        ("Fixed address", shown(customer.address)),
-        ("Fixed pool", customer.pool.clone()),
-        ("Last day", customer.last_day.clone()),
+        ("Plan rate", Some(plan_rate(customer))),
+        ("Static address", to_text(customer.address)),
+        ("Assigned pool", customer.pool.clone()),
+        ("Valid through", customer.last_day.clone()),
         ("Suspended", is_suspended.then(|| "yes".to_owned())),
         ("Note", Some(customer.note.clone())),
     ])
 }
 
-/// All of it as text.
-pub(super) fn ticket(known: &Known, verdict: &Verdict, clock: &Clock) -> String {
-    // A ticket is read on another day.
+/// Formats the status and all details as plain text.
+pub(super) fn ticket(snapshot: &Snapshot, verdict: &Verdict, clock: &Clock) -> String {
+    // Use full dates, since a ticket is read later.
     let when = |at_s: u64| clock.exact(UnixMs(at_s * 1000));
     let mut ticket = format!(
         "{}\n{}\n\nAs of {} ({})\n",
-        verdict.sentence,
-        verdict.next,
+        verdict.summary,
+        verdict.detail,
         clock.exact(clock.now),
         clock.zone()
     );
     let mut add = |name: &str, value: &str| {
-        // Writing into a text does not fail.
+        // Writing to a `String` cannot fail.
         let _ = writeln!(ticket, "{name}: {value}");
     };
-    add("Name", &known.name);
-    if let Some(session) = &known.session {
+    add("Name", &snapshot.name);
+    if let Some(session) = &snapshot.session {
         add("Online since", &when(session.started_at));
-        let (down, up) = (text::octets(session.bytes_out), text::octets(session.bytes_in));
-        add("Carried", &format!("{down} down, {up} up"));
-        for fact in addresses(session, clock).into_iter().chain(line(session)) {
-            add(fact.name, &fact.value);
+        let (down, up) = (text::bytes(session.bytes_out), text::bytes(session.bytes_in));
+        add("Traffic", &format!("{down} down, {up} up"));
+        for detail in addresses(session, clock).into_iter().chain(line(session)) {
+            add(detail.name, &detail.value);
         }
     }
-    for fact in known.customer.iter().flat_map(contract) {
-        add(fact.name, &fact.value);
+    for detail in snapshot.customer.iter().flat_map(customer_details) {
+        add(detail.name, &detail.value);
     }
-    for past in known.past.iter().take(LAST) {
-        let lasted = text::ago(past.ended_at.saturating_sub(past.started_at));
+    for past in snapshot.past.iter().take(LAST) {
+        let lasted = text::duration(past.ended_at.saturating_sub(past.started_at));
         let (at, why) = (when(past.ended_at), why(&past.reason));
-        add("Session ended", &format!("{at} after {lasted}, because {why}"));
+        add("Session ended", &format!("{at} after {lasted}: {why}"));
     }
-    for login in known.refused.iter().take(LAST) {
-        let times = text::things(login.times, "time");
+    for login in snapshot.refused.iter().take(LAST) {
+        let times = text::plural(login.times, "attempt");
         add("Refused", &format!("{}, {times}, last at {}", login.reason, when(login.at)));
     }
     ticket
@@ -138,25 +138,25 @@ pub(super) fn ticket(known: &Known, verdict: &Verdict, clock: &Clock) -> String 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::subscriber::diagnosis::standing;
-    use crate::subscriber::snapshot::example::{NOW, known, refusal, session};
+    use crate::subscriber::diagnosis::diagnose;
+    use crate::subscriber::snapshot::example::{NOW, refusal, session, snapshot};
 
     #[test]
-    fn a_ticket_has_what_the_page_has_with_full_times() {
+    fn a_ticket_has_the_details_with_full_dates() {
         let clock = Clock::new("", NOW);
-        let known = Known {
+        let snapshot = Snapshot {
             refused: vec![refusal("wrong password", 60)],
-            ..known(Some(session("active", 3600)))
+            ..snapshot(Some(session("active", 3600)))
         };
-        let text = ticket(&known, &standing(&known, &clock), &clock);
+        let text = ticket(&snapshot, &diagnose(&snapshot, &clock), &clock);
         for want in [
             "As of 2026-12-24 14:00:00 (UTC)\nName: ann\nOnline since: 2026-12-24 13:00:00\n",
-            "\nLine: olt1 0/3/7\n",
-            "\nRate: 100 Mbit/s down, unlimited up\n",
-            "\nRefused: wrong password, 4 times, last at 2026-12-24 13:59:00\n",
+            "\nCircuit ID: olt1 0/3/7\n",
+            "\nRate limit: 100 Mbit/s down, unlimited up\n",
+            "\nRefused: wrong password, 4 attempts, last at 2026-12-24 13:59:00\n",
         ] {
             assert!(text.contains(want), "{want:?} is missing in {text}");
         }
-        assert!(!text.contains("Host name"), "nothing without a value");
+        assert!(!text.contains("Hostname"), "empty values are omitted");
     }
 }

@@ -1,242 +1,267 @@
-//! The sentence on top of a subscriber's page: is it online, and if not, is it the house, the line, or us?
+//! Status line of the subscriber page: online or offline, and whether a fault is at the customer, on the access line or
+//! in our network.
 
-use super::Known;
+use super::Snapshot;
 use super::history::{DAY_S, drops, why};
-use super::snapshot::STILL_TRIES_S;
+use super::snapshot::RETRY_WINDOW_S;
 use crate::clock::Clock;
 use crate::text;
-use crate::verdict::{Verdict, Worry, is_served, verdict};
+use crate::verdict::{Severity, Verdict, is_served, verdict};
 use api::types::SubscriberDetail;
 use api::types::local_user::RefusedLogin;
 use model::BanScope;
 
-/// So many drops within a day are no accident.
-const DROPS_MANY: usize = 3;
-const NO_WORD: &str = "Is its router on, and its cable in? Then it is the line.";
+/// Number of drops per day at which a line counts as unstable.
+const UNSTABLE_DROPS: usize = 3;
+const CHECK_ROUTER: &str =
+    "Check the router's power and cable. If both are fine, suspect the access line.";
 
-/// What to do about a refusal, by its reason.
+/// Returns the suggested action for a refusal reason.
 fn advice(reason: &str) -> &'static str {
     match reason {
         "wrong password" => {
-            "The router has another password than we do: one of the two must be typed anew."
+            "The password on the router differs from the stored one. Re-enter one of them."
         }
-        "unknown user" => {
-            "No customer is called so: compare the name in the router letter by letter."
+        "unknown user" => "No customer has this username. Check its spelling on the router.",
+        "not active, or expired" => "The customer's account has expired or is disabled.",
+        "no RADIUS server answers" => {
+            "The fault is on our side: the RADIUS servers are not responding."
         }
-        "not active, or expired" => "The customer's time is over, or its login was switched off.",
-        "no RADIUS server answers" => "It is on our side: the RADIUS servers must answer again.",
         _ if reason.starts_with("refused by RADIUS") => {
-            "The RADIUS server decides this, and its log says why."
+            "The RADIUS server rejected the login. Its log has the reason."
         }
-        _ => "The login was good, but there is no session for it: an engineer should look.",
+        _ => "Authentication succeeded, but no session could be set up. Escalate to an engineer.",
     }
 }
 
-/// Judges a session that is up.
-fn online(known: &Known, session: &SubscriberDetail, clock: &Clock) -> Verdict {
-    let name = &known.name;
+/// Diagnoses a subscriber with a session.
+fn online(snapshot: &Snapshot, session: &SubscriberDetail, clock: &Clock) -> Verdict {
+    let name = &snapshot.name;
     let (group, address) = (&session.group, session.ip_address);
-    let groups = known.cluster.iter().flat_map(|cluster| &cluster.groups);
-    let is_silent = groups.filter(|g| g.name == *group).any(|g| !is_served(g));
-    let ban = known.ban.as_ref().filter(|ban| ban.scope == BanScope::All);
-    let (worry, sentence, next) = if is_silent {
-        let next = "It is on our side: the overview says what to do first.".to_owned();
-        (Worry::Now, format!("{name} has no service: no node serves {group}."), next)
+    let groups = snapshot.cluster.iter().flat_map(|cluster| &cluster.groups);
+    let is_group_down = groups.filter(|g| g.name == *group).any(|g| !is_served(g));
+    let ban = snapshot.ban.as_ref().filter(|ban| ban.scope == BanScope::All);
+    let (severity, summary, detail) = if is_group_down {
+        let detail = "The fault is on our side. See the overview for the next step.".to_owned();
+        (
+            Severity::Critical,
+            format!("{name} has no service: no node is forwarding for {group}."),
+            detail,
+        )
     } else if let Some(ban) = ban {
         let since = clock.when(ban.since);
-        let next = format!("All packets of {} have been dropped since {since}.", ban.network);
-        (Worry::Now, format!("{name} is online, but banned."), next)
+        let detail = format!("All traffic of {} has been dropped since {since}.", ban.network);
+        (Severity::Critical, format!("{name} is online, but banned."), detail)
     } else if session.state == "disallowed" {
-        let next = format!("Somebody here decided that the packets of {address} are dropped.");
-        (Worry::Now, format!("{name} is online, but not allowed."), next)
+        let detail = format!("An operator blocked {address}, so its traffic is dropped.");
+        (Severity::Critical, format!("{name} is online, but blocked."), detail)
     } else if session.state == "unseen" {
-        let next = format!("Cable, router, or another address than {address} in the router.");
-        (Worry::Next, format!("Nothing has been heard of {name} yet."), next)
+        let detail = format!(
+            "Check the cable and the router, and that the router is configured with {address}."
+        );
+        (Severity::Warning, format!("No traffic from {name} yet."), detail)
     } else {
         let up_s = clock.now.as_secs().saturating_sub(session.started_at);
         let since = if up_s < DAY_S {
             format!("since {}", clock.when(session.started_at))
         } else {
-            format!("for {}", text::ago(up_s))
+            format!("for {}", text::duration(up_s))
         };
-        let node = session.node.as_deref().unwrap_or("a node");
-        let place = session.circuit_id.as_ref().unwrap_or(&session.access_interface);
-        let drops = drops(&known.past, clock.now);
-        let worry = if drops.is_some_and(|(times, _)| times >= DROPS_MANY) {
-            Worry::Next
+        let node = session.node.as_deref().unwrap_or("unknown");
+        let access_line = session.circuit_id.as_ref().unwrap_or(&session.access_interface);
+        let drops = drops(&snapshot.past, clock.now);
+        let severity = if drops.is_some_and(|(times, _)| times >= UNSTABLE_DROPS) {
+            Severity::Warning
         } else {
-            Worry::None
+            Severity::Ok
         };
         let dropped = drops.map(|(times, why)| {
-            let often = if times == 1 { "" } else { "mostly " };
-            let times = text::things(times as u64, "time");
-            format!("It dropped {times} in the last 24 hours, {often}because {why}. ")
+            let often = if times == 1 { "" } else { "most often: " };
+            let times = text::plural(times as u64, "time");
+            format!("The session dropped {times} in the last 24 hours ({often}{why}). ")
         });
-        let next = format!("{}{node} serves it on {place}.", dropped.unwrap_or_default());
-        (worry, format!("{name} has been online {since}."), next)
+        let detail = format!(
+            "{}Access line {access_line}, active node {node}.",
+            dropped.unwrap_or_default()
+        );
+        (severity, format!("{name} has been online {since}."), detail)
     };
-    Verdict { worry, sentence, next }
+    Verdict { severity, summary, detail }
 }
 
-/// Judges a router that goes on dialling, and is refused.
+/// Diagnoses a router that keeps retrying and is refused.
 fn refused(name: &str, last: &RefusedLogin, clock: &Clock) -> Verdict {
-    let (called, reason) = (&last.username, &last.reason);
-    let sentence = if called == name {
+    let (username, reason) = (&last.username, &last.reason);
+    let summary = if username == name {
         format!("{name} is refused: {reason}.")
     } else {
-        format!("{name} is offline: its router logs in as “{called}”, and is refused.")
+        format!("{name} is offline: the router logs in as “{username}”, and is refused.")
     };
-    let (at, times) = (clock.when(last.at), text::things(last.times, "time"));
-    let next = format!("{times}, last at {at} on {}. {}", last.interface, advice(reason));
-    Verdict { worry: Worry::Now, sentence, next }
+    let (at, times) = (clock.when(last.at), text::plural(last.times, "attempt"));
+    let detail = format!("{times}, last at {at} on {}. {}", last.interface, advice(reason));
+    Verdict { severity: Severity::Critical, summary, detail }
 }
 
-/// Judges somebody of whom nothing is heard.
-fn silent(known: &Known, clock: &Clock) -> Verdict {
-    let name = &known.name;
+/// Diagnoses an offline subscriber without recent login attempts.
+fn offline(snapshot: &Snapshot, clock: &Clock) -> Verdict {
+    let name = &snapshot.name;
     let when = |at_s: u64| clock.when(at_s);
-    let refused = known.refused.first();
-    let ended = known.past.first();
+    let refused = snapshot.refused.first();
+    let ended = snapshot.past.first();
     let ended = ended.filter(|ended| refused.is_none_or(|login| login.at < ended.ended_at));
-    let (worry, sentence, next) = match (&known.disturbance, ended, refused) {
-        (Some(all), ..) => (
-            Worry::Now,
+    let (severity, summary, detail) = match (&snapshot.disturbance, ended, refused) {
+        (Some(outage), ..) => (
+            Severity::Critical,
             format!(
-                "{name} is offline, and not alone: {} were lost on {}.",
-                text::count(all.lost as u64),
-                all.interface
+                "{name} is offline in a mass outage: {} subscribers dropped on {}.",
+                text::count(outage.lost as u64),
+                outage.interface
             ),
             format!(
-                "That was at {}; {} of them are back. It is not the house.",
-                when(all.started_at),
-                text::count(all.back as u64)
+                "It began at {}; {} are back online. The fault is not at the customer's premises.",
+                when(outage.started_at),
+                text::count(outage.back as u64)
             ),
         ),
         (None, Some(ended), _) => (
-            Worry::Next,
+            Severity::Warning,
             format!(
                 "{name} has been offline since {}: {}.",
                 when(ended.ended_at),
                 why(&ended.reason)
             ),
-            format!("No login has reached us since. {NO_WORD}"),
+            format!("No login attempt since then. {CHECK_ROUTER}"),
         ),
         (None, None, Some(login)) => (
-            Worry::Next,
+            Severity::Warning,
             format!("{name} is offline, and has not tried to log in since {}.", when(login.at)),
-            format!("It was refused then: {}. {NO_WORD}", login.reason),
+            format!("That login was refused: {}. {CHECK_ROUTER}", login.reason),
         ),
         (None, None, None) => {
-            let who = if known.customer.is_some() { "" } else { " No customer here is called so." };
-            let sentence = format!("{name} is offline, and no login has reached us.");
-            (Worry::Next, sentence, format!("{NO_WORD}{who}"))
+            let who = if snapshot.customer.is_some() {
+                ""
+            } else {
+                " No local customer has this username."
+            };
+            let summary = format!("{name} is offline, and no login attempt has been seen.");
+            (Severity::Warning, summary, format!("{CHECK_ROUTER}{who}"))
         }
     };
-    Verdict { worry, sentence, next }
+    Verdict { severity, summary, detail }
 }
 
-/// Judges what is known of a subscriber.
-pub(super) fn standing(known: &Known, clock: &Clock) -> Verdict {
-    if let Some(session) = &known.session {
-        return online(known, session, clock);
+/// Diagnoses a subscriber.
+pub(super) fn diagnose(snapshot: &Snapshot, clock: &Clock) -> Verdict {
+    if let Some(session) = &snapshot.session {
+        return online(snapshot, session, clock);
     }
-    let name = &known.name;
-    if known.is_suspended() {
+    let name = &snapshot.name;
+    if snapshot.is_suspended() {
         return Verdict {
-            worry: Worry::Next,
-            sentence: format!("{name} is suspended."),
-            next: "It stays offline until somebody lets it in again.".to_owned(),
+            severity: Severity::Warning,
+            summary: format!("{name} is suspended."),
+            detail: "The customer stays offline until reactivated.".to_owned(),
         };
     }
-    let cluster = known.cluster.as_ref().map(verdict).filter(|cluster| cluster.worry == Worry::Now);
+    let cluster = snapshot
+        .cluster
+        .as_ref()
+        .map(verdict)
+        .filter(|cluster| cluster.severity == Severity::Critical);
     if let Some(cluster) = cluster {
         return Verdict {
-            worry: Worry::Now,
-            sentence: format!("{name} is offline, and it may be on our side."),
-            next: cluster.sentence,
+            severity: Severity::Critical,
+            summary: format!("{name} is offline, and the fault may be on our side."),
+            detail: cluster.summary,
         };
     }
-    let last = known.refused.first();
-    match last.filter(|login| login.at + STILL_TRIES_S > clock.now.as_secs()) {
+    let last = snapshot.refused.first();
+    match last.filter(|login| login.at + RETRY_WINDOW_S > clock.now.as_secs()) {
         Some(last) => refused(name, last, clock),
-        None => silent(known, clock),
+        None => offline(snapshot, clock),
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::subscriber::snapshot::example::{NOW, customer, known, past, refusal, session};
+    use crate::subscriber::snapshot::example::{NOW, customer, past, refusal, session, snapshot};
     use api::types::local_user::UserState;
     use api::types::past::Disturbance;
     use api::types::policy::BanInfo;
 
-    fn judge(known: &Known) -> (Worry, String) {
-        let verdict = standing(known, &Clock::new("", NOW));
-        (verdict.worry, format!("{} {}", verdict.sentence, verdict.next))
+    fn describe(snapshot: &Snapshot) -> (Severity, String) {
+        let verdict = diagnose(snapshot, &Clock::new("", NOW));
+        (verdict.severity, format!("{} {}", verdict.summary, verdict.detail))
     }
 
     #[test]
-    fn who_is_online_is_told_since_when_and_what_stops_its_packets() {
-        let up = |ago_s| known(Some(session("active", ago_s)));
-        let want = "ann has been online since 13:00. n1 serves it on olt1 0/3/7.".to_owned();
-        assert_eq!(judge(&up(3600)), (Worry::None, want));
-        assert!(judge(&up(3 * DAY_S)).1.starts_with("ann has been online for 3 days."));
-        let (worry, text) = judge(&known(Some(session("disallowed", 60))));
-        assert!(worry == Worry::Now && text.contains("not allowed"), "{text}");
+    fn an_online_subscriber_shows_uptime_bans_and_drops() {
+        let up = |ago_s| snapshot(Some(session("active", ago_s)));
+        let want =
+            "ann has been online since 13:00. Access line olt1 0/3/7, active node n1.".to_owned();
+        assert_eq!(describe(&up(3600)), (Severity::Ok, want));
+        assert!(describe(&up(3 * DAY_S)).1.starts_with("ann has been online for 3 days."));
+        let (severity, text) = describe(&snapshot(Some(session("disallowed", 60))));
+        assert!(severity == Severity::Critical && text.contains("but blocked"), "{text}");
         let ban = |scope| {
             let network = "100.64.0.0/24".parse().unwrap();
-            Known { ban: Some(BanInfo { network, scope, since: 0 }), ..up(60) }
+            Snapshot { ban: Some(BanInfo { network, scope, since: 0 }), ..up(60) }
         };
-        assert!(judge(&ban(BanScope::All)).1.starts_with("ann is online, but banned."));
-        assert_eq!(judge(&ban(BanScope::Icmp)).0, Worry::None, "only a ping gets no answer");
-        let drops = vec![past("lost_carrier", 4000); 3];
-        let (worry, text) = judge(&Known { past: drops, ..up(3600) });
-        assert_eq!(worry, Worry::Next);
-        assert!(
-            text.contains("3 times in the last 24 hours, mostly because its line went"),
-            "{text}"
+        assert!(describe(&ban(BanScope::All)).1.starts_with("ann is online, but banned."));
+        assert_eq!(
+            describe(&ban(BanScope::Icmp)).0,
+            Severity::Ok,
+            "an ICMP ban does not affect service"
         );
+        let drops = vec![past("lost_carrier", 4000); 3];
+        let (severity, text) = describe(&Snapshot { past: drops, ..up(3600) });
+        assert_eq!(severity, Severity::Warning);
+        assert!(text.contains("3 times in the last 24 hours (most often: lost carrier)"), "{text}");
     }
 
     #[test]
-    fn who_is_offline_is_told_whose_turn_it_is() {
-        let (_, text) = judge(&known(None));
+    fn an_offline_subscriber_shows_refusals_and_suspension() {
+        let (_, text) = describe(&snapshot(None));
         assert!(
-            text.contains("no login") && text.ends_with("No customer here is called so."),
+            text.contains("no login") && text.ends_with("No local customer has this username."),
             "{text}"
         );
         let refused =
-            |ago_s| Known { refused: vec![refusal("wrong password", ago_s)], ..known(None) };
-        let (worry, text) = judge(&refused(60));
-        assert_eq!(worry, Worry::Now);
+            |ago_s| Snapshot { refused: vec![refusal("wrong password", ago_s)], ..snapshot(None) };
+        let (severity, text) = describe(&refused(60));
+        assert_eq!(severity, Severity::Critical);
         assert!(
-            text.starts_with("ann is refused: wrong password. 4 times, last at 13:59"),
+            text.starts_with("ann is refused: wrong password. 4 attempts, last at 13:59"),
             "{text}"
         );
-        let (worry, text) = judge(&refused(3600));
-        assert_eq!(worry, Worry::Next);
+        let (severity, text) = describe(&refused(3600));
+        assert_eq!(severity, Severity::Warning);
         assert!(text.contains("not tried to log in since 13:00"), "{text}");
-        let suspended = Known { customer: Some(customer(UserState::Suspended)), ..refused(60) };
-        assert!(judge(&suspended).1.starts_with("ann is suspended."));
+        let suspended = Snapshot { customer: Some(customer(UserState::Suspended)), ..refused(60) };
+        assert!(describe(&suspended).1.starts_with("ann is suspended."));
     }
 
     #[test]
-    fn the_last_session_tells_the_line_from_the_house() {
-        let lost = || Known { past: vec![past("lost_carrier", 3600)], ..known(None) };
-        let want = "ann has been offline since 13:00: its line went silent.";
-        assert!(judge(&lost()).1.starts_with(want));
-        let all = Disturbance {
+    fn the_last_session_distinguishes_an_outage_from_a_customer_fault() {
+        let lost = || Snapshot { past: vec![past("lost_carrier", 3600)], ..snapshot(None) };
+        let want = "ann has been offline since 13:00: lost carrier.";
+        assert!(describe(&lost()).1.starts_with(want));
+        let outage = Disturbance {
             interface: "port1".to_owned(),
             started_at: NOW.as_secs(),
             seconds: 1,
             lost: 9,
             back: 2,
         };
-        let (worry, text) = judge(&Known { disturbance: Some(all), ..lost() });
-        assert!(worry == Worry::Now && text.contains("not alone: 9 were lost on port1"), "{text}");
+        let (severity, text) = describe(&Snapshot { disturbance: Some(outage), ..lost() });
+        assert!(
+            severity == Severity::Critical
+                && text.contains("mass outage: 9 subscribers dropped on port1"),
+            "{text}"
+        );
         let typo = RefusedLogin { username: "anm".to_owned(), ..refusal("unknown user", 60) };
-        let (_, text) = judge(&Known { refused: vec![typo], ..lost() });
-        assert!(text.starts_with("ann is offline: its router logs in as “anm”"), "{text}");
+        let (_, text) = describe(&Snapshot { refused: vec![typo], ..lost() });
+        assert!(text.starts_with("ann is offline: the router logs in as “anm”"), "{text}");
     }
 }

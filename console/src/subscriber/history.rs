@@ -1,7 +1,7 @@
-//! Sessions that have ended: how often the line was lost, and a strip of the last day.
+//! Session history: terminate causes, drop count, and the online timeline of the last 24 hours.
 
-use super::Known;
-use crate::chart::place;
+use super::Snapshot;
+use crate::chart::x_of;
 use crate::text;
 use api::types::past::PastSession;
 use model::UnixMs;
@@ -9,23 +9,24 @@ use std::collections::BTreeMap;
 
 pub(super) const DAY_S: u64 = 86_400;
 
-/// Why a session has ended, in words that follow `because`.
+/// Describes a terminate cause.
 pub(crate) fn why(reason: &str) -> &str {
     match reason {
-        "user_request" => "its router hung up",
-        "lost_carrier" => "its line went silent",
-        "expired" => "its lease ran out",
-        "admin_reset" => "it was disconnected here",
-        "declined" => "it declined the address",
-        "replaced" => "its router called anew",
-        "negotiation_failed" => "the login came to nothing",
-        "session_timeout" => "its time was up",
-        "idle_timeout" => "it had been idle",
+        "user_request" => "closed by the router",
+        "lost_carrier" => "lost carrier",
+        "expired" => "lease expired",
+        "admin_reset" => "administrative disconnect",
+        "declined" => "address declined",
+        "replaced" => "replaced by a new session",
+        "negotiation_failed" => "negotiation failed",
+        "session_timeout" => "session timeout",
+        "idle_timeout" => "idle timeout",
         other => other,
     }
 }
 
-/// How often it went offline within a day, not counting what was done here, and the most frequent reason.
+/// Returns the number of drops in the last 24 hours and the most frequent cause. Disconnects by an operator do not
+/// count.
 pub(super) fn drops(past: &[PastSession], now: UnixMs) -> Option<(usize, &str)> {
     let recent = past.iter().filter(|one| one.ended_at + DAY_S > now.as_secs());
     let mut reasons: BTreeMap<&str, usize> = BTreeMap::new();
@@ -37,40 +38,40 @@ pub(super) fn drops(past: &[PastSession], now: UnixMs) -> Option<(usize, &str)> 
     Some((times, why(reason)))
 }
 
-/// The last 24 hours, from the left.
-pub(super) struct Strip {
-    /// Where each session begins, and how wide it is.
+/// Online timeline of the last 24 hours, oldest on the left.
+pub(super) struct Timeline {
+    /// The x coordinate and width of each session.
     pub(super) online: Vec<(u64, u64)>,
-    pub(super) words: String,
+    pub(super) caption: String,
 }
 
-/// Draws when it was online.
-pub(super) fn strip(known: &Known, now: UnixMs) -> Strip {
+/// Builds the online timeline.
+pub(super) fn timeline(snapshot: &Snapshot, now: UnixMs) -> Timeline {
     let to = now.as_secs();
     let span = (to.saturating_sub(DAY_S), to);
-    let present = known.session.iter().map(|session| (session.started_at, to));
-    let past = known.past.iter().map(|past| (past.started_at, past.ended_at));
-    let all = present.chain(past).filter(|(_, end)| *end > span.0);
+    let live = snapshot.session.iter().map(|session| (session.started_at, to));
+    let past = snapshot.past.iter().map(|past| (past.started_at, past.ended_at));
+    let all = live.chain(past).filter(|(_, end)| *end > span.0);
     let all: Vec<_> = all.map(|(begin, end)| (begin.max(span.0), end.min(to))).collect();
     let online_s =
         all.iter().map(|(begin, end)| end.saturating_sub(*begin)).sum::<u64>().min(DAY_S);
-    let words = match online_s {
+    let caption = match online_s {
         0 => "Offline for the last 24 hours".to_owned(),
         DAY_S => "Online for the last 24 hours".to_owned(),
-        _ => format!("Online for {} of the last 24 hours", text::ago(online_s)),
+        _ => format!("Online for {} of the last 24 hours", text::duration(online_s)),
     };
-    let width = |begin, end| place(end, span).saturating_sub(place(begin, span)).max(1);
-    let online = all.into_iter().map(|(begin, end)| (place(begin, span), width(begin, end)));
-    Strip { online: online.collect(), words }
+    let width = |begin, end| x_of(end, span).saturating_sub(x_of(begin, span)).max(1);
+    let online = all.into_iter().map(|(begin, end)| (x_of(begin, span), width(begin, end)));
+    Timeline { online: online.collect(), caption }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::subscriber::snapshot::example::{NOW, known, past, session};
+    use crate::subscriber::snapshot::example::{NOW, past, session, snapshot};
 
     #[test]
-    fn drops_are_those_of_a_day_that_nobody_here_has_caused() {
+    fn drops_cover_one_day_and_exclude_administrative_disconnects() {
         let ended = [
             past("admin_reset", 10),
             past("lost_carrier", 100),
@@ -78,18 +79,18 @@ mod tests {
             past("lost_carrier", 300),
             past("user_request", 2 * DAY_S),
         ];
-        assert_eq!(drops(&ended, NOW), Some((3, "its line went silent")));
+        assert_eq!(drops(&ended, NOW), Some((3, "lost carrier")));
         assert_eq!(drops(&ended[..1], NOW), None);
     }
 
     #[test]
-    fn the_strip_has_each_session_in_its_place() {
-        let mut known = known(Some(session("active", DAY_S / 4)));
-        known.past = vec![past("lost_carrier", DAY_S / 2), past("lost_carrier", 2 * DAY_S)];
-        let strip = strip(&known, NOW);
-        assert_eq!(strip.online, [(225, 75), (137, 13)]);
-        assert_eq!(strip.words, "Online for 7 hours of the last 24 hours");
-        known.session = Some(session("active", 3 * DAY_S));
-        assert_eq!(super::strip(&known, NOW).words, "Online for the last 24 hours");
+    fn the_timeline_positions_each_session() {
+        let mut snapshot = snapshot(Some(session("active", DAY_S / 4)));
+        snapshot.past = vec![past("lost_carrier", DAY_S / 2), past("lost_carrier", 2 * DAY_S)];
+        let timeline = timeline(&snapshot, NOW);
+        assert_eq!(timeline.online, [(225, 75), (137, 13)]);
+        assert_eq!(timeline.caption, "Online for 7 hours of the last 24 hours");
+        snapshot.session = Some(session("active", 3 * DAY_S));
+        assert_eq!(super::timeline(&snapshot, NOW).caption, "Online for the last 24 hours");
     }
 }

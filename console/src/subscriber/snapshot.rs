@@ -1,7 +1,7 @@
-//! What the cluster knows of one subscriber at a moment.
+//! Snapshot of everything that the API reports about one subscriber.
 
-use crate::client::{Refused, User};
-use crate::text::encoded;
+use crate::client::{RequestError, User};
+use crate::text::url_encode;
 use api::types::local_user::{LocalUser, RefusedList, RefusedLogin, UserState};
 use api::types::past::{Disturbance, DisturbanceList, PastList, PastSession};
 use api::types::policy::{BanInfo, BanList};
@@ -9,51 +9,52 @@ use api::types::{ClusterStatus, SessionType, SubscriberDetail, SubscriberList, S
 use model::{BanScope, Ipv4Net, SessionId};
 use std::cmp::Reverse;
 
-/// A router that was refused within this time goes on dialling, in seconds.
-pub(crate) const STILL_TRIES_S: u64 = 900;
+/// A router that was refused within this many seconds is assumed to be still retrying.
+pub(crate) const RETRY_WINDOW_S: u64 = 900;
 
-/// Its sessions, its record, and what keeps it out.
-pub(crate) struct Known {
+/// A subscriber's sessions, customer record, refused logins and ban.
+pub(crate) struct Snapshot {
     pub(super) name: String,
-    /// None while it is offline.
+    /// `None` while the subscriber is offline.
     pub(super) session: Option<SubscriberDetail>,
-    /// Further ones under the same name.
+    /// Other sessions with the same username.
     pub(super) others: Vec<SubscriberSummary>,
-    /// None when only a RADIUS server knows it, if anybody.
+    /// `None` if there is no local customer record, as with RADIUS-only customers.
     pub(super) customer: Option<LocalUser>,
     /// Sessions that have ended, newest first.
     pub(super) past: Vec<PastSession>,
-    /// Refused logins, newest first: under its name, and while it is offline, under any name from its router.
+    /// Refused logins, newest first. For an offline subscriber this includes other usernames from the same MAC address.
     pub(super) refused: Vec<RefusedLogin>,
     pub(super) ban: Option<BanInfo>,
-    /// Others were lost with it.
+    /// The mass outage in which the last session dropped.
     pub(super) disturbance: Option<Disturbance>,
     pub(super) cluster: Option<ClusterStatus>,
 }
 
-/// Refused logins in which a text stands.
+/// Fetches the refused logins that match `search`.
 async fn refused(user: &User, search: &str) -> Vec<RefusedLogin> {
-    let path = format!("/api/v1/subscribers/refused?limit=1000&search={}", encoded(search));
+    let path = format!("/api/v1/subscribers/refused?limit=1000&search={}", url_encode(search));
     user.get::<RefusedList>(&path).await.map(|list| list.refused).unwrap_or_default()
 }
 
-/// Whether a session was lost in a disturbance.
-pub(crate) fn is_part(past: &PastSession, of: &Disturbance) -> bool {
-    let behind = past.interface.strip_prefix(&of.interface);
-    let is_there = behind.is_some_and(|rest| rest.is_empty() || rest.starts_with('.'));
-    is_there && (of.started_at..=of.started_at + of.seconds).contains(&past.ended_at)
+/// Whether a session ended as part of a mass outage.
+pub(crate) fn is_in_outage(past: &PastSession, outage: &Disturbance) -> bool {
+    let suffix = past.interface.strip_prefix(&outage.interface);
+    let is_on_interface = suffix.is_some_and(|rest| rest.is_empty() || rest.starts_with('.'));
+    is_on_interface
+        && (outage.started_at..=outage.started_at + outage.seconds).contains(&past.ended_at)
 }
 
-impl Known {
-    /// Asks for all of it. Of several sessions it is about the wanted one, else the newest. Refused logins come from all nodes, and while it is
-    /// online only a page that `lists_refused` ones needs them.
+impl Snapshot {
+    /// Fetches the snapshot, for the session `wanted` or else the newest one. Refused logins are collected from all
+    /// nodes, so for an online subscriber they are fetched only if `lists_refused` is set.
     pub(super) async fn of(
         user: &User,
         name: &str,
         wanted: Option<SessionId>,
         lists_refused: bool,
-    ) -> Result<Self, Refused> {
-        let path = format!("/api/v1/subscribers?username={}", encoded(name));
+    ) -> Result<Self, RequestError> {
+        let path = format!("/api/v1/subscribers?username={}", url_encode(name));
         let mut others = user.get::<SubscriberList>(&path).await?.sessions;
         others.sort_by_key(|one| (Some(one.id) != wanted, Reverse(one.started_at)));
         let session = match others.first() {
@@ -61,7 +62,7 @@ impl Known {
             None => None,
         };
         others.retain(|one| session.as_ref().is_some_and(|s: &SubscriberDetail| s.id != one.id));
-        let mut known = Self {
+        let mut snapshot = Self {
             name: name.to_owned(),
             session,
             others,
@@ -72,19 +73,19 @@ impl Known {
             disturbance: None,
             cluster: None,
         };
-        known.ask(user, lists_refused || known.session.is_none()).await;
-        if known.session.is_none() {
-            known.ask_why_offline(user).await;
+        snapshot.fetch_details(user, lists_refused || snapshot.session.is_none()).await;
+        if snapshot.session.is_none() {
+            snapshot.fetch_offline_causes(user).await;
         }
-        Ok(known)
+        Ok(snapshot)
     }
 
-    /// What the role may not see stays unknown.
-    async fn ask(&mut self, user: &User, asks_refused: bool) {
-        let customer = format!("/api/v1/subscribers/users/{}", encoded(&self.name));
-        let past = format!("/api/v1/subscribers/past?username={}", encoded(self.account()));
+    /// Fetches the remaining data; anything that the role may not read stays empty.
+    async fn fetch_details(&mut self, user: &User, with_refused: bool) {
+        let customer = format!("/api/v1/subscribers/users/{}", url_encode(&self.name));
+        let past = format!("/api/v1/subscribers/past?username={}", url_encode(self.account()));
         let refused =
-            async { if asks_refused { refused(user, &self.name).await } else { Vec::new() } };
+            async { if with_refused { refused(user, &self.name).await } else { Vec::new() } };
         let (customer, past, refused, bans, cluster) = tokio::join!(
             user.get::<LocalUser>(&customer),
             user.get::<PastList>(&past),
@@ -103,8 +104,8 @@ impl Known {
         self.ban = bans.max_by_key(|ban| (ban.scope == BanScope::All, ban.network.prefix_len()));
     }
 
-    /// Its router may log in under another name since, and its neighbours may be gone as well.
-    async fn ask_why_offline(&mut self, user: &User) {
+    /// Looks for logins from the same router under another username, and for a mass outage.
+    async fn fetch_offline_causes(&mut self, user: &User) {
         let Some(last) = self.past.first() else { return };
         let mac = last.mac_address.to_string();
         let (refused, disturbances) = tokio::join!(
@@ -112,7 +113,7 @@ impl Known {
             user.get::<DisturbanceList>("/api/v1/subscribers/disturbances"),
         );
         let disturbances = disturbances.into_iter().flat_map(|list| list.disturbances);
-        self.disturbance = disturbances.into_iter().find(|found| is_part(last, found));
+        self.disturbance = disturbances.into_iter().find(|found| is_in_outage(last, found));
         let is_since = |login: &RefusedLogin| login.at >= last.ended_at;
         let is_other = |login: &RefusedLogin| login.username != self.name;
         let others = refused.into_iter().filter(|login| is_since(login) && is_other(login));
@@ -120,7 +121,7 @@ impl Known {
         self.refused.sort_by_key(|login| Reverse(login.at));
     }
 
-    /// What accounting and usage call it.
+    /// Returns the username used for accounting and usage.
     pub(super) fn account(&self) -> &str {
         let given = self.session.as_ref().and_then(|session| session.authorisation.as_ref());
         given.map(|given| &*given.username).filter(|name| !name.is_empty()).unwrap_or(&self.name)
@@ -130,12 +131,13 @@ impl Known {
         self.customer.as_ref().is_some_and(|customer| customer.state == UserState::Suspended)
     }
 
-    /// A static subscriber is no login that could be ended or suspended: its address is allowed, or not.
+    /// Whether this is a static subscriber, which has no login to disconnect or suspend: its address is allowed or
+    /// blocked.
     pub(super) fn is_static(&self) -> bool {
         self.session.as_ref().is_some_and(|session| session.session_type == SessionType::Static)
     }
 
-    /// Whether exactly its address is banned, and nobody else with it.
+    /// Whether the ban covers exactly this subscriber's address.
     pub(super) fn is_banned_alone(&self) -> bool {
         let address = self.session.as_ref().map(|session| Ipv4Net::host(session.ip_address));
         let ban = self.ban.as_ref().filter(|ban| ban.scope == BanScope::All);
@@ -143,7 +145,7 @@ impl Known {
     }
 }
 
-/// A subscriber for tests.
+/// Test fixtures.
 #[cfg(test)]
 pub(crate) mod example {
     use super::*;
@@ -153,8 +155,8 @@ pub(crate) mod example {
     /// 2026-12-24 14:00 UTC.
     pub(crate) const NOW: UnixMs = UnixMs(1_798_120_800_000);
 
-    pub(crate) fn known(session: Option<SubscriberDetail>) -> Known {
-        Known {
+    pub(crate) fn snapshot(session: Option<SubscriberDetail>) -> Snapshot {
+        Snapshot {
             name: "ann".to_owned(),
             session,
             others: Vec::new(),
@@ -185,7 +187,7 @@ pub(crate) mod example {
         LocalUser { username: "ann".to_owned(), state, ..LocalUser::default() }
     }
 
-    /// A session of an hour that ended so many seconds ago.
+    /// Returns a one-hour session that ended `ago_s` seconds ago.
     pub(crate) fn past(reason: &str, ago_s: u64) -> PastSession {
         let ended_at = NOW.as_secs() - ago_s;
         PastSession {
@@ -223,7 +225,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_neighbour_was_lost_at_the_same_place_and_time() {
+    fn a_session_is_part_of_an_outage_on_its_interface_at_that_time() {
         let lost = |interface: &str, ago_s| Disturbance {
             interface: interface.to_owned(),
             started_at: NOW.as_secs() - ago_s,
@@ -232,11 +234,14 @@ mod tests {
             back: 290,
         };
         let last = past("lost_carrier", 100);
-        assert!(is_part(&last, &lost("port1.200", 110)) && is_part(&last, &lost("port1", 100)));
+        assert!(
+            is_in_outage(&last, &lost("port1.200", 110))
+                && is_in_outage(&last, &lost("port1", 100))
+        );
         for other in
             [lost("port1.20", 110), lost("port2", 110), lost("port1", 130), lost("port1", 90)]
         {
-            assert!(!is_part(&last, &other), "{other:?}");
+            assert!(!is_in_outage(&last, &other), "{other:?}");
         }
     }
 }

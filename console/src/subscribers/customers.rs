@@ -1,32 +1,32 @@
-//! Customers that the cluster knows, online or not.
+//! List of local customers, online or offline.
 
-use super::given;
-use crate::client::{Refused, User};
-use crate::form::Sent;
-use crate::layout::{Frame, html};
+use super::query_params;
+use crate::client::{RequestError, User};
+use crate::form::FormData;
+use crate::layout::{Layout, html};
 use api::types::local_user::{LocalUser, LocalUserList, UserState};
 use askama::Template;
 use axum::extract::Query;
 use axum::response::Response;
 use serde::Deserialize;
 
-/// Which customers.
+/// Query parameters of the customer list.
 #[derive(Default, Deserialize)]
-pub(super) struct Asked {
+pub(super) struct Params {
     #[serde(default)]
     search: String,
     /// `active`, `suspended`, or empty for all.
     #[serde(default)]
     state: String,
-    /// The last one of the page before.
+    /// Cursor: the last username of the previous page.
     after: Option<String>,
 }
 
-/// States to choose from.
+/// Options of the state filter.
 const STATES: &[(&str, &str)] = &[("", "All"), ("active", "Active"), ("suspended", "Suspended")];
 
-impl Asked {
-    fn form(&self) -> Sent {
+impl Params {
+    fn form(&self) -> FormData {
         [("search", self.search.clone()), ("state", self.state.clone())].into()
     }
 }
@@ -34,20 +34,27 @@ impl Asked {
 #[derive(Template)]
 #[template(path = "subscribers/customers.html")]
 struct Page {
-    frame: Frame,
-    asked: Asked,
+    layout: Layout,
+    params: Params,
     customers: Vec<LocalUser>,
     next: Option<String>,
 }
 
-pub(super) async fn show(user: User, Query(asked): Query<Asked>) -> Result<Response, Refused> {
-    let after = asked.after.as_deref().unwrap_or_default();
-    let query = given([("search", asked.search.trim()), ("state", &asked.state), ("after", after)]);
+pub(super) async fn show(
+    user: User,
+    Query(params): Query<Params>,
+) -> Result<Response, RequestError> {
+    let after = params.after.as_deref().unwrap_or_default();
+    let query = query_params([
+        ("search", params.search.trim()),
+        ("state", &params.state),
+        ("after", after),
+    ]);
     let list = format!("/api/v1/subscribers/users?limit=100{query}");
-    let (frame, list) = tokio::join!(
-        Frame::of(&user, "/subscribers", "Customers"),
+    let (layout, list) = tokio::join!(
+        Layout::of(&user, "/subscribers", "Customers"),
         user.get::<LocalUserList>(&list),
     );
     let LocalUserList { users: customers, next, .. } = list?;
-    Ok(html(&Page { frame, asked, customers, next }))
+    Ok(html(&Page { layout, params, customers, next }))
 }

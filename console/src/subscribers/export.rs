@@ -1,7 +1,7 @@
-//! The list of sessions as a table for spreadsheets.
+//! CSV export of the session list.
 
-use super::Asked;
-use crate::client::{Refused, User};
+use super::Params;
+use crate::client::{RequestError, User};
 use crate::clock::Clock;
 use crate::download;
 use api::types::{SubscriberList, SubscriberSummary};
@@ -41,14 +41,17 @@ fn row(session: &SubscriberSummary, clock: &Clock) -> String {
     ])
 }
 
-/// All sessions that a filter lets through.
-pub(super) async fn send(user: User, Query(asked): Query<Asked>) -> Result<Response, Refused> {
+/// Streams all sessions that match the filter.
+pub(super) async fn send(
+    user: User,
+    Query(params): Query<Params>,
+) -> Result<Response, RequestError> {
     let clock = user.clock().await;
-    let shown = clock.clone();
+    let row_clock = clock.clone();
     let rows = move |after| {
-        let (user, clock) = (user.clone(), shown.clone());
+        let (user, clock) = (user.clone(), row_clock.clone());
         let path =
-            format!("/api/v1/subscribers?limit=1000{}", Asked { after, ..asked.clone() }.query());
+            format!("/api/v1/subscribers?limit=1000{}", Params { after, ..params.clone() }.query());
         async move {
             let list = user.get::<SubscriberList>(&path).await?;
             let rows = list.sessions.iter().map(|one| row(one, &clock)).collect();

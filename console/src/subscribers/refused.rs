@@ -1,10 +1,10 @@
-//! Who wants in and was refused, with the reason.
+//! List of refused logins with their reasons.
 
-use super::{Listed, given, still_refused};
-use crate::client::{Refused, User};
-use crate::form::{Part, Sent};
-use crate::layout::{Frame, html};
-use crate::text::encoded;
+use super::{ListParams, query_params, recent_refusals};
+use crate::client::{RequestError, User};
+use crate::form::{FormData, Paged};
+use crate::layout::{Layout, html};
+use crate::text::url_encode;
 use api::types::local_user::{RefusedList, RefusedLogin};
 use askama::Template;
 use axum::extract::Query;
@@ -13,30 +13,30 @@ use axum::response::Response;
 #[derive(Template)]
 #[template(path = "subscribers/refused.html")]
 struct Page {
-    frame: Frame,
-    form: Sent,
-    logins: Part<RefusedLogin>,
+    layout: Layout,
+    form: FormData,
+    logins: Paged<RefusedLogin>,
 }
 
 impl Page {
-    /// What the number of a part is put behind.
+    /// Returns the pager's URL, without the page number.
     fn link(&self) -> String {
-        format!("/subscribers/refused?search={}&page=", encoded(self.form.text("search")))
+        format!("/subscribers/refused?search={}&page=", url_encode(self.form.text("search")))
     }
 }
 
 pub(super) async fn show(
     user: User,
-    Query(Listed { search, page }): Query<Listed>,
-) -> Result<Response, Refused> {
-    let wanted = given([("search", search.trim())]);
-    let list = format!("/api/v1/subscribers/refused?limit=1000{wanted}");
-    let (mut frame, list) =
-        tokio::join!(Frame::of(&user, "/subscribers", ""), user.get::<RefusedList>(&list));
+    Query(ListParams { search, page }): Query<ListParams>,
+) -> Result<Response, RequestError> {
+    let query = query_params([("search", search.trim())]);
+    let list = format!("/api/v1/subscribers/refused?limit=1000{query}");
+    let (mut layout, list) =
+        tokio::join!(Layout::of(&user, "/subscribers", ""), user.get::<RefusedList>(&list));
     let refused = list?.refused;
-    let sentence = still_refused(&refused, frame.clock.now).map(|text| format!("{text}."));
-    frame.title =
-        sentence.unwrap_or_else(|| "Nobody was refused in the last 15 minutes.".to_owned());
+    let summary = recent_refusals(&refused, layout.clock.now).map(|text| format!("{text}."));
+    layout.title =
+        summary.unwrap_or_else(|| "No logins refused in the last 15 minutes.".to_owned());
     let form = [("search", search)].into();
-    Ok(html(&Page { frame, form, logins: Part::of(refused, page) }))
+    Ok(html(&Page { layout, form, logins: Paged::of(refused, page) }))
 }

@@ -1,31 +1,31 @@
-//! What a search has found: sessions, and those who are offline.
+//! Subscriber search across sessions, customers and refused logins.
 
-use super::Asked;
-use crate::client::{Refused, User};
-use crate::text::{encoded, is, things};
+use super::Params;
+use crate::client::{RequestError, User};
+use crate::text::{plural, url_encode};
 use api::types::SubscriberList;
 use api::types::local_user::{LocalUserList, RefusedList, UserState, customer_name};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Somebody without a session.
+/// A match without a session.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Offline {
     pub(super) name: String,
-    /// What is known of it.
+    /// The plan, the suspension or the reason for the refusal.
     pub(super) about: String,
 }
 
-/// Everything that a text may mean.
-pub(super) struct Found {
+/// All matches of a search.
+pub(super) struct Matches {
     pub(super) sessions: SubscriberList,
     customers: LocalUserList,
     refused: RefusedList,
 }
 
-impl Found {
-    pub(super) async fn of(user: &User, asked: &Asked) -> Result<Self, Refused> {
-        let search = encoded(asked.search.trim());
-        let sessions = format!("/api/v1/subscribers?limit=100{}", asked.query());
+impl Matches {
+    pub(super) async fn of(user: &User, params: &Params) -> Result<Self, RequestError> {
+        let search = url_encode(params.search.trim());
+        let sessions = format!("/api/v1/subscribers?limit=100{}", params.query());
         let customers = format!("/api/v1/subscribers/users?search={search}");
         let refused = format!("/api/v1/subscribers/refused?search={search}");
         let (sessions, customers, refused) =
@@ -37,22 +37,23 @@ impl Found {
         self.sessions.sessions.iter().map(|session| session.username.as_str()).collect()
     }
 
-    /// The name of the only subscriber that can be meant. A customer in whose note the text stands counts only if nobody is called so.
-    pub(super) fn only(&self, asked: &Asked) -> Option<&str> {
-        let wanted = customer_name(asked.search.trim()).to_lowercase();
-        let is_called = |name: &&str| name.to_lowercase().contains(&wanted);
+    /// Returns the username if exactly one subscriber matches. A match in a customer's note counts only if no username
+    /// matches.
+    pub(super) fn unique_match(&self, params: &Params) -> Option<&str> {
+        let wanted = customer_name(params.search.trim()).to_lowercase();
+        let name_matches = |name: &&str| name.to_lowercase().contains(&wanted);
         let customers = || self.customers.users.iter().map(|customer| customer.username.as_str());
         let mut names = self.online();
-        names.extend(customers().filter(is_called));
+        names.extend(customers().filter(name_matches));
         if names.is_empty() {
             let refused = self.refused.refused.iter().map(|login| login.username.as_str());
             names.extend(customers().chain(refused).filter(|name| !name.is_empty()));
         }
-        let is_all = asked.after.is_none() && asked.kind.is_empty();
+        let is_all = params.after.is_none() && params.kind.is_empty();
         names.first().copied().filter(|_| is_all && names.len() == 1)
     }
 
-    /// Those who have none of the sessions.
+    /// Returns the matches that have no session.
     pub(super) fn offline(&self) -> Vec<Offline> {
         let online = self.online();
         let mut offline = BTreeMap::new();
@@ -72,17 +73,17 @@ impl Found {
         offline.map(|(name, about)| Offline { name, about }).collect()
     }
 
-    /// The first line of the page, which lists so many who are offline.
-    pub(super) fn words(&self, search: &str, offline: usize) -> String {
+    /// Returns the headline; `offline` is the number of matches without a session.
+    pub(super) fn headline(&self, search: &str, offline: usize) -> String {
         let sessions = self.sessions.sessions.len();
         let more = if self.sessions.next.is_some() { "the first " } else { "" };
         if sessions + offline == 0 {
-            return format!("Nobody is found for “{search}”.");
+            return format!("No results for “{search}”.");
         }
-        let sessions = things(sessions as u64, "session");
+        let sessions = plural(sessions as u64, "session");
         let offline = match offline {
             0 => String::new(),
-            n => format!(", and {n} who {} offline", is(n as u64)),
+            n => format!(" and {}", plural(n as u64, "offline subscriber")),
         };
         format!("“{search}”: {more}{sessions}{offline}.")
     }
@@ -96,7 +97,7 @@ mod tests {
     use api::types::local_user::LocalUser;
     use serde_json::json;
 
-    fn found(online: &[&str], customers: Vec<LocalUser>, is_refused: bool) -> Found {
+    fn matches(online: &[&str], customers: Vec<LocalUser>, is_refused: bool) -> Matches {
         let session = |name: &&str| -> SubscriberSummary {
             serde_json::from_value(json!({
                 "id": 7, "type": "PPPoE", "username": name, "ip_address": "100.64.0.7", "mac_address": "02:00:00:00:00:01",
@@ -106,32 +107,39 @@ mod tests {
         };
         let sessions: Vec<_> = online.iter().map(session).collect();
         let refused: Vec<_> = is_refused.then(|| refusal("unknown user", 1)).into_iter().collect();
-        Found {
+        Matches {
             sessions: SubscriberList { count: sessions.len(), sessions, next: None },
             customers: LocalUserList { count: customers.len(), users: customers, next: None },
             refused: RefusedList { count: refused.len(), refused },
         }
     }
 
-    fn called(name: &str) -> LocalUser {
+    fn named(name: &str) -> LocalUser {
         LocalUser { username: name.to_owned(), ..customer(UserState::Active) }
     }
 
     #[test]
-    fn a_search_leads_on_only_when_nobody_else_can_be_meant() {
-        let asked = |search: &str| Asked { search: search.to_owned(), ..Asked::default() };
-        let one = found(&["ann"], vec![called("ann"), called("bob")], false);
-        assert_eq!(one.only(&asked("100.64.0.7")), Some("ann"), "bob's note has the address");
-        assert_eq!(found(&["ann"], vec![called("anna")], false).only(&asked("an")), None);
-        assert_eq!(found(&[], vec![called("bob")], false).only(&asked("gold")), Some("bob"));
-        assert_eq!(found(&[], vec![], true).only(&asked("port1")), Some("ann"));
-        assert_eq!(found(&[], vec![], false).only(&asked("x")), None);
+    fn a_search_redirects_only_for_a_unique_match() {
+        let params = |search: &str| Params { search: search.to_owned(), ..Params::default() };
+        let one = matches(&["ann"], vec![named("ann"), named("bob")], false);
+        assert_eq!(
+            one.unique_match(&params("100.64.0.7")),
+            Some("ann"),
+            "bob's note has the address"
+        );
+        assert_eq!(matches(&["ann"], vec![named("anna")], false).unique_match(&params("an")), None);
+        assert_eq!(
+            matches(&[], vec![named("bob")], false).unique_match(&params("gold")),
+            Some("bob")
+        );
+        assert_eq!(matches(&[], vec![], true).unique_match(&params("port1")), Some("ann"));
+        assert_eq!(matches(&[], vec![], false).unique_match(&params("x")), None);
     }
 
     #[test]
-    fn who_is_offline_is_listed_once() {
-        let found = found(&["bob"], vec![called("ann"), called("bob")], true);
+    fn an_offline_subscriber_is_listed_once() {
+        let matches = matches(&["bob"], vec![named("ann"), named("bob")], true);
         let want = Offline { name: "ann".to_owned(), about: "refused: unknown user".to_owned() };
-        assert_eq!(found.offline(), [want]);
+        assert_eq!(matches.offline(), [want]);
     }
 }

@@ -1,41 +1,44 @@
-//! Who has carried most today.
+//! Top talkers: the customers with the most traffic today.
 
-use crate::client::{Refused, User};
-use crate::layout::{Frame, html};
-use crate::text::{encoded, octets};
+use crate::client::{RequestError, User};
+use crate::layout::{Layout, html};
+use crate::text::{bytes, url_encode};
 use api::types::local_user::{UsageDay, UsageList};
 use askama::Template;
 use axum::response::Response;
 use std::cmp::Reverse;
 
-/// Customers on the page.
+/// Number of customers shown.
 const SHOWN: usize = 50;
-/// Parts of the usage that are read for it, each of a thousand customers.
-const PARTS: usize = 20;
+/// Most API pages of usage to read, at 1,000 customers each.
+const API_PAGES_MAX: usize = 20;
 
 #[derive(Template)]
 #[template(path = "subscribers/top_talkers.html")]
 struct Page {
-    frame: Frame,
+    layout: Layout,
     days: Vec<UsageDay>,
-    /// The last name that was looked at, when there are more.
+    /// The last username read, if the usage list is truncated.
     up_to: Option<String>,
 }
 
-/// Keeps those who have carried most.
-fn keep_most(days: &mut Vec<UsageDay>) {
+/// Keeps the customers with the most traffic, sorted by volume.
+fn keep_top(days: &mut Vec<UsageDay>) {
     days.sort_by_key(|day| Reverse(day.octets_down.saturating_add(day.octets_up)));
     days.truncate(SHOWN);
 }
 
-async fn most(user: &User, day: &str) -> Result<(Vec<UsageDay>, Option<String>), Refused> {
+async fn top_talkers(
+    user: &User,
+    day: &str,
+) -> Result<(Vec<UsageDay>, Option<String>), RequestError> {
     let path = format!("/api/v1/subscribers/usage?limit=1000&from={day}&to={day}");
     let (mut days, mut after) = (Vec::new(), None::<String>);
-    for _ in 0..PARTS {
-        let after_it = after.map(|name| format!("&after={}", encoded(&name))).unwrap_or_default();
-        let list = user.get::<UsageList>(&format!("{path}{after_it}")).await?;
+    for _ in 0..API_PAGES_MAX {
+        let cursor = after.map(|name| format!("&after={}", url_encode(&name))).unwrap_or_default();
+        let list = user.get::<UsageList>(&format!("{path}{cursor}")).await?;
         days.extend(list.days);
-        keep_most(&mut days);
+        keep_top(&mut days);
         after = list.next;
         if after.is_none() {
             break;
@@ -44,15 +47,15 @@ async fn most(user: &User, day: &str) -> Result<(Vec<UsageDay>, Option<String>),
     Ok((days, after))
 }
 
-pub(super) async fn show(user: User) -> Result<Response, Refused> {
-    let mut frame = Frame::of(&user, "/subscribers", "").await;
-    let (days, up_to) = most(&user, &frame.clock.today()).await?;
-    frame.title = match days.first() {
+pub(super) async fn show(user: User) -> Result<Response, RequestError> {
+    let mut layout = Layout::of(&user, "/subscribers", "").await;
+    let (days, up_to) = top_talkers(&user, &layout.clock.today()).await?;
+    layout.title = match days.first() {
         Some(first) => {
-            let carried = octets(first.octets_down.saturating_add(first.octets_up));
-            format!("{} has carried most today: {carried}.", first.username)
+            let volume = bytes(first.octets_down.saturating_add(first.octets_up));
+            format!("Top talker today: {} with {volume}.", first.username)
         }
-        None => "Nobody has carried anything today.".to_owned(),
+        None => "No traffic recorded today.".to_owned(),
     };
-    Ok(html(&Page { frame, days, up_to }))
+    Ok(html(&Page { layout, days, up_to }))
 }

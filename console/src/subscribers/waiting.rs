@@ -1,10 +1,10 @@
-//! Devices that use an address without being subscribers, and wait until somebody lets them in.
+//! Pending hosts: devices that use an address without being subscribers, until an operator allows them.
 
-use super::Listed;
-use crate::client::{Refused, User};
+use super::ListParams;
+use crate::client::{RequestError, User};
 use crate::firewall::set_allowed;
-use crate::form::Part;
-use crate::layout::{Frame, again, go_to, html};
+use crate::form::Paged;
+use crate::layout::{Layout, html, redirect, with_error_status};
 use api::Permission;
 use api::types::policy::{WaitingList, WaitingSource};
 use askama::Template;
@@ -17,36 +17,43 @@ use std::net::Ipv4Addr;
 #[derive(Template)]
 #[template(path = "subscribers/waiting.html")]
 struct Page {
-    frame: Frame,
-    sources: Part<WaitingSource>,
-    /// Why the last one was not let in.
-    wrong: Option<String>,
-    /// Why the role may let nobody in.
-    keeps: Option<String>,
+    layout: Layout,
+    sources: Paged<WaitingSource>,
+    /// The error of the last attempt to allow a host.
+    error: Option<String>,
+    /// Set if the role may not allow hosts.
+    denied: Option<String>,
 }
 
-/// How many wait.
-pub(super) fn words(waiting: usize) -> String {
+/// Summarises the number of pending hosts.
+pub(super) fn summary(waiting: usize) -> String {
     match waiting {
-        0 => "Nobody waits to be let in".to_owned(),
-        1 => "1 device waits to be let in".to_owned(),
-        n => format!("{n} devices wait to be let in"),
+        0 => "No hosts pending approval".to_owned(),
+        1 => "1 host pending approval".to_owned(),
+        n => format!("{n} hosts pending approval"),
     }
 }
 
-async fn page(user: &User, page: Option<usize>, wrong: Option<String>) -> Result<Page, Refused> {
-    let (mut frame, list) = tokio::join!(
-        Frame::of(user, "/subscribers", ""),
+async fn page(
+    user: &User,
+    page: Option<usize>,
+    error: Option<String>,
+) -> Result<Page, RequestError> {
+    let (mut layout, list) = tokio::join!(
+        Layout::of(user, "/subscribers", ""),
         user.get::<WaitingList>("/api/v1/policy/waiting"),
     );
     let sources = list?.sources;
-    frame.title = format!("{}.", words(sources.len()));
-    let keeps = user.lacks(Permission::PolicyWrite);
-    Ok(Page { frame, sources: Part::of(sources, page), wrong, keeps })
+    layout.title = format!("{}.", summary(sources.len()));
+    let denied = user.missing_permission(Permission::PolicyWrite);
+    Ok(Page { layout, sources: Paged::of(sources, page), error, denied })
 }
 
-pub(super) async fn show(user: User, Query(listed): Query<Listed>) -> Result<Response, Refused> {
-    Ok(html(&page(&user, listed.page, None).await?))
+pub(super) async fn show(
+    user: User,
+    Query(list_params): Query<ListParams>,
+) -> Result<Response, RequestError> {
+    Ok(html(&page(&user, list_params.page, None).await?))
 }
 
 #[derive(Deserialize)]
@@ -54,16 +61,16 @@ pub(super) struct Source {
     address: Ipv4Addr,
 }
 
-/// Makes it a static subscriber, whose page is next.
-pub(super) async fn let_in(
+/// Makes the host a static subscriber and redirects to its page.
+pub(super) async fn allow(
     user: User,
     Form(Source { address }): Form<Source>,
-) -> Result<Response, Refused> {
+) -> Result<Response, RequestError> {
     match set_allowed(&user, address, true).await {
-        Ok(()) => Ok(go_to(&format!("/customer/{address}"))),
+        Ok(()) => Ok(redirect(&format!("/customer/{address}"))),
         Err(refused) => {
-            let wrong = Some(format!("{address} was not let in: {refused}."));
-            Ok(again(&refused, &page(&user, None, wrong).await?))
+            let error = Some(format!("{address} could not be allowed: {refused}."));
+            Ok(with_error_status(&refused, &page(&user, None, error).await?))
         }
     }
 }

@@ -1,10 +1,10 @@
-//! Users: who they are, their role, and what an administrator does for them.
+//! User accounts: creation, role, password, 2FA reset and removal.
 
-use super::{after, choices};
-use crate::client::{Console, Refused, User};
-use crate::form::Sent;
-use crate::layout::{Frame, again, go_to, html};
-use crate::text::encoded;
+use super::{choices, finish};
+use crate::client::{Console, RequestError, User};
+use crate::form::FormData;
+use crate::layout::{Layout, html, redirect, with_error_status};
+use crate::text::url_encode;
 use api::Permission;
 use api::types::{Deleted, RoleList, UserCreate, UserInfo, UserUpdate};
 use askama::Template;
@@ -14,24 +14,24 @@ use axum::response::Response;
 use axum::routing::{get, post};
 use axum::{Form, Router};
 
-/// A user in the list, and on a page of its own.
-pub(super) struct Person {
+/// A user account, for the list and for its own page.
+pub(super) struct Account {
     pub(super) name: String,
     pub(super) role: String,
-    pub(super) may_log_in: bool,
-    pub(super) has_factor: bool,
-    /// Empty when that is not known.
+    pub(super) is_enabled: bool,
+    pub(super) has_2fa: bool,
+    /// Creation time; empty if unknown.
     pub(super) since: String,
 }
 
-impl Person {
-    pub(super) fn of(user: UserInfo, frame: &Frame) -> Self {
+impl Account {
+    pub(super) fn of(user: UserInfo, layout: &Layout) -> Self {
         Self {
-            since: user.created_at.map(|at| frame.clock.when(at)).unwrap_or_default(),
+            since: user.created_at.map(|at| layout.clock.when(at)).unwrap_or_default(),
             role: user.role.to_string(),
             name: user.username,
-            may_log_in: user.enabled,
-            has_factor: user.totp_enabled,
+            is_enabled: user.enabled,
+            has_2fa: user.totp_enabled,
         }
     }
 }
@@ -39,36 +39,36 @@ impl Person {
 #[derive(Template)]
 #[template(path = "users/user.html")]
 struct Page {
-    frame: Frame,
-    form: Sent,
-    person: Person,
+    layout: Layout,
+    form: FormData,
+    account: Account,
     roles: Vec<(String, String)>,
-    keeps: Option<String>,
+    denied: Option<String>,
 }
 
-async fn page(user: &User, name: &str, sent: Option<Sent>) -> Result<Page, Refused> {
-    let path = format!("/api/v1/auth/users/{}", encoded(name));
-    let (frame, person, roles) = tokio::join!(
-        Frame::of(user, "/people", name),
+async fn page(user: &User, name: &str, sent: Option<FormData>) -> Result<Page, RequestError> {
+    let path = format!("/api/v1/auth/users/{}", url_encode(name));
+    let (layout, account, roles) = tokio::join!(
+        Layout::of(user, "/people", name),
         user.get::<UserInfo>(&path),
         user.get::<RoleList>("/api/v1/auth/roles"),
     );
-    let person = person?;
-    let form = sent.unwrap_or_default().with("role", person.role.to_string());
+    let account = account?;
+    let form = sent.unwrap_or_default().with("role", account.role.to_string());
     Ok(Page {
         form,
-        person: Person::of(person, &frame),
+        account: Account::of(account, &layout),
         roles: choices(&roles?.roles),
-        keeps: user.lacks(Permission::UsersWrite),
-        frame,
+        denied: user.missing_permission(Permission::UsersWrite),
+        layout,
     })
 }
 
-async fn show(user: User, Path(name): Path<String>) -> Result<Response, Refused> {
+async fn show(user: User, Path(name): Path<String>) -> Result<Response, RequestError> {
     Ok(html(&page(&user, &name, None).await?))
 }
 
-async fn add(user: User, Form(form): Form<Sent>) -> Result<Response, Refused> {
+async fn add(user: User, Form(form): Form<FormData>) -> Result<Response, RequestError> {
     let request = UserCreate {
         username: form.text("username").to_owned(),
         password: form.secret("password"),
@@ -76,11 +76,11 @@ async fn add(user: User, Form(form): Form<Sent>) -> Result<Response, Refused> {
         role: form.given("role"),
     };
     let done = user.send::<UserInfo>(Method::POST, "/api/v1/auth/users", Some(&request)).await;
-    after(&user, ("users", form), done).await
+    finish(&user, ("users", form), done).await
 }
 
-/// Each form of the page names what it changes; all else stays.
-fn update(form: &Sent) -> UserUpdate {
+/// Builds a partial update: each form on the page submits only the fields that it changes.
+fn update(form: &FormData) -> UserUpdate {
     UserUpdate {
         role: form.given("role"),
         password: form.secret("password"),
@@ -93,36 +93,37 @@ fn update(form: &Sent) -> UserUpdate {
 async fn change(
     user: User,
     Path(name): Path<String>,
-    Form(form): Form<Sent>,
-) -> Result<Response, Refused> {
-    let path = format!("/api/v1/auth/users/{}", encoded(&name));
+    Form(form): Form<FormData>,
+) -> Result<Response, RequestError> {
+    let path = format!("/api/v1/auth/users/{}", url_encode(&name));
     let request = update(&form);
     match user.send::<UserInfo>(Method::PUT, &path, Some(&request)).await {
         Ok(_) if request.password.is_none() || name == user.me.username => {
-            // Whoever has changed the own password logs in again now.
-            Ok(go_to(&format!("/people/user/{}", encoded(&name))))
+            // After a change of the user's own password, this redirect leads to the login page.
+            Ok(redirect(&format!("/people/user/{}", url_encode(&name))))
         }
         Ok(_) => {
             let mut page = page(&user, &name, None).await?;
-            let done = format!("The new password holds. {name} has to log in again everywhere.");
-            page.frame.done = Some(done);
+            let done = format!("Password changed. All logins of {name} have been ended.");
+            page.layout.done = Some(done);
             Ok(html(&page))
         }
-        Err(refused) => {
-            Ok(again(&refused, &page(&user, &name, Some(form.refused(&refused))).await?))
-        }
+        Err(refused) => Ok(with_error_status(
+            &refused,
+            &page(&user, &name, Some(form.refused(&refused))).await?,
+        )),
     }
 }
 
-async fn remove(user: User, Path(name): Path<String>) -> Result<Response, Refused> {
-    let path = format!("/api/v1/auth/users/{}", encoded(&name));
+async fn remove(user: User, Path(name): Path<String>) -> Result<Response, RequestError> {
+    let path = format!("/api/v1/auth/users/{}", url_encode(&name));
     let done = user.send::<Deleted>(Method::DELETE, &path, None::<&()>).await;
-    // Somebody else may have been faster: the list says so as well.
+    // If another administrator removed the user first, the result is the same.
     let done = match done {
         Err(refused) if refused.status == StatusCode::NOT_FOUND => Ok(()),
         done => done.map(drop),
     };
-    after(&user, ("users", Sent::default()), done).await
+    finish(&user, ("users", FormData::default()), done).await
 }
 
 pub(super) fn routes() -> Router<Console> {

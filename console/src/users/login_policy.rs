@@ -1,8 +1,8 @@
-//! What holds for all logins: how long they last, and how often a password may be wrong.
+//! Login policy: 2FA requirement, password length, lockout and token lifetimes.
 
-use crate::client::{Console, Refused, User};
-use crate::form::{Sent, invalid};
-use crate::layout::{Frame, again, go_to, html};
+use crate::client::{Console, RequestError, User};
+use crate::form::{FormData, invalid};
+use crate::layout::{Layout, html, redirect, with_error_status};
 use api::Permission;
 use api::types::{AuthSettings, AuthSettingsUpdate};
 use askama::Template;
@@ -17,13 +17,13 @@ const YES: &[(&str, &str)] = &[("false", "No"), ("true", "Yes")];
 #[derive(Template)]
 #[template(path = "users/login_policy.html")]
 struct Page {
-    frame: Frame,
-    form: Sent,
-    keeps: Option<String>,
+    layout: Layout,
+    form: FormData,
+    denied: Option<String>,
 }
 
-fn form_of(settings: &AuthSettings) -> Sent {
-    Sent::from([
+fn form_of(settings: &AuthSettings) -> FormData {
+    FormData::from([
         ("require_totp", settings.require_totp.to_string()),
         ("password_min_length", settings.password_min_length.to_string()),
         ("max_login_attempts", settings.max_login_attempts.to_string()),
@@ -34,10 +34,10 @@ fn form_of(settings: &AuthSettings) -> Sent {
     ])
 }
 
-fn update(form: &Sent) -> Result<AuthSettingsUpdate, Refused> {
+fn update(form: &FormData) -> Result<AuthSettingsUpdate, RequestError> {
     let number = |name: &str| {
         let number = form.text(name).parse::<u32>();
-        number.map(Some).map_err(|_| invalid(name, "is a whole number"))
+        number.map(Some).map_err(|_| invalid(name, "must be a whole number"))
     };
     Ok(AuthSettingsUpdate {
         require_totp: Some(form.has("require_totp", "true")),
@@ -51,24 +51,26 @@ fn update(form: &Sent) -> Result<AuthSettingsUpdate, Refused> {
     })
 }
 
-async fn page(user: &User, form: Sent) -> Result<Page, Refused> {
-    let frame = Frame::of(user, "/people", "Rules for logins").await;
-    Ok(Page { frame, form, keeps: user.lacks(Permission::SettingsWrite) })
+async fn page(user: &User, form: FormData) -> Result<Page, RequestError> {
+    let layout = Layout::of(user, "/people", "Login policy").await;
+    Ok(Page { layout, form, denied: user.missing_permission(Permission::SettingsWrite) })
 }
 
-async fn show(user: User) -> Result<Response, Refused> {
+async fn show(user: User) -> Result<Response, RequestError> {
     let settings = user.get::<AuthSettings>(PATH).await?;
     Ok(html(&page(&user, form_of(&settings)).await?))
 }
 
-async fn save(user: &User, form: &Sent) -> Result<AuthSettings, Refused> {
+async fn save(user: &User, form: &FormData) -> Result<AuthSettings, RequestError> {
     user.send(Method::PUT, PATH, Some(&update(form)?)).await
 }
 
-async fn change(user: User, Form(form): Form<Sent>) -> Result<Response, Refused> {
+async fn change(user: User, Form(form): Form<FormData>) -> Result<Response, RequestError> {
     match save(&user, &form).await {
-        Ok(_) => Ok(go_to("/people#users")),
-        Err(refused) => Ok(again(&refused, &page(&user, form.refused(&refused)).await?)),
+        Ok(_) => Ok(redirect("/people#users")),
+        Err(refused) => {
+            Ok(with_error_status(&refused, &page(&user, form.refused(&refused)).await?))
+        }
     }
 }
 

@@ -1,10 +1,10 @@
-//! Roles: what their users may do.
+//! Roles and their permissions.
 
-use super::{Permissions, after};
-use crate::client::{Console, Refused, User};
-use crate::form::Sent;
-use crate::layout::{Frame, again, go_to, html};
-use crate::text::encoded;
+use super::{Permissions, finish};
+use crate::client::{Console, RequestError, User};
+use crate::form::FormData;
+use crate::layout::{Layout, html, redirect, with_error_status};
+use crate::text::url_encode;
 use api::types::{Deleted, RoleCreate, RoleInfo, RoleList, RoleUpdate};
 use api::{ApiError, Permission, PermissionSet};
 use askama::Template;
@@ -17,16 +17,20 @@ use axum::{Form, Router};
 #[derive(Template)]
 #[template(path = "users/role.html")]
 struct Page {
-    frame: Frame,
-    form: Sent,
-    /// Absent for a new one.
+    layout: Layout,
+    form: FormData,
+    /// `None` for a new role.
     name: Option<String>,
     is_builtin: bool,
     permissions: Permissions,
-    keeps: Option<String>,
+    denied: Option<String>,
 }
 
-async fn page(user: &User, role: Option<&RoleInfo>, sent: Option<Sent>) -> Result<Page, Refused> {
+async fn page(
+    user: &User,
+    role: Option<&RoleInfo>,
+    sent: Option<FormData>,
+) -> Result<Page, RequestError> {
     let title = role.map_or("New role", |role| &role.name);
     let is_builtin = role.is_some_and(|role| role.builtin);
     let given = match (&sent, role) {
@@ -35,33 +39,33 @@ async fn page(user: &User, role: Option<&RoleInfo>, sent: Option<Sent>) -> Resul
         (None, None) => PermissionSet::NONE,
     };
     let about = role.map(|role| role.description.clone()).unwrap_or_default();
-    let builtin = is_builtin.then(|| "A built-in role never changes".to_owned());
+    let builtin = is_builtin.then(|| "A built-in role cannot be changed".to_owned());
     Ok(Page {
-        frame: Frame::of(user, "/people", title).await,
+        layout: Layout::of(user, "/people", title).await,
         form: sent.unwrap_or_else(|| [("description", about)].into()),
         name: role.map(|role| role.name.clone()),
         is_builtin,
         permissions: Permissions::of(given, user),
-        keeps: builtin.or_else(|| user.lacks(Permission::UsersWrite)),
+        denied: builtin.or_else(|| user.missing_permission(Permission::UsersWrite)),
     })
 }
 
-async fn known(user: &User, name: &str) -> Result<RoleInfo, Refused> {
+async fn find_role(user: &User, name: &str) -> Result<RoleInfo, RequestError> {
     let list = user.get::<RoleList>("/api/v1/auth/roles").await?;
     let role = list.roles.into_iter().find(|role| role.name == name);
     role.ok_or_else(|| ApiError::not_found(format!("role {name}")).into())
 }
 
-async fn show(user: User, Path(name): Path<String>) -> Result<Response, Refused> {
-    let role = known(&user, &name).await?;
+async fn show(user: User, Path(name): Path<String>) -> Result<Response, RequestError> {
+    let role = find_role(&user, &name).await?;
     Ok(html(&page(&user, Some(&role), None).await?))
 }
 
-async fn show_new(user: User) -> Result<Response, Refused> {
+async fn show_new(user: User) -> Result<Response, RequestError> {
     Ok(html(&page(&user, None, None).await?))
 }
 
-async fn add(user: User, Form(form): Form<Sent>) -> Result<Response, Refused> {
+async fn add(user: User, Form(form): Form<FormData>) -> Result<Response, RequestError> {
     let request = RoleCreate {
         name: form.text("name").to_owned(),
         permissions: form.all("permissions"),
@@ -74,15 +78,15 @@ async fn add(user: User, Form(form): Form<Sent>) -> Result<Response, Refused> {
 async fn change(
     user: User,
     Path(name): Path<String>,
-    Form(form): Form<Sent>,
-) -> Result<Response, Refused> {
-    let role = known(&user, &name).await?;
+    Form(form): Form<FormData>,
+) -> Result<Response, RequestError> {
+    let role = find_role(&user, &name).await?;
     let request = RoleUpdate {
         permissions: Some(form.all("permissions")),
         description: Some(form.text("description").to_owned()),
         ..RoleUpdate::default()
     };
-    let path = format!("/api/v1/auth/roles/{}", encoded(&name));
+    let path = format!("/api/v1/auth/roles/{}", url_encode(&name));
     let done = user.send::<RoleInfo>(Method::PUT, &path, Some(&request)).await;
     saved(&user, Some(&role), form, done).await
 }
@@ -90,19 +94,21 @@ async fn change(
 async fn saved(
     user: &User,
     role: Option<&RoleInfo>,
-    form: Sent,
-    done: Result<RoleInfo, Refused>,
-) -> Result<Response, Refused> {
+    form: FormData,
+    done: Result<RoleInfo, RequestError>,
+) -> Result<Response, RequestError> {
     match done {
-        Ok(_) => Ok(go_to("/people#roles")),
-        Err(refused) => Ok(again(&refused, &page(user, role, Some(form.refused(&refused))).await?)),
+        Ok(_) => Ok(redirect("/people#roles")),
+        Err(refused) => {
+            Ok(with_error_status(&refused, &page(user, role, Some(form.refused(&refused))).await?))
+        }
     }
 }
 
-async fn remove(user: User, Path(name): Path<String>) -> Result<Response, Refused> {
-    let path = format!("/api/v1/auth/roles/{}", encoded(&name));
+async fn remove(user: User, Path(name): Path<String>) -> Result<Response, RequestError> {
+    let path = format!("/api/v1/auth/roles/{}", url_encode(&name));
     let done = user.send::<Deleted>(Method::DELETE, &path, None::<&()>).await;
-    after(&user, ("roles", Sent::default()), done).await
+    finish(&user, ("roles", FormData::default()), done).await
 }
 
 pub(super) fn routes() -> Router<Console> {

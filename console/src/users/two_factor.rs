@@ -1,9 +1,9 @@
-//! The second factor of whoever is logged in.
+//! Setup and removal of the logged-in user's two-factor authentication (TOTP).
 
-use super::after;
-use crate::client::{Console, Refused, User};
-use crate::form::Sent;
-use crate::layout::{Frame, again, go_to, html};
+use super::finish;
+use crate::client::{Console, RequestError, User};
+use crate::form::FormData;
+use crate::layout::{Layout, html, redirect, with_error_status};
 use api::types::{CodeRequest, TotpSetup};
 use askama::Template;
 use axum::http::Method;
@@ -15,14 +15,14 @@ use serde_json::Value;
 #[derive(Template)]
 #[template(path = "users/two_factor.html")]
 struct Page {
-    frame: Frame,
-    form: Sent,
-    /// Absent when a first code was wrong: the key is shown only once.
+    layout: Layout,
+    form: FormData,
+    /// `None` after a wrong code, since the key is shown only once.
     setup: Option<TotpSetup>,
 }
 
 impl Page {
-    /// The key in groups of four, as people type it.
+    /// Returns the key in groups of four characters, for easier typing.
     fn key(&self) -> String {
         self.setup.as_ref().map(|setup| groups(setup.secret.expose())).unwrap_or_default()
     }
@@ -39,45 +39,45 @@ fn groups(key: &str) -> String {
     text
 }
 
-async fn begin(user: User) -> Result<Response, Refused> {
+async fn begin(user: User) -> Result<Response, RequestError> {
     let sent = user.send::<TotpSetup>(Method::POST, "/api/v1/auth/totp/setup", None::<&()>).await;
     match sent {
         Ok(setup) => {
-            let frame = Frame::of(&user, "/people", "Second factor").await;
-            Ok(html(&Page { frame, form: Sent::default(), setup: Some(setup) }))
+            let layout = Layout::of(&user, "/people", "Two-factor authentication").await;
+            Ok(html(&Page { layout, form: FormData::default(), setup: Some(setup) }))
         }
-        Err(refused) => after::<()>(&user, ("you", Sent::default()), Err(refused)).await,
+        Err(refused) => finish::<()>(&user, ("you", FormData::default()), Err(refused)).await,
     }
 }
 
-/// Sends a code; it is not shown again.
-async fn with_code(user: &User, form: &Sent, path: &str) -> Result<Value, Refused> {
+/// Sends the form's code to `path`. The code is never echoed back.
+async fn with_code(user: &User, form: &FormData, path: &str) -> Result<Value, RequestError> {
     let request = CodeRequest { code: form.secret("code").unwrap_or_default() };
     user.send(Method::POST, path, Some(&request)).await
 }
 
-async fn verify(user: User, Form(form): Form<Sent>) -> Result<Response, Refused> {
+async fn verify(user: User, Form(form): Form<FormData>) -> Result<Response, RequestError> {
     match with_code(&user, &form, "/api/v1/auth/totp/verify").await {
-        // Who could do nothing before can do everything now.
-        Ok(_) => Ok(go_to(if user.needs_factor() { "/" } else { "/people#you" })),
+        // A user who was restricted to this setup now has access to the other pages.
+        Ok(_) => Ok(redirect(if user.needs_2fa() { "/" } else { "/people#you" })),
         Err(refused) => {
-            let frame = Frame::of(&user, "/people", "Second factor").await;
-            let form = Sent::default().refused(&refused);
-            Ok(again(&refused, &Page { frame, form, setup: None }))
+            let layout = Layout::of(&user, "/people", "Two-factor authentication").await;
+            let form = FormData::default().refused(&refused);
+            Ok(with_error_status(&refused, &Page { layout, form, setup: None }))
         }
     }
 }
 
-async fn switch_off(user: User, Form(form): Form<Sent>) -> Result<Response, Refused> {
+async fn disable(user: User, Form(form): Form<FormData>) -> Result<Response, RequestError> {
     let done = with_code(&user, &form, "/api/v1/auth/totp/disable").await;
-    after(&user, ("you", Sent::default()), done).await
+    finish(&user, ("you", FormData::default()), done).await
 }
 
 pub(super) fn routes() -> Router<Console> {
     Router::new()
         .route("/people/factor/begin", post(begin))
         .route("/people/factor/verify", post(verify))
-        .route("/people/factor/off", post(switch_off))
+        .route("/people/factor/off", post(disable))
 }
 
 #[cfg(test)]
@@ -85,7 +85,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_key_can_be_read_aloud() {
+    fn a_key_is_shown_in_groups_of_four() {
         assert_eq!(groups("ABCDEFGHIJ"), "ABCD EFGH IJ");
     }
 }

@@ -1,10 +1,10 @@
-//! Webhooks: programs that are told of sessions, and what did not reach them.
+//! Webhooks for session events, and their failed deliveries (dead letters).
 
-use super::{Once, after};
-use crate::client::{Console, Refused, User};
-use crate::form::Sent;
-use crate::layout::{Frame, go_to, html};
-use crate::text::encoded;
+use super::{SecretPage, finish};
+use crate::client::{Console, RequestError, User};
+use crate::form::FormData;
+use crate::layout::{Layout, html, redirect};
+use crate::text::url_encode;
 use api::Permission;
 use api::types::event::EventKind;
 use api::types::webhook::{
@@ -18,48 +18,48 @@ use axum::routing::{get, post};
 use axum::{Form, Router};
 use serde::Deserialize;
 
-fn words(event: EventKind) -> &'static str {
+fn event_label(event: EventKind) -> &'static str {
     match event {
-        EventKind::SessionUp => "a session begins",
-        EventKind::SessionChanged => "it changes",
-        EventKind::SessionDown => "it ends",
+        EventKind::SessionUp => "session started",
+        EventKind::SessionChanged => "session changed",
+        EventKind::SessionDown => "session stopped",
     }
 }
 
-/// The events to tick, with their words.
+/// Returns the value and label of each event checkbox.
 pub(super) fn events() -> [(&'static str, &'static str); 3] {
-    EventKind::ALL.map(|event| (event.label(), words(event)))
+    EventKind::ALL.map(|event| (event.label(), event_label(event)))
 }
 
-/// A webhook in the list.
-pub(super) struct Hook {
+/// Table row for a webhook.
+pub(super) struct WebhookRow {
     pub(super) id: String,
     pub(super) url: String,
     pub(super) events: String,
     pub(super) owner: String,
-    /// Why nothing arrives; empty while all does.
-    pub(super) trouble: String,
-    pub(super) given_up: usize,
+    /// The delivery error; empty while deliveries succeed.
+    pub(super) failure: String,
+    pub(super) undelivered: usize,
 }
 
-impl Hook {
-    pub(super) fn of(hook: Webhook, frame: &Frame) -> Self {
-        let events: Vec<_> = hook.events.iter().map(|event| words(*event)).collect();
+impl WebhookRow {
+    pub(super) fn of(hook: Webhook, layout: &Layout) -> Self {
+        let events: Vec<_> = hook.events.iter().map(|event| event_label(*event)).collect();
         let failing = hook.failing.map(|failing| {
-            format!("fails since {}: {}", frame.clock.when(failing.since), failing.error)
+            format!("failing since {}: {}", layout.clock.when(failing.since), failing.error)
         });
         Self {
             events: events.join(", "),
             owner: hook.created_by,
-            trouble: failing.unwrap_or_default(),
-            given_up: hook.dead_letters,
+            failure: failing.unwrap_or_default(),
+            undelivered: hook.dead_letters,
             id: hook.id,
             url: hook.url,
         }
     }
 }
 
-async fn make(user: &User, form: &Sent) -> Result<WebhookCreated, Refused> {
+async fn create(user: &User, form: &FormData) -> Result<WebhookCreated, RequestError> {
     let events = form.all("events");
     let request = WebhookRequest {
         url: form.text("url").to_owned(),
@@ -69,25 +69,25 @@ async fn make(user: &User, form: &Sent) -> Result<WebhookCreated, Refused> {
     user.send(Method::POST, "/api/v1/webhooks", Some(&request)).await
 }
 
-async fn add(user: User, Form(form): Form<Sent>) -> Result<Response, Refused> {
-    match make(&user, &form).await {
-        Ok(made) => {
-            let title = format!("The secret of {}", made.url);
-            let about = "The program there checks with it that a message is from here: the header X-Tandem-Signature holds the HMAC-SHA256 of the body.";
-            Once::show(&user, title, about, made.secret).await
+async fn add(user: User, Form(form): Form<FormData>) -> Result<Response, RequestError> {
+    match create(&user, &form).await {
+        Ok(created) => {
+            let title = format!("Signing secret for {}", created.url);
+            let about = "The receiver uses it to verify each request: the header X-Tandem-Signature holds the HMAC-SHA256 of the body.";
+            SecretPage::show(&user, title, about, created.secret).await
         }
-        Err(refused) => after::<()>(&user, ("webhooks", form), Err(refused)).await,
+        Err(refused) => finish::<()>(&user, ("webhooks", form), Err(refused)).await,
     }
 }
 
-async fn remove(user: User, Form(form): Form<Sent>) -> Result<Response, Refused> {
-    let path = format!("/api/v1/webhooks/{}", encoded(form.text("id")));
+async fn remove(user: User, Form(form): Form<FormData>) -> Result<Response, RequestError> {
+    let path = format!("/api/v1/webhooks/{}", url_encode(form.text("id")));
     let done = user.send::<WebhookDeleted>(Method::DELETE, &path, None::<&()>).await;
-    after(&user, ("webhooks", Sent::default()), done).await
+    finish(&user, ("webhooks", FormData::default()), done).await
 }
 
-/// A message that was given up.
-struct Letter {
+/// Table row for an event whose delivery failed for good.
+struct FailedDelivery {
     id: String,
     when: String,
     to: String,
@@ -99,10 +99,10 @@ struct Letter {
 #[derive(Template)]
 #[template(path = "users/undelivered.html")]
 struct Undelivered {
-    frame: Frame,
-    letters: Vec<Letter>,
+    layout: Layout,
+    letters: Vec<FailedDelivery>,
     next: Option<String>,
-    keeps: Option<String>,
+    denied: Option<String>,
 }
 
 #[derive(Deserialize)]
@@ -110,11 +110,12 @@ struct Before {
     before: Option<String>,
 }
 
-fn letter(letter: DeadLetter, frame: &Frame) -> Letter {
-    let what = letter.event.map(|event| format!("{}: {}", event.data.username, words(event.event)));
-    Letter {
+fn letter(letter: DeadLetter, layout: &Layout) -> FailedDelivery {
+    let what =
+        letter.event.map(|event| format!("{}: {}", event.data.username, event_label(event.event)));
+    FailedDelivery {
         id: letter.id,
-        when: frame.clock.when(letter.at),
+        when: layout.clock.when(letter.at),
         to: letter.webhook,
         what: what.unwrap_or_else(|| "lost before it could be read".to_owned()),
         tries: letter.attempts,
@@ -122,28 +123,28 @@ fn letter(letter: DeadLetter, frame: &Frame) -> Letter {
     }
 }
 
-async fn undelivered(user: User, Query(query): Query<Before>) -> Result<Response, Refused> {
-    let before = query.before.map(|id| format!("?before={}", encoded(&id))).unwrap_or_default();
+async fn undelivered(user: User, Query(query): Query<Before>) -> Result<Response, RequestError> {
+    let before = query.before.map(|id| format!("?before={}", url_encode(&id))).unwrap_or_default();
     let path = format!("/api/v1/webhooks/dead-letters{before}");
     let list = user.get::<DeadLetterList>(&path).await?;
-    let frame = Frame::of(&user, "/people", "Messages that did not arrive").await;
+    let layout = Layout::of(&user, "/people", "Failed webhook deliveries").await;
     Ok(html(&Undelivered {
-        letters: list.dead_letters.into_iter().map(|one| letter(one, &frame)).collect(),
+        letters: list.dead_letters.into_iter().map(|one| letter(one, &layout)).collect(),
         next: list.next,
-        keeps: user.lacks(Permission::WebhooksWrite),
-        frame,
+        denied: user.missing_permission(Permission::WebhooksWrite),
+        layout,
     }))
 }
 
-async fn forget(user: User, Form(form): Form<Sent>) -> Result<Response, Refused> {
-    let path = format!("/api/v1/webhooks/dead-letters/{}", encoded(form.text("id")));
+async fn dismiss(user: User, Form(form): Form<FormData>) -> Result<Response, RequestError> {
+    let path = format!("/api/v1/webhooks/dead-letters/{}", url_encode(form.text("id")));
     user.send::<WebhookDeleted>(Method::DELETE, &path, None::<&()>).await?;
-    Ok(go_to("/people/undelivered"))
+    Ok(redirect("/people/undelivered"))
 }
 
 pub(super) fn routes() -> Router<Console> {
     Router::new()
         .route("/people/webhooks/add", post(add))
         .route("/people/webhooks/remove", post(remove))
-        .route("/people/undelivered", get(undelivered).post(forget))
+        .route("/people/undelivered", get(undelivered).post(dismiss))
 }

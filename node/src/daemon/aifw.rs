@@ -1,4 +1,4 @@
-//! The address of AiFw's clients: opened, moved and closed as the running configuration says.
+//! Listener of the AiFw-compatible API, which follows the running configuration.
 
 use crate::tls::ApiTls;
 use api::types::config::AifwConfig;
@@ -16,23 +16,23 @@ use std::sync::Arc;
 use std::time::Duration;
 use tracing::{info, warn};
 
-/// How often the configuration is looked at.
-const LOOK: Duration = Duration::from_millis(250);
-/// Time between two tries to open the address.
+/// Interval between checks of the configuration.
+const CONFIG_POLL: Duration = Duration::from_millis(250);
+/// Interval between attempts to bind the address.
 const RETRY: Duration = Duration::from_secs(5);
 
 type Service = IntoMakeServiceWithConnectInfo<Router, SocketAddr>;
 
-/// Serves `router` where the configuration says. Does not end.
+/// Serves `router` at the configured address, and rebinds when the configuration changes. Never returns.
 pub(super) async fn follow(process: Arc<Process>, tls: ApiTls, router: Router) {
     let store = &process.member.wait().await.local.store;
-    let wanted = || running(&store.state()).config.api.aifw.clone();
+    let configured = || running(&store.state()).config.api.aifw.clone();
     let service = router.into_make_service_with_connect_info::<SocketAddr>();
     loop {
-        let config = wanted();
+        let config = configured();
         let changed = async {
-            while wanted() == config {
-                clock::until(Some(clock::now() + LOOK)).await;
+            while configured() == config {
+                clock::until(Some(clock::now() + CONFIG_POLL)).await;
             }
         };
         let Some(address) = config.listen() else {
@@ -44,9 +44,9 @@ pub(super) async fn follow(process: Arc<Process>, tls: ApiTls, router: Router) {
         let mut server = pin!(serve(&process, &tls, &config, address, &handle, service.clone()));
         let mut changed = pin!(changed);
         let opened = async {
-            // `None` says that it never will, and then the server ends.
+            // `None` means that binding failed; the server future then ends with the error.
             if handle.listening().await.is_some() {
-                info!(event = "TANDEM-AIFW-OPEN", %address, tls = config.tls, "AiFw's clients are served");
+                info!(event = "TANDEM-AIFW-OPEN", %address, tls = config.tls, "AiFw API listening");
                 process.aifw_fault.send_replace(None);
             }
             std::future::pending::<()>().await;
@@ -54,14 +54,16 @@ pub(super) async fn follow(process: Arc<Process>, tls: ApiTls, router: Router) {
         let ended = tokio::select! {
             ended = &mut server => ended,
             () = &mut changed => {
-                handle.graceful_shutdown(Some(super::GOODBYE));
+                handle.graceful_shutdown(Some(super::RESTART_GRACE));
                 let _ = server.await;
                 continue;
             }
             () = opened => Ok(()),
         };
-        let cause = ended.err().map_or_else(|| "it ended".to_owned(), |error| error.to_string());
-        tell(&process, address, &cause);
+        let cause = ended
+            .err()
+            .map_or_else(|| "the listener stopped".to_owned(), |error| error.to_string());
+        report_failure(&process, address, &cause);
         tokio::select! {
             () = changed => {}
             () = clock::until(Some(clock::now() + RETRY)) => {}
@@ -85,11 +87,11 @@ async fn serve(
     }
 }
 
-/// Says why the address is not served, once for each reason.
-fn tell(process: &Process, address: SocketAddr, cause: &str) {
-    let why = format!("AiFw's clients are not served at {address}: {cause}");
+/// Reports a listener failure, once per distinct cause.
+fn report_failure(process: &Process, address: SocketAddr, cause: &str) {
+    let why = format!("the AiFw API cannot listen on {address}: {cause}");
     if process.aifw_fault.borrow().as_ref() != Some(&why) {
-        warn!(event = "TANDEM-AIFW-CLOSED", %address, cause, "AiFw's clients are not served; trying again");
+        warn!(event = "TANDEM-AIFW-CLOSED", %address, cause, "the AiFw API cannot listen; retrying");
         process.aifw_fault.send_replace(Some(why));
     }
 }

@@ -1,4 +1,4 @@
-//! What the daemon finds in files and in its environment.
+//! Files in the data directory (identity, CA, bootstrap token) and the API secret from the environment.
 
 use super::DaemonError;
 use gateway::config::Config;
@@ -7,19 +7,19 @@ use raft_store::files::{write_private, write_private_dir};
 use raft_store::{ClusterCa, Identity};
 use std::path::Path;
 
-/// An error of the operating system, with the file that it is about.
-pub(super) fn at(path: &Path) -> impl FnOnce(std::io::Error) -> DaemonError + use<> {
+/// Returns a function that attaches `path` to an I/O error.
+pub(super) fn file_error(path: &Path) -> impl FnOnce(std::io::Error) -> DaemonError + use<> {
     let path = path.to_owned();
     move |source| DaemonError::File { path, source }
 }
 
-/// Who this node is; `None` before init or join.
+/// Loads the node's identity; `None` before init or join.
 pub(super) fn load_identity(config: &Config) -> Result<Option<Identity>, DaemonError> {
     let dir = config.data_dir.join("identity");
     if dir.exists() { Ok(Some(Identity::load(&dir)?)) } else { Ok(None) }
 }
 
-/// The authority of the cluster, where this node holds it.
+/// Loads the cluster CA, if this node has a copy.
 pub(super) fn load_ca(config: &Config) -> Result<Option<ClusterCa>, DaemonError> {
     let dir = config.data_dir.join("ca");
     if !dir.exists() {
@@ -27,54 +27,54 @@ pub(super) fn load_ca(config: &Config) -> Result<Option<ClusterCa>, DaemonError>
     }
     let read = |name: &str| {
         let path = dir.join(name);
-        std::fs::read_to_string(&path).map_err(at(&path))
+        std::fs::read_to_string(&path).map_err(file_error(&path))
     };
     Ok(Some(ClusterCa { cert_pem: read("ca.pem")?, key_pem: Secret::new(read("ca.key")?) }))
 }
 
-/// The proof that a caller can read the data directory; made at the first start.
+/// Loads the bootstrap token, creating it at the first start. It proves that a caller can read the data directory.
 pub(super) fn bootstrap_token(path: &Path) -> Result<Secret, DaemonError> {
     match std::fs::read_to_string(path) {
         Ok(text) if !text.trim().is_empty() => return Ok(Secret::new(text.trim())),
-        // A power cut can leave an empty file, which proves nothing.
+        // A power cut can leave an empty file, which must not count as a token.
         Ok(_) => {}
         Err(e) if e.kind() == std::io::ErrorKind::NotFound => {}
         Err(source) => return Err(DaemonError::File { path: path.to_owned(), source }),
     }
     let token = hex::encode(rand::random::<[u8; 32]>());
-    write_private(path, token.as_bytes()).map_err(at(path))?;
+    write_private(path, token.as_bytes()).map_err(file_error(path))?;
     Ok(Secret::new(token))
 }
 
-/// Certificate chain and key of a member, for the API.
+/// Returns a member's certificate chain and key as PEM, for the API listener.
 pub(super) fn chain_of(identity: &Identity) -> (Vec<u8>, Vec<u8>) {
     let chain = format!("{}{}", identity.cert_pem, identity.ca_pem);
     (chain.into_bytes(), identity.key_pem.expose().as_bytes().to_vec())
 }
 
-/// A certificate for the time before the node belongs to a cluster; made anew at each start.
+/// Generates a self-signed certificate for a node that is not yet a member. It is not stored.
 pub(super) fn self_signed(config: &Config) -> Result<(Vec<u8>, Vec<u8>), DaemonError> {
     let names = vec!["localhost".to_owned(), config.name.clone(), config.api_addr.ip().to_string()];
-    let made = rcgen::generate_simple_self_signed(names)
+    let generated = rcgen::generate_simple_self_signed(names)
         .map_err(|e| DaemonError::Identity(raft_store::IdentityError::Generate(e)))?;
-    Ok((made.cert.pem().into_bytes(), made.signing_key.serialize_pem().into_bytes()))
+    Ok((generated.cert.pem().into_bytes(), generated.signing_key.serialize_pem().into_bytes()))
 }
 
-/// Keeps the authority of the cluster.
-pub(super) fn keep_ca(dir: &Path, ca: &ClusterCa) -> Result<(), DaemonError> {
+/// Saves the cluster CA.
+pub(super) fn save_ca(dir: &Path, ca: &ClusterCa) -> Result<(), DaemonError> {
     let (cert, key) = (ca.cert_pem.as_bytes(), ca.key_pem.expose().as_bytes());
-    write_private_dir(dir, &[("ca.pem", cert), ("ca.key", key)]).map_err(at(dir))
+    write_private_dir(dir, &[("ca.pem", cert), ("ca.key", key)]).map_err(file_error(dir))
 }
 
-/// The environment variable whose text signs tokens; it must be the same on all nodes.
+/// Environment variable with the secret that signs tokens. It must be the same on all nodes.
 const SECRET_VARIABLE: &str = "ABNG_API_SECRET";
-/// The shortest secret that signs tokens, in octets.
-const SECRET_OCTETS_MIN: usize = 16;
+/// Minimum length of that secret.
+const SECRET_BYTES_MIN: usize = 16;
 
-/// What signs tokens instead of the replicated secret.
+/// Returns the token-signing secret from the environment, which overrides the replicated one.
 pub(super) fn api_secret() -> Result<Option<Secret>, DaemonError> {
     match std::env::var(SECRET_VARIABLE) {
-        Ok(secret) if secret.len() >= SECRET_OCTETS_MIN => Ok(Some(Secret::new(secret))),
+        Ok(secret) if secret.len() >= SECRET_BYTES_MIN => Ok(Some(Secret::new(secret))),
         Ok(_) => Err(DaemonError::ApiSecret),
         Err(std::env::VarError::NotPresent) => Ok(None),
         Err(std::env::VarError::NotUnicode(_)) => Err(DaemonError::ApiSecret),

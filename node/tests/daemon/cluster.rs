@@ -1,4 +1,4 @@
-//! Three nodes in one process.
+//! Tests of a three-node cluster in one process.
 
 mod aaa;
 mod config;
@@ -7,7 +7,7 @@ mod history;
 mod maintenance;
 mod network;
 mod ownership;
+mod pending_hosts;
 mod radius;
 mod recovery;
 mod trace;
-mod waiting;

@@ -1,12 +1,12 @@
-//! Who may do what at a node: credentials, permissions, versions, logins, streams.
+//! API access control: credentials, permissions, `If-Match`, logins and streams.
 
 mod credentials;
 mod events;
+mod fixture;
 mod lockout;
 mod openapi;
 mod permissions;
 mod refusals;
 mod sockets;
-mod stock;
 mod two_factor;
 mod versions;

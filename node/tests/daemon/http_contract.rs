@@ -1,4 +1,4 @@
-//! What the HTTP API promises, asked of real nodes, and the typed client that goes with it.
+//! The HTTP API's contract and its typed client, tested against real nodes.
 
 mod bad_requests;
 mod client;

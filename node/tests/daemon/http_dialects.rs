@@ -1,7 +1,7 @@
-//! What clients that were written for other products send to a node, and what they get.
+//! API dialects for clients written for other products: AiFw, FreeRADIUS and PureNAS.
 
 mod aifw;
-mod aifw_own;
-mod alone;
+mod aifw_native;
 mod freeradius;
+mod no_quorum;
 mod purenas;

@@ -1,4 +1,4 @@
-//! One node of its own, without a kernel.
+//! Tests of a single node with a simulated data plane.
 
 mod aaa;
 mod access;

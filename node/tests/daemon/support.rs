@@ -1,11 +1,11 @@
 //! Fixtures and mock servers that the test modules share.
 
-pub(crate) mod accountant;
+pub(crate) mod accounting;
 pub(crate) mod call;
 pub(crate) mod operations;
 pub(crate) mod ports;
 pub(crate) mod receiver;
 pub(crate) mod site;
-pub(crate) mod standing;
+pub(crate) mod snapshot;
 pub(crate) mod totp;
 pub(crate) mod trio;

@@ -1,4 +1,4 @@
-//! What happens to subscribers, as every node tells it.
+//! Subscriber events and webhooks across the nodes of a cluster.
 
 use crate::support::receiver::{Receiver, SECRET};
 use crate::support::trio::{Trio, eventually};
@@ -15,9 +15,9 @@ use serde_json::json;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-/// Dials sessions in, all at once, and returns their ids.
-pub(crate) async fn dial(trio: &Trio, users: std::ops::Range<u8>) -> Vec<SessionId> {
-    let owner = trio.served_by("the group is served", |_| true).await;
+/// Creates PPPoE sessions in one batch and returns their ids.
+pub(crate) async fn connect_pppoe(trio: &Trio, users: std::ops::Range<u8>) -> Vec<SessionId> {
+    let owner = trio.wait_for_active("the group is served", |_| true).await;
     let store = trio.member(owner).local.store.clone();
     let epoch = store.state().group(trio.group()).unwrap().epoch;
     let proposer = Proposer::start(store, owner, trio.group());
@@ -45,7 +45,7 @@ pub(crate) async fn dial(trio: &Trio, users: std::ops::Range<u8>) -> Vec<Session
     ids
 }
 
-/// The next `count` events.
+/// Reads the next `count` events.
 async fn take(stream: &mut EventFollower, count: usize) -> Vec<SubscriberEvent> {
     let mut events = Vec::new();
     while events.len() < count {
@@ -59,12 +59,12 @@ async fn take(stream: &mut EventFollower, count: usize) -> Vec<SubscriberEvent> 
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_reader_that_changes_nodes_misses_nothing_and_sees_nothing_twice() {
+async fn a_client_that_switches_nodes_gets_each_event_exactly_once() {
     let dir = tempfile::tempdir().unwrap();
     let trio = Trio::start(dir.path()).await;
-    trio.served_by("the group is served", |_| true).await;
+    trio.wait_for_active("the group is served", |_| true).await;
     let start = EventId::all_of(trio.any().local.store.state().applied());
-    let ids = dial(&trio, 1..13).await;
+    let ids = connect_pppoe(&trio, 1..13).await;
     trio.client(0).disconnect(ids[3]).await.unwrap();
     let count = ids.len() + 1;
 
@@ -75,7 +75,7 @@ async fn a_reader_that_changes_nodes_misses_nothing_and_sees_nothing_twice() {
     assert_eq!(want[count - 1].event, EventKind::SessionDown);
     assert_eq!(want[count - 1].data.reason.as_deref(), Some("admin_reset"));
 
-    // Another node after each event, also in the middle of an entry.
+    // Switch nodes after each event, even in the middle of a log entry.
     let mut seen = start;
     let mut got = Vec::new();
     for turn in 0..count {
@@ -108,7 +108,7 @@ fn names(users: std::ops::Range<u8>) -> Vec<String> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_webhook_gets_every_event_though_it_fails_and_the_leader_changes() {
+async fn a_webhook_gets_every_event_despite_failures_and_a_leader_change() {
     let dir = tempfile::tempdir().unwrap();
     let trio = Trio::start(dir.path()).await;
     let receiver = Receiver::start().await;
@@ -119,11 +119,11 @@ async fn a_webhook_gets_every_event_though_it_fails_and_the_leader_changes() {
     };
     let hook = trio.client(1).webhook_add(&request).await.unwrap().data;
     assert_eq!(hook.id.len(), 8);
-    dial(&trio, 1..4).await;
+    connect_pppoe(&trio, 1..4).await;
     eventually("the first three", || (users(&receiver) == names(1..4)).then_some(())).await;
 
-    receiver.answers(500);
-    dial(&trio, 4..6).await;
+    receiver.respond_with(500);
+    connect_pppoe(&trio, 4..6).await;
     eventually("a delivery fails", || (receiver.refused.load(Ordering::SeqCst) > 0).then_some(()))
         .await;
     let failing = || {
@@ -131,20 +131,20 @@ async fn a_webhook_gets_every_event_though_it_fails_and_the_leader_changes() {
         let cursor = state.document(model::Collection::WebhookCursor, &hook.id)?;
         String::from_utf8_lossy(&cursor.value).contains("answered 500").then_some(())
     };
-    eventually("the log says that it fails", failing).await;
+    eventually("the failure is recorded", failing).await;
     let shown = trio.client(2).webhooks().await.unwrap().data.webhooks.remove(0);
     assert!(shown.failing.is_some_and(|f| f.error.contains("answered 500")));
 
-    // The next leader goes on where this one was. It is not the owner, which would hand the lead back at once.
-    let owner = trio.served_by("the group is served", |_| true).await;
+    // The next leader resumes the deliveries. Avoid the active node, which would transfer leadership away at once.
+    let owner = trio.wait_for_active("the group is served", |_| true).await;
     let leader = eventually("another node leads", || trio.leader().filter(|l| *l != owner)).await;
     let others = || trio.members().map(|m| m.local.me);
     let next = others().find(|n| *n != leader && *n != owner).unwrap();
     trio.member(next).local.store.transfer_leader(next).await.unwrap();
     eventually("another leader", || trio.leader().filter(|l| *l != leader)).await;
-    receiver.answers(204);
+    receiver.respond_with(204);
     eventually("all five", || (users(&receiver) == names(1..6)).then_some(())).await;
-    eventually("the log says that it works", || failing().is_none().then_some(())).await;
+    eventually("the failure is cleared", || failing().is_none().then_some(())).await;
 
     trio.client(0).webhook_delete(&hook.id).await.unwrap();
     let again = trio.client(0).webhook_delete(&hook.id).await;
@@ -153,7 +153,7 @@ async fn a_webhook_gets_every_event_though_it_fails_and_the_leader_changes() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_leader_that_dies_takes_no_event_and_no_write_with_it() {
+async fn a_leader_crash_loses_no_event_and_no_write() {
     let dir = tempfile::tempdir().unwrap();
     let mut trio = Trio::start(dir.path()).await;
     let receiver = Receiver::start().await;
@@ -163,26 +163,28 @@ async fn a_leader_that_dies_takes_no_event_and_no_write_with_it() {
         secret: Some(Secret::new(SECRET)),
     };
     trio.client(1).webhook_add(&request).await.unwrap();
-    // The lead leaves the owner by itself.
-    let owner = trio.served_by("the group is served", |_| true).await;
+    // Leadership moves off the active node automatically.
+    let owner = trio.wait_for_active("the group is served", |_| true).await;
     let leader = eventually("another node leads", || trio.leader().filter(|l| *l != owner)).await;
     let at = trio.members().position(|m| m.local.me == leader).unwrap();
 
     let query = EventQuery { events: Some("session.up".into()), ..EventQuery::default() };
     let mut follower = trio.client_of_all(at).follow_events(query);
-    let StreamItem::Position(_) = follower.next().await.unwrap() else { panic!("a place first") };
-    let mut told = Vec::new();
-    let mut hear = async |told: &mut Vec<String>, count: usize| {
-        while told.len() < count {
+    let StreamItem::Position(_) = follower.next().await.unwrap() else {
+        panic!("expected a position first")
+    };
+    let mut received = Vec::new();
+    let mut read_until = async |received: &mut Vec<String>, count: usize| {
+        while received.len() < count {
             match follower.next().await.unwrap() {
-                StreamItem::Event(event) => told.push(event.data.username),
+                StreamItem::Event(event) => received.push(event.data.username),
                 StreamItem::Position(_) => {}
                 StreamItem::Resync(resync) => panic!("{resync:?}"),
             }
         }
     };
-    let ids = dial(&trio, 1..5).await;
-    hear(&mut told, 2).await;
+    let ids = connect_pppoe(&trio, 1..5).await;
+    read_until(&mut received, 2).await;
 
     let rate = RateRequest { rate_down: 7_000_000, rate_up: 7_000_000 };
     let (id, through) = (ids[0], trio.client(at).with_idempotency_key("once"));
@@ -194,21 +196,21 @@ async fn a_leader_that_dies_takes_no_event_and_no_write_with_it() {
         trio.members().all(follows).then_some(())
     })
     .await;
-    dial(&trio, 5..9).await;
-    hear(&mut told, 8).await;
-    assert_eq!(told, names(1..9), "each once, in order");
+    connect_pppoe(&trio, 5..9).await;
+    read_until(&mut received, 8).await;
+    assert_eq!(received, names(1..9), "each once, in order");
     eventually("the webhook has them all", || (users(&receiver) == names(1..9)).then_some(()))
         .await;
 
-    let known = unknown.await.unwrap().ok().and_then(|answer| answer.revision);
+    let first_revision = unknown.await.unwrap().ok().and_then(|answer| answer.revision);
     let again = trio.client(0).with_idempotency_key("once").set_rate(id, &rate).await.unwrap();
-    assert!(known.is_none_or(|first| again.revision == Some(first)));
+    assert!(first_revision.is_none_or(|first| again.revision == Some(first)));
     let audit = trio.client(1).audit(&AuditQuery::default()).await.unwrap().data.audit;
     assert_eq!(audit.iter().filter(|record| record.action == "session.rate").count(), 1);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_is_given_up_is_listed_and_the_next_event_has_its_turn() {
+async fn a_failed_delivery_becomes_a_dead_letter_and_the_next_event_is_sent() {
     let dir = tempfile::tempdir().unwrap();
     let trio = Trio::start(dir.path()).await;
     let client = trio.client(0);
@@ -218,19 +220,19 @@ async fn what_is_given_up_is_listed_and_the_next_event_has_its_turn() {
     client.config_commit(&commit).await.unwrap();
 
     let receiver = Receiver::start().await;
-    receiver.answers(503);
+    receiver.respond_with(503);
     let request = WebhookRequest {
         url: receiver.url.clone(),
         events: vec![EventKind::SessionUp, EventKind::SessionDown],
         secret: Some(Secret::new(SECRET)),
     };
     let hook = client.webhook_add(&request).await.unwrap().data;
-    dial(&trio, 1..2).await;
+    connect_pppoe(&trio, 1..2).await;
     let dead =
         || trio.any().local.store.state().document_count(model::Collection::WebhookDeadLetter);
     eventually("a dead letter", || (dead() == 1).then_some(())).await;
-    receiver.answers(200);
-    dial(&trio, 2..3).await;
+    receiver.respond_with(200);
+    connect_pppoe(&trio, 2..3).await;
     eventually("the next event", || (users(&receiver) == names(2..3)).then_some(())).await;
 
     let list = client.dead_letters(&DeadLetterQuery::default()).await.unwrap().data;
@@ -239,7 +241,7 @@ async fn what_is_given_up_is_listed_and_the_next_event_has_its_turn() {
     assert_eq!(letter.error, "answered 503 Service Unavailable");
     assert_eq!(letter.event.as_ref().unwrap().data.username, "user1");
     client.dead_letter_delete(&letter.id).await.unwrap();
-    eventually("it is off the list", || (dead() == 0).then_some(())).await;
+    eventually("the dead letter is removed", || (dead() == 0).then_some(())).await;
     let shown = client.webhooks().await.unwrap().data.webhooks.remove(0);
     assert_eq!((shown.failing, shown.dead_letters), (None, 0));
 }

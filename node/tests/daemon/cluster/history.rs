@@ -1,6 +1,6 @@
-//! What every node remembers of sessions and owners that were.
+//! Replication of the session history and the failover history.
 
-use crate::cluster::events::dial;
+use crate::cluster::events::connect_pppoe;
 use crate::support::trio::{Trio, eventually};
 use api::types::FailoverRequest;
 use api::types::past::TakeoverQuery;
@@ -8,28 +8,28 @@ use model::{DownReason, MoveReason};
 use raft_store::Takeover;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn every_node_knows_what_was_also_after_takeovers_and_its_own_restart() {
+async fn every_node_has_the_history_after_failovers_and_a_restart() {
     let dir = tempfile::tempdir().unwrap();
     let mut trio = Trio::start(dir.path()).await;
-    let ids = dial(&trio, 1..3).await;
+    let ids = connect_pppoe(&trio, 1..3).await;
     trio.client(2).disconnect(ids[0]).await.unwrap();
-    let first = trio.served_by("a data node serves", |_| true).await;
+    let first = trio.wait_for_active("a data node serves", |_| true).await;
     let second = trio.standby_of(first);
     let settled = || trio.member(second).local.lease.status().borrow().settled.then_some(());
     eventually("the standby has known the members for a lease", settled).await;
     trio.client(2).failover("g1", &FailoverRequest::default()).await.unwrap();
-    trio.served_by("the other one serves", |owner| owner == second).await;
+    trio.wait_for_active("the other one serves", |owner| owner == second).await;
 
     let index = trio.members().position(|member| member.local.me == second).unwrap();
     let config = trio.crash(index).await;
-    trio.served_by("the first one takes over", |owner| owner == first).await;
-    trio.start_again(config).await;
+    trio.wait_for_active("the first one takes over", |owner| owner == first).await;
+    trio.restart(config).await;
     eventually("it is back", || trio.daemons[2].member.get().map(|_| ())).await;
 
     for member in trio.members() {
         let store = &member.local.store;
         let lost = |takeover: &&Takeover| takeover.reason == Some(MoveReason::OwnerLost);
-        let takeover = eventually("the new owner has told the length of the gap", || {
+        let takeover = eventually("the new active node has recorded the outage", || {
             store
                 .state()
                 .takeovers()
@@ -44,7 +44,7 @@ async fn every_node_knows_what_was_also_after_takeovers_and_its_own_restart() {
         assert_eq!((takeover.from, Some(takeover.to)), (name(second), name(first)));
         let gap = takeover.gap.unwrap();
         assert!(gap.shut_ms < gap.unheard_ms, "its fence was open for a while: {gap:?}");
-        let past = eventually("what the session had carried is known", || {
+        let past = eventually("the session's final counters are recorded", || {
             store.state().past_sessions_of("user1").find(|past| past.is_counted).cloned()
         })
         .await;
@@ -53,6 +53,6 @@ async fn every_node_knows_what_was_also_after_takeovers_and_its_own_restart() {
 
     let query = TakeoverQuery::default();
     let all = trio.client(0).takeovers(&query).await.unwrap().data.takeovers;
-    let by_hand = all.iter().find(|takeover| takeover.reason.as_deref() == Some("operator"));
-    assert!(by_hand.unwrap().planned && all.last().unwrap().from.is_none(), "{all:?}");
+    let manual = all.iter().find(|takeover| takeover.reason.as_deref() == Some("operator"));
+    assert!(manual.unwrap().planned && all.last().unwrap().from.is_none(), "{all:?}");
 }

@@ -1,4 +1,4 @@
-//! Who owns the group, and why.
+//! Selection of the active node, and its separation from the Raft leader.
 
 use crate::support::trio::{Trio, eventually};
 use gateway::clock;
@@ -8,60 +8,63 @@ use model::MoveReason;
 use std::time::Duration;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_unfit_owner_gives_way_and_when_nobody_is_fit_somebody_still_serves() {
+async fn an_ineligible_active_node_fails_over_but_serves_as_a_last_resort() {
     let dir = tempfile::tempdir().unwrap();
     let trio = Trio::start(dir.path()).await;
-    let first = trio.served_by("the group is served", |_| true).await;
+    let first = trio.wait_for_active("the group is served", |_| true).await;
     let second = trio.standby_of(first);
 
     trio.set(first, Fault::Disk, Some("its disk is slow"));
-    trio.served_by("the other one takes over", |owner| owner == second).await;
+    trio.wait_for_active("the other one takes over", |owner| owner == second).await;
     let revision = trio.any().local.store.state().applied();
     let answer = trio.member(first).local.candidate(trio.group(), revision).await;
     assert_eq!(answer.refusal.as_deref(), Some("its disk is slow"));
 
     let epoch = trio.any().local.store.state().group(trio.group()).unwrap().epoch;
     trio.set(second, Fault::Disk, Some("its disk is slow, too"));
-    eventually("given up and served again, as a last resort", || {
+    eventually("released and active again, as a last resort", || {
         let now = trio.any().local.store.state().group(trio.group()).unwrap().epoch;
         trio.serving().filter(|_| now > epoch)
     })
     .await;
 
     let last_resort = trio.serving().unwrap_or(first);
-    let fit = if last_resort == first { second } else { first };
-    trio.set(fit, Fault::Disk, None);
-    trio.served_by("a fit node is found by asking again", |owner| owner == fit).await;
+    let eligible = if last_resort == first { second } else { first };
+    trio.set(eligible, Fault::Disk, None);
+    trio.wait_for_active("the group moves to the node that is eligible again", |owner| {
+        owner == eligible
+    })
+    .await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn owner_and_leader_are_not_the_same_node_for_long() {
+async fn leadership_moves_off_the_active_node() {
     let dir = tempfile::tempdir().unwrap();
     let trio = Trio::start(dir.path()).await;
-    let owner = trio.served_by("the group is served", |_| true).await;
+    let owner = trio.wait_for_active("the group is served", |_| true).await;
     eventually("another node leads", || trio.leader().filter(|l| *l != owner)).await;
 
-    // On purpose: the leadership goes to the owner, which hands it on at once.
+    // Force leadership onto the active node, which transfers it away at once.
     let term = || trio.any().local.store.status().borrow().term;
     let before = term();
-    // It may be over before anybody has seen it.
+    // Ignore the result: leadership may move on before the transfer is observed.
     let _ = trio.member(owner).local.store.transfer_leader(owner).await;
-    eventually("the owner led and leads no more", || {
+    eventually("the active node gained and gave up leadership", || {
         trio.leader().filter(|l| *l != owner && term() >= before + 2)
     })
     .await;
     assert_eq!(trio.serving(), Some(owner), "the group has not moved");
 
-    // A planned move to the node that leads: the leadership leaves it first. The standby joined while
-    // the owner served, so it is no candidate before it has known the members for a lease.
+    // Planned failover to the leader, which must transfer leadership first. The standby joined while the group was
+    // active, so it becomes eligible only after it has known the members for one lease period.
     let standby = trio.standby_of(owner);
     let settled = || trio.member(standby).local.lease.status().borrow().settled.then_some(());
     eventually("the standby has known the members for a lease", settled).await;
     let member = trio.member(standby);
     let moved = loop {
-        // A busy machine may elect another leader at any time.
+        // On a busy machine another leader may be elected at any time.
         let _ = member.local.store.transfer_leader(standby).await;
-        if eventually("somebody leads", || trio.leader()).await != standby {
+        if eventually("there is a leader", || trio.leader()).await != standby {
             clock::until(Some(clock::now() + Duration::from_millis(20))).await;
             continue;
         }
@@ -71,6 +74,6 @@ async fn owner_and_leader_are_not_the_same_node_for_long() {
         }
     };
     assert_eq!((moved.from, moved.to), (Some(owner), standby));
-    assert_ne!(trio.leader(), Some(standby), "it led while it became the owner");
-    trio.served_by("the standby serves", |o| o == standby).await;
+    assert_ne!(trio.leader(), Some(standby), "the new active node is still the leader");
+    trio.wait_for_active("the standby serves", |o| o == standby).await;
 }

@@ -1,4 +1,4 @@
-//! RADIUS servers that ask different nodes.
+//! FreeRADIUS accounting reports sent to different nodes.
 
 use crate::support::trio::{Trio, eventually};
 use api::types::config::{CommitRequest, SetRequest};
@@ -8,14 +8,14 @@ use serde_json::json;
 
 const TOKEN: &str = "165f9a790787fc38e5cc12c1640db230";
 
-/// Tells a node until the log has it, as a RADIUS server does; the report may then have been kept twice. True when it was the first about
-/// the session.
-async fn tell(trio: &Trio, node: usize, status: &str, lasted_s: usize) -> bool {
+/// Sends an accounting report to a node and retries until it is committed, as a RADIUS server does, so it may be stored
+/// twice. Returns whether it was the session's first report.
+async fn send_report(trio: &Trio, node: usize, status: &str, session_time_s: usize) -> bool {
     let http = reqwest::Client::builder().danger_accept_invalid_certs(true).build().unwrap();
     let url = format!("https://{}/api/v1/accounting/", trio.daemons[node].config.api_addr);
     let report = json!({
         "status_type": status, "session_id": "s", "unique_id": "session",
-        "nas_ip_address": "192.0.2.1", "session_time": lasted_s, "output_octets": lasted_s * 1000,
+        "nas_ip_address": "192.0.2.1", "session_time": session_time_s, "output_octets": session_time_s * 1000,
     });
     for _ in 0..50 {
         let answer = http.post(&url).bearer_auth(TOKEN).json(&report).send().await.unwrap();
@@ -38,16 +38,16 @@ async fn reports_of_one_session_to_all_nodes_make_one_record() {
     trio.client(0).config_set(&set).await.unwrap();
     trio.client(0).config_commit(&CommitRequest::default()).await.unwrap();
 
-    let interims = (0..60).map(|n| tell(&trio, n % 3, "Interim-Update", n));
+    let interims = (0..60).map(|n| send_report(&trio, n % 3, "Interim-Update", n));
     let first = join_all(interims).await.into_iter().filter(|is_first| *is_first).count();
     assert_eq!(first, 1, "one of them was the first");
-    tell(&trio, 1, "Stop", 60).await;
-    tell(&trio, 2, "Interim-Update", 30).await;
+    send_report(&trio, 1, "Stop", 60).await;
+    send_report(&trio, 2, "Interim-Update", 30).await;
     for node in 0..3 {
-        let kept = trio.client(node).radius_sessions(&RadiusSessionQuery::default()).await;
-        let kept = kept.unwrap().data;
-        assert_eq!(kept.total, 1);
-        let record = &kept.sessions[0];
+        let stored = trio.client(node).radius_sessions(&RadiusSessionQuery::default()).await;
+        let stored = stored.unwrap().data;
+        assert_eq!(stored.total, 1);
+        let record = &stored.sessions[0];
         assert_eq!(
             (record.usage.session_time, record.usage.output_octets),
             (Some(60), Some(60_000))

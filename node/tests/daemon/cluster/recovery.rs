@@ -1,6 +1,6 @@
-//! Ways back after disks, nodes or the majority are lost, with real stores.
+//! Recovery from the loss of a disk, of the quorum or of all nodes, with real stores.
 
-use crate::cluster::events::dial;
+use crate::cluster::events::connect_pppoe;
 use crate::support::trio::{Machine, Trio, client, config, eventually, join};
 use api::types::LoginRequest;
 use api::types::operations::{RecoverRequest, RejoinRequest};
@@ -25,8 +25,8 @@ async fn log_in(daemon: &node::daemon::Daemon) -> api::Client {
     client.with_token(token)
 }
 
-/// Waits until a node serves the group with its fence open.
-async fn serves(member: &Arc<Member>) -> Epoch {
+/// Waits until the node's fence for the group is open, and returns the epoch.
+async fn wait_until_active(member: &Arc<Member>) -> Epoch {
     eventually("it serves the group", || {
         let open = member.local.lease.status().borrow().open.clone();
         open.into_values().next()
@@ -35,24 +35,26 @@ async fn serves(member: &Arc<Member>) -> Epoch {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_backup_becomes_a_new_cluster_once_the_old_one_is_silent() {
+async fn a_backup_is_restored_only_once_the_old_cluster_is_down() {
     let dir = tempfile::tempdir().unwrap();
     let mut trio = Trio::start(dir.path()).await;
-    let ids = dial(&trio, 1..5).await;
+    let ids = connect_pppoe(&trio, 1..5).await;
     let before = trio.any().local.store.state();
     let old_epoch = before.group(trio.group()).unwrap().epoch;
 
     let mut download = trio.client(2).backup(Secret::new(KEY)).await.unwrap();
     let path = dir.path().join("backup");
     let mut file = std::fs::File::create(&path).unwrap();
-    while let Some(octets) = download.next().await.unwrap() {
-        file.write_all(&octets).unwrap();
+    while let Some(chunk) = download.next().await.unwrap() {
+        file.write_all(&chunk).unwrap();
     }
     assert!(download.info.revision >= before.applied());
     let text = std::fs::read(&path).unwrap();
-    let holds = |secret: &[u8]| text.windows(secret.len()).any(|window| window == secret);
+    let contains = |secret: &[u8]| text.windows(secret.len()).any(|window| window == secret);
     let jwt = before.jwt_secret().unwrap().expose().as_bytes();
-    assert!(!holds(jwt) && !holds(b"user1") && holds(download.info.cluster_id.0.as_bytes()));
+    assert!(
+        !contains(jwt) && !contains(b"user1") && contains(download.info.cluster_id.0.as_bytes())
+    );
     assert_eq!(trio.client(0).backup(Secret::new("x")).await.unwrap_err().code(), Some("invalid"));
 
     let fresh = Machine::start(config("n9", NodeRole::Data, dir.path())).await;
@@ -67,20 +69,20 @@ async fn a_backup_becomes_a_new_cluster_once_the_old_one_is_silent() {
     for _ in 0..3 {
         trio.crash(0).await;
     }
-    let made = c.restore(open(), &Secret::new(KEY), false, &token).await.unwrap().data;
-    assert_eq!((made.sessions, &made.former_id), (4, &download.info.cluster_id));
-    assert_ne!(made.cluster_id, made.former_id);
+    let created = c.restore(open(), &Secret::new(KEY), false, &token).await.unwrap().data;
+    assert_eq!((created.sessions, &created.former_id), (4, &download.info.cluster_id));
+    assert_ne!(created.cluster_id, created.former_id);
     let member = fresh.daemon.member.get().unwrap();
     assert_eq!(sessions(member), ids);
-    assert!(serves(member).await.0 > old_epoch.0 + State::STEP_ANEW);
+    assert!(wait_until_active(member).await.0 > old_epoch.0 + State::STEP_ANEW);
     log_in(&fresh.daemon).await.cluster().await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn one_survivor_goes_on_alone_and_what_comes_back_stays_silent() {
+async fn a_single_survivor_recovers_and_returning_nodes_stay_out_of_service() {
     let dir = tempfile::tempdir().unwrap();
     let mut trio = Trio::start(dir.path()).await;
-    let ids = dial(&trio, 1..5).await;
+    let ids = connect_pppoe(&trio, 1..5).await;
     let group = trio.group();
     let old_epoch = trio.any().local.store.state().group(group).unwrap().epoch;
     let cluster_id = trio.any().identity.cluster_id.clone();
@@ -89,39 +91,39 @@ async fn one_survivor_goes_on_alone_and_what_comes_back_stays_silent() {
     let refused = trio.client(0).recover(&recover, &local).await.unwrap_err();
     assert!(refused.to_string().contains("has a quorum"), "{refused}");
 
-    // All of it has to be on the survivor, which a follower hears a moment later.
+    // The survivor must have all sessions, and a follower applies them slightly later.
     eventually("the survivor has all sessions", || (sessions(trio.any()) == ids).then_some(()))
         .await;
     let other = trio.crash(1).await;
     trio.crash(1).await;
     let wrong = RecoverRequest { cluster_id: model::ClusterId("another".into()) };
     assert_eq!(trio.client(0).recover(&wrong, &local).await.unwrap_err().code(), Some("invalid"));
-    let stranger = Secret::new("guess");
-    let refused = trio.client(0).recover(&recover, &stranger).await.unwrap_err();
+    let wrong_token = Secret::new("guess");
+    let refused = trio.client(0).recover(&recover, &wrong_token).await.unwrap_err();
     assert_eq!(refused.code(), Some("unauthorized"));
     let done = trio.client(0).recover(&recover, &local).await.unwrap().data;
     assert_eq!(done.lost, ["n2", "n3"]);
     let ended = trio.machine(0).ended().await;
-    assert!(matches!(ended, Err(DaemonError::Again(_))), "{ended:?}");
+    assert!(matches!(ended, Err(DaemonError::Restart(_))), "{ended:?}");
     let survivor = trio.crash(0).await;
-    trio.start_again(survivor).await;
+    trio.restart(survivor).await;
     let member = eventually("it is a member again", || trio.daemons[0].member.get().cloned()).await;
     assert_eq!(sessions(&member), ids);
-    assert!(serves(&member).await.0 > old_epoch.0 + State::STEP_ANEW);
+    assert!(wait_until_active(&member).await.0 > old_epoch.0 + State::STEP_ANEW);
     let admin = log_in(&trio.daemons[0]).await;
     let nodes = admin.members().await.unwrap().data.members;
     assert_eq!(nodes.iter().map(|n| n.name.as_str()).collect::<Vec<_>>(), ["n1"]);
 
-    // One of the dead comes back with its old disk, hears it from the survivor, and serves nobody.
-    trio.start_again(other).await;
+    // A lost node returns with its old disk, learns from the survivor that it was removed, and goes out of service.
+    trio.restart(other).await;
     let ended = trio.machine(1).ended().await;
-    assert!(matches!(ended, Err(DaemonError::Again(_))), "{ended:?}");
+    assert!(matches!(ended, Err(DaemonError::Restart(_))), "{ended:?}");
     let other = trio.crash(1).await;
-    trio.start_again(other).await;
+    trio.restart(other).await;
     eventually("it is out of service", || trio.daemons[1].out_of_service()).await;
     assert!(trio.daemons[1].member.get().is_none());
 
-    // New nodes make it a cluster again.
+    // New nodes can join the recovered cluster.
     let fresh = Machine::start(config("n5", NodeRole::Witness, dir.path())).await;
     join(&admin, &fresh).await;
     eventually("the new node votes", || {
@@ -133,19 +135,19 @@ async fn one_survivor_goes_on_alone_and_what_comes_back_stays_silent() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_node_with_a_damaged_store_comes_back_as_another_one() {
+async fn a_node_with_a_damaged_store_rejoins_under_a_new_id() {
     let dir = tempfile::tempdir().unwrap();
     let mut trio = Trio::start(dir.path()).await;
-    let ids = dial(&trio, 1..5).await;
+    let ids = connect_pppoe(&trio, 1..5).await;
     let (first, old) = (trio.any().clone(), trio.daemons[1].member.get().unwrap().local.me);
     let local = trio.daemons[1].bootstrap.clone();
-    let sound = trio.client(1).rejoin(&RejoinRequest::default(), &local).await.unwrap_err();
-    assert!(sound.to_string().contains("does not have to rejoin"), "{sound}");
+    let healthy = trio.client(1).rejoin(&RejoinRequest::default(), &local).await.unwrap_err();
+    assert!(healthy.to_string().contains("does not need to rejoin"), "{healthy}");
 
     let damaged = trio.crash(1).await;
-    // What says which votes and entries this node has acknowledged is gone.
+    // Delete the record of the votes and entries that this node has acknowledged.
     std::fs::remove_file(damaged.data_dir.join("raft/mark")).unwrap();
-    trio.start_again(damaged).await;
+    trio.restart(damaged).await;
     let reason = eventually("it is out of service", || trio.daemons[2].out_of_service()).await;
     assert!(reason.contains("cannot be trusted"), "{reason}");
     let health = trio.client(2).health().await.unwrap().data;

@@ -1,6 +1,6 @@
-//! One trace from the request to the kernels, as an OpenTelemetry collector gets it.
+//! End-to-end tracing, from the API request to kernel programming, as an OpenTelemetry collector receives it.
 
-use crate::cluster::events::dial;
+use crate::cluster::events::connect_pppoe;
 use crate::support::trio::{Trio, eventually};
 use api::types::RateRequest;
 use management::telemetry;
@@ -15,7 +15,7 @@ use opentelemetry_proto::tonic::trace::v1::Span;
 use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex};
 
-/// A collector that keeps what it gets.
+/// An OTLP collector that stores the spans it receives.
 #[derive(Clone, Default)]
 struct Collector(Arc<Mutex<Vec<Span>>>);
 
@@ -49,7 +49,7 @@ impl Collector {
     }
 }
 
-/// A text among the attributes.
+/// Returns a string attribute of a span.
 fn text(span: &Span, key: &str) -> Option<String> {
     let found = span.attributes.iter().find(|a| a.key == key)?;
     let value = found.value.as_ref()?.value.as_ref()?;
@@ -57,14 +57,30 @@ fn text(span: &Span, key: &str) -> Option<String> {
     Some(text.clone())
 }
 
-/// The number in the attribute `node`.
+/// Returns the span's `node` attribute.
 fn node(span: &Span) -> u64 {
-    // OTLP has no unsigned numbers.
+    // OTLP has no unsigned integers, so the id is a string.
     text(span, "node").unwrap().parse().unwrap()
 }
 
+/// Runs the test below in a child process.
+///
+/// It installs the global `tracing` subscriber, which under plain `cargo test` would also collect the spans of all
+/// other tests. nextest runs each test in its own process, with `--exact`.
+async fn run_in_own_process() {
+    let name =
+        "cluster::trace::one_trace_covers_the_request_the_leader_all_members_and_the_kernels";
+    let mut command = tokio::process::Command::new(std::env::current_exe().unwrap());
+    let output = command.args(["--exact", name]).output().await.unwrap();
+    let stdout = String::from_utf8_lossy(&output.stdout);
+    assert!(output.status.success() && stdout.contains(" 1 passed"), "{stdout}");
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn one_trace_holds_the_request_the_leader_every_member_and_the_kernels() {
+async fn one_trace_covers_the_request_the_leader_all_members_and_the_kernels() {
+    if !std::env::args().any(|arg| arg == "--exact") {
+        return run_in_own_process().await;
+    }
     let collector = Collector::default();
     let otlp = Some(collector.listen().await);
     let settings =
@@ -72,16 +88,16 @@ async fn one_trace_holds_the_request_the_leader_every_member_and_the_kernels() {
     let _guard = telemetry::init(&settings).unwrap();
     let dir = tempfile::tempdir().unwrap();
     let trio = Trio::start(dir.path()).await;
-    let id = dial(&trio, 1..2).await[0];
+    let id = connect_pppoe(&trio, 1..2).await[0];
 
-    // Asked is a node that does not lead, so that the proposal travels.
-    let owner = trio.served_by("the group is served", |_| true).await;
+    // Send the request to a follower, so that the proposal is forwarded.
+    let owner = trio.wait_for_active("the group is served", |_| true).await;
     let leader = eventually("another one leads", || trio.leader().filter(|l| *l != owner)).await;
-    let asked = trio.members().position(|m| m.local.me != leader).unwrap();
+    let follower = trio.members().position(|m| m.local.me != leader).unwrap();
     let request = RateRequest { rate_down: 1_000_000, rate_up: 1_000_000 };
-    trio.client(asked).set_rate(id, &request).await.unwrap();
+    trio.client(follower).set_rate(id, &request).await.unwrap();
 
-    // The conventions want the operation as name, and what it was about in an attribute.
+    // By the semantic conventions the span is named after the route, and the actual path is an attribute.
     let route = "/api/v1/subscribers/{id}/rate";
     let name = format!("PUT {route}");
     let root = eventually("the span of the request", || collector.named(&name).pop()).await;
@@ -104,8 +120,8 @@ async fn one_trace_holds_the_request_the_leader_every_member_and_the_kernels() {
     };
     let number = |n: model::NodeId| n.0;
     let propose = part("raft.propose", 1).await.remove(0);
-    let asked = trio.members().nth(asked).unwrap().local.me;
-    assert_eq!((&propose.parent_span_id, node(&propose)), (&root.span_id, number(asked)));
+    let follower = trio.members().nth(follower).unwrap().local.me;
+    assert_eq!((&propose.parent_span_id, node(&propose)), (&root.span_id, number(follower)));
     let replicate = part("raft.replicate", 1).await.remove(0);
     assert_eq!((&replicate.parent_span_id, node(&replicate)), (&propose.span_id, number(leader)));
     let nodes = |spans: &[Span]| spans.iter().map(node).collect::<BTreeSet<u64>>();
@@ -119,12 +135,12 @@ async fn one_trace_holds_the_request_the_leader_every_member_and_the_kernels() {
     for span in applied.iter().chain(&programmed) {
         assert_eq!(span.parent_span_id, replicate.span_id, "{}", span.name);
     }
-    let dials = collector.0.lock().unwrap().iter().any(|s| {
+    let setup_traced = collector.0.lock().unwrap().iter().any(|s| {
         s.name == "raft.propose"
             && s.attributes.iter().any(|a| {
                 let text = a.value.as_ref().and_then(|v| v.value.as_ref());
                 a.key == "command" && text == Some(&Value::StringValue("sessions".into()))
             })
     });
-    assert!(!dials, "a dial-in belongs to no request and is not traced");
+    assert!(!setup_traced, "a session setup belongs to no request and is not traced");
 }

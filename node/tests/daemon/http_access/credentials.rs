@@ -1,22 +1,22 @@
-//! What a login gives, and where each credential is good.
+//! Login responses, and the scope of each kind of credential.
 
-use crate::http_access::permissions::is_credential_error;
-use crate::http_access::stock::Stock;
+use crate::http_access::fixture::Fixture;
+use crate::http_access::permissions::assert_unauthorized;
 use serde_json::{Value, json};
 
 #[tokio::test(flavor = "multi_thread")]
-async fn each_credential_is_good_in_its_own_scheme_and_place() {
-    let node = Stock::start().await;
-    a_login_answers_flat_and_its_token_works_until_the_logout(&node).await;
-    a_credential_of_another_scheme_is_none(&node).await;
+async fn each_credential_works_only_in_its_own_scheme_and_scope() {
+    let node = Fixture::start().await;
+    a_login_has_no_envelope_and_its_token_works_until_logout(&node).await;
+    a_credential_in_the_wrong_scheme_is_rejected(&node).await;
     a_ticket_is_for_one_stream(&node).await;
 }
 
-async fn a_login_answers_flat_and_its_token_works_until_the_logout(node: &Stock) {
+async fn a_login_has_no_envelope_and_its_token_works_until_logout(node: &Fixture) {
     let login = json!({ "username": "admin", "password": "tandem-dev" });
-    let answer = node.send("POST", "/api/v1/auth/login", &[], &login).await;
-    assert_eq!(answer.headers["cache-control"], "no-store");
-    let body = answer.body;
+    let reply = node.send("POST", "/api/v1/auth/login", &[], &login).await;
+    assert_eq!(reply.headers["cache-control"], "no-store");
+    let body = reply.body;
     let pair = json!({
         "access_token": body["access_token"], "access_expires_at": body["access_expires_at"],
         "refresh_token": body["refresh_token"], "refresh_expires_at": body["refresh_expires_at"],
@@ -29,7 +29,7 @@ async fn a_login_answers_flat_and_its_token_works_until_the_logout(node: &Stock)
     (want["totp_required"], want["totp_setup_required"]) = (json!(false), json!(false));
     assert_eq!(body, want);
     let seconds = |field: &str| body[field].as_u64().unwrap();
-    // The clock goes on while the login is written.
+    // Some time passes while the login is committed.
     assert!((3570..=3600).contains(&seconds("expires_in")), "{body}");
     assert_eq!(seconds("refresh_expires_at") - seconds("access_expires_at"), 30 * 86_400 - 3600);
 
@@ -43,10 +43,10 @@ async fn a_login_answers_flat_and_its_token_works_until_the_logout(node: &Stock)
     let out = node.send("POST", "/api/v1/auth/logout", &token, &Value::Null).await.body;
     assert_eq!(out, json!({ "status": "ok", "data": {}, "message": "Logged out" }));
     let me = node.send("GET", "/api/v1/auth/me", &token, &Value::Null).await;
-    is_credential_error(&me, "after the logout");
+    assert_unauthorized(&me, "after the logout");
 }
 
-async fn a_credential_of_another_scheme_is_none(node: &Stock) {
+async fn a_credential_in_the_wrong_scheme_is_rejected(node: &Fixture) {
     let admin = [("authorization", node.admin.as_str())];
     let key = node.send("POST", "/api/v1/auth/api-keys", &admin, &json!({ "name": "k" })).await;
     let key = key.body["data"]["key"].as_str().unwrap();
@@ -63,21 +63,21 @@ async fn a_credential_of_another_scheme_is_none(node: &Stock) {
         (format!("Bearer {token}x"), 401),
     ] {
         let headers = [("authorization", value.as_str())];
-        let answer = node.send("GET", "/api/v1/groups", &headers, &Value::Null).await;
-        assert_eq!(answer.status, status, "{value}");
+        let reply = node.send("GET", "/api/v1/groups", &headers, &Value::Null).await;
+        assert_eq!(reply.status, status, "{value}");
     }
 }
 
-/// At a list it is none, and not even spent.
-async fn a_ticket_is_for_one_stream(node: &Stock) {
+/// A ticket is rejected on an ordinary endpoint, and is not used up by that.
+async fn a_ticket_is_for_one_stream(node: &Fixture) {
     let admin = [("authorization", node.admin.as_str())];
     let ticket = node.send("POST", "/api/v1/auth/ws-ticket", &admin, &Value::Null).await.body;
     let ticket = ticket["ticket"].as_str().unwrap();
-    let ask = async |path: &str| {
+    let call = async |path: &str| {
         let path = format!("/api/v1/{path}ticket={ticket}");
         node.send("GET", &path, &[], &Value::Null).await
     };
-    is_credential_error(&ask("groups?").await, "a ticket at a list");
-    assert_eq!(ask("events/subscribers?type=pppoe&").await.status, 200);
-    is_credential_error(&ask("events/subscribers?type=pppoe&").await, "a spent ticket");
+    assert_unauthorized(&call("groups?").await, "a ticket at a list");
+    assert_eq!(call("events/subscribers?type=pppoe&").await.status, 200);
+    assert_unauthorized(&call("events/subscribers?type=pppoe&").await, "a spent ticket");
 }

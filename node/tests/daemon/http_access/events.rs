@@ -1,6 +1,6 @@
-//! Streams of server-sent events as a plain client reads them.
+//! Server-sent event streams, read with a plain HTTP client.
 
-use crate::http_access::stock::{Stock, refusal};
+use crate::http_access::fixture::{Fixture, refusal};
 use api::ClientError;
 use api::types::event::EventQuery;
 use futures::future::join_all;
@@ -10,12 +10,12 @@ use serde_json::{Value, json};
 use std::time::Duration;
 
 const EVENTS: &str = "/api/v1/events/subscribers";
-/// So many may be open at a time.
+/// The server's limit on concurrent streams.
 const STREAMS_MAX: usize = 256;
-/// For what a node does within a second, on a busy machine.
-const PATIENCE: Duration = Duration::from_secs(30);
+/// Timeout for something that takes a second, with margin for a busy machine.
+const TIMEOUT: Duration = Duration::from_secs(30);
 
-async fn open(node: &Stock, path: &str, authorization: &str) -> Response {
+async fn open(node: &Fixture, path: &str, authorization: &str) -> Response {
     let request = node.site.http.get(format!("{}{path}", node.site.url));
     let response = request.header("authorization", authorization).send().await.unwrap();
     assert_eq!(response.status(), 200, "{path}");
@@ -23,11 +23,11 @@ async fn open(node: &Stock, path: &str, authorization: &str) -> Response {
     response
 }
 
-/// The next frame.
+/// Reads the next frame.
 async fn next(stream: &mut Response) -> String {
     let mut text = String::new();
     while !text.ends_with("\n\n") {
-        let chunk = tokio::time::timeout(PATIENCE, stream.chunk()).await.expect("a frame in time");
+        let chunk = tokio::time::timeout(TIMEOUT, stream.chunk()).await.expect("a frame in time");
         text += std::str::from_utf8(&chunk.unwrap().expect("it is open")).unwrap();
     }
     text
@@ -39,20 +39,20 @@ async fn end(mut stream: Response) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_stream_begins_at_the_place_that_is_asked_for_and_its_frames_have_names() {
-    let node = Stock::start().await;
-    a_frame_carries_name_place_and_body(&node).await;
-    the_place_comes_from_the_header_or_the_query(&node).await;
+async fn a_stream_starts_at_the_requested_position_and_names_its_events() {
+    let node = Fixture::start().await;
+    a_frame_has_name_id_and_data(&node).await;
+    the_position_comes_from_the_header_or_the_query(&node).await;
     a_refusal_ends_a_follower(&node).await;
 }
 
-async fn a_frame_carries_name_place_and_body(node: &Stock) {
+async fn a_frame_has_name_id_and_data(node: &Fixture) {
     let admin = [("authorization", node.admin.as_str())];
     let list = node.send("GET", "/api/v1/subscribers?type=pppoe", &admin, &Value::Null).await.body;
     let session = &list["data"]["sessions"][0];
     let mut stream = open(node, &format!("{EVENTS}?events=session.down"), &node.admin).await;
-    let place = next(&mut stream).await;
-    assert!(place.starts_with("id: "), "a place before anything happens: {place}");
+    let position = next(&mut stream).await;
+    assert!(position.starts_with("id: "), "a position before anything happens: {position}");
 
     let path = format!("/api/v1/subscribers/{}", session["id"]);
     let ended = node.send("DELETE", &path, &admin, &Value::Null).await;
@@ -78,14 +78,14 @@ async fn a_frame_carries_name_place_and_body(node: &Stock) {
     );
 }
 
-async fn the_place_comes_from_the_header_or_the_query(node: &Stock) {
+async fn the_position_comes_from_the_header_or_the_query(node: &Fixture) {
     let now = node.site.daemon.member.get().unwrap().local.store.state().applied().0;
     let (one, other) = (format!("{}", now - 1), format!("{now}.2"));
-    let asked = format!("?last_event_id={one}");
+    let in_query = format!("?last_event_id={one}");
     for (query, header, want) in [
         ("", other.as_str(), Ok(&other)),
-        (asked.as_str(), "", Ok(&one)),
-        (asked.as_str(), other.as_str(), Ok(&other)),
+        (in_query.as_str(), "", Ok(&one)),
+        (in_query.as_str(), other.as_str(), Ok(&other)),
         ("", "x", Err("Last-Event-ID")),
         ("?last_event_id=x", "", Err("an event id is")),
         ("?last_event_id=1000001", "", Err("has not come to revision 1000001")),
@@ -106,11 +106,11 @@ async fn the_place_comes_from_the_header_or_the_query(node: &Stock) {
     }
 }
 
-async fn a_refusal_ends_a_follower(node: &Stock) {
+async fn a_refusal_ends_a_follower(node: &Fixture) {
     let client = node.site.client().await;
-    let strange = EventQuery { events: Some("nothing".into()), ..EventQuery::default() };
+    let unknown_event = EventQuery { events: Some("nothing".into()), ..EventQuery::default() };
     for (client, query, want) in [
-        (client.clone(), strange, 400),
+        (client.clone(), unknown_event, 400),
         (client.with_token(Secret::new("a.b.c")), EventQuery::default(), 401),
     ] {
         let refused = client.follow_events(query).next().await.unwrap_err();
@@ -119,8 +119,8 @@ async fn a_refusal_ends_a_follower(node: &Stock) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_stream_ends_with_the_right_to_it_and_gives_its_place_to_another() {
-    let node = Stock::start().await;
+async fn a_stream_ends_when_its_user_loses_access_and_frees_its_slot() {
+    let node = Fixture::start().await;
     let admin = [("authorization", node.admin.as_str())];
     let role = json!({ "name": "nothing", "permissions": [] });
     assert_eq!(node.send("POST", "/api/v1/auth/roles", &admin, &role).await.status, 201);
@@ -151,11 +151,11 @@ async fn a_stream_ends_with_the_right_to_it_and_gives_its_place_to_another() {
         assert_eq!(node.send("PUT", &path, &admin, &change).await.status, 200);
     }
     let ends = streams.split_off(2).into_iter().map(end);
-    tokio::time::timeout(PATIENCE, join_all(ends)).await.expect("they end");
+    tokio::time::timeout(TIMEOUT, join_all(ends)).await.expect("they end");
     let free = async { while one_more().await.status != 200 {} };
-    tokio::time::timeout(PATIENCE, free).await.expect("there is room again");
+    tokio::time::timeout(TIMEOUT, free).await.expect("a slot is free again");
 
-    // Those of others go on.
+    // Streams of other users stay open.
     let draft = json!({ "path": "system.name", "value": "x" });
     node.send("POST", "/api/v1/system/config/set", &admin, &draft).await;
     let all = json!({ "interface": "port1" });

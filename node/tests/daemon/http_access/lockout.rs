@@ -1,26 +1,27 @@
-//! Whoever guesses is slowed down, by name and by address. How long it lasts is tried where the clock can be turned.
+//! Login lockout by username and by client address. Its duration is tested elsewhere, with a controllable clock.
 
-use crate::http_access::stock::{Stock, refusal};
-use crate::support::site::Answer;
+use crate::http_access::fixture::{Fixture, refusal};
+use crate::support::site::Reply;
 use serde_json::{Value, json};
 
-/// Failures that are free.
-const FREE: usize = 5;
+/// Failed logins allowed before the lockout.
+const FAILURES_ALLOWED: usize = 5;
 
-impl Stock {
-    /// Asks from another address of this machine from here on.
-    fn move_to(&mut self, host: u8) {
+impl Fixture {
+    /// Sends later requests from another loopback address.
+    fn use_source_address(&mut self, host: u8) {
         let client = reqwest::Client::builder().danger_accept_invalid_certs(true);
         let address = std::net::IpAddr::from([127, 0, 0, host]);
         self.site.http = client.local_address(address).build().unwrap();
     }
 
-    async fn enter(&self, door: &str, username: &str, password: &str) -> Answer {
+    async fn authenticate(&self, endpoint: &str, username: &str, password: &str) -> Reply {
         let body = json!({ "username": username, "password": password });
-        self.send("POST", &format!("/api/v1/auth/{door}"), &[], &body).await
+        self.send("POST", &format!("/api/v1/auth/{endpoint}"), &[], &body).await
     }
 
-    /// Counters of logins and refused requests: succeeded, failed, locked; without credential, without permission.
+    /// Returns the counters of logins (succeeded, failed, locked) and of refused requests (no credential, no
+    /// permission).
     async fn counts(&self) -> Vec<u64> {
         let text = self.site.http.get(format!("{}/metrics", self.site.url)).send().await.unwrap();
         let text = text.text().await.unwrap();
@@ -33,33 +34,37 @@ impl Stock {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_name_and_an_address_are_locked_each_for_itself_and_all_is_counted() {
-    let mut node = Stock::start().await;
+async fn usernames_and_addresses_are_locked_out_separately_and_counted() {
+    let mut node = Fixture::start().await;
     let admin = [("authorization", node.admin.as_str())];
     let oli = json!({ "username": "oli", "password": "battery staple", "role": "operator" });
     assert_eq!(node.send("POST", "/api/v1/auth/users", &admin, &oli).await.status, 201);
     let operator = format!("Bearer {}", node.site.token("oli", "battery staple").await);
     assert_eq!(node.counts().await, [2, 0, 0, 0, 0]);
 
-    node.move_to(2);
-    for _ in 0..FREE {
-        let answer = node.enter("login", "admin", "guess").await;
+    node.use_source_address(2);
+    for _ in 0..FAILURES_ALLOWED {
+        let reply = node.authenticate("login", "admin", "guess").await;
         let want = (401, "bad_credentials", "Incorrect username or password");
-        assert_eq!(refusal(&answer), want);
+        assert_eq!(refusal(&reply), want);
     }
-    node.move_to(3);
-    let locked = node.enter("login", "admin", "tandem-dev").await;
+    node.use_source_address(3);
+    let locked = node.authenticate("login", "admin", "tandem-dev").await;
     assert_eq!((locked.status, refusal(&locked).1), (429, "locked_out"));
     let seconds: u64 = locked.headers["retry-after"].to_str().unwrap().parse().unwrap();
     assert!((200..=300).contains(&seconds), "{seconds}");
-    assert_eq!(node.enter("login", "oli", "battery staple").await.status, 200);
+    assert_eq!(node.authenticate("login", "oli", "battery staple").await.status, 200);
 
-    for name in 0..FREE {
-        assert_eq!(node.enter("login", &format!("user{name}"), "guess").await.status, 401);
+    for name in 0..FAILURES_ALLOWED {
+        assert_eq!(node.authenticate("login", &format!("user{name}"), "guess").await.status, 401);
     }
-    assert_eq!(node.enter("login", "oli", "battery staple").await.status, 429, "its address");
-    node.move_to(4);
-    assert_eq!(node.enter("login", "oli", "battery staple").await.status, 200);
+    assert_eq!(
+        node.authenticate("login", "oli", "battery staple").await.status,
+        429,
+        "the address is locked out"
+    );
+    node.use_source_address(4);
+    assert_eq!(node.authenticate("login", "oli", "battery staple").await.status, 200);
 
     for (method, path, authorization) in
         [("GET", "/api/v1/groups", "Bearer junk"), ("DELETE", "/api/v1/subscribers/1", &operator)]
@@ -68,22 +73,22 @@ async fn a_name_and_an_address_are_locked_each_for_itself_and_all_is_counted() {
     }
     assert_eq!(node.counts().await, [4, 10, 2, 1, 1]);
 
-    node.move_to(5);
-    registration_is_closed_until_a_setting_opens_it_and_slow_then(&node).await;
+    node.use_source_address(5);
+    registration_is_off_by_default_and_rate_limited(&node).await;
 }
 
-async fn registration_is_closed_until_a_setting_opens_it_and_slow_then(node: &Stock) {
-    // A refusal that is not about a password is no guess.
-    for _ in 0..2 * FREE {
-        let closed = node.enter("register", "guest", "12345678").await;
+async fn registration_is_off_by_default_and_rate_limited(node: &Fixture) {
+    // A refusal that is not about a password does not count as a failed login.
+    for _ in 0..2 * FAILURES_ALLOWED {
+        let closed = node.authenticate("register", "guest", "12345678").await;
         assert_eq!(refusal(&closed), (403, "denied", "Registration is closed"));
     }
     let admin = [("authorization", node.admin.as_str())];
     let open = json!({ "allow_registration": true, "max_login_attempts": 2 });
     assert_eq!(node.send("PUT", "/api/v1/auth/settings", &admin, &open).await.status, 200);
     for n in 0..2 {
-        let made = node.enter("register", &format!("guest{n}"), "12345678").await;
-        assert_eq!((made.status, &made.body["data"]["role"]), (201, &json!("viewer")));
+        let created = node.authenticate("register", &format!("guest{n}"), "12345678").await;
+        assert_eq!((created.status, &created.body["data"]["role"]), (201, &json!("viewer")));
     }
-    assert_eq!(refusal(&node.enter("register", "guest", "12345678").await).1, "locked_out");
+    assert_eq!(refusal(&node.authenticate("register", "guest", "12345678").await).1, "locked_out");
 }

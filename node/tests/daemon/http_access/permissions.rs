@@ -1,13 +1,13 @@
-//! What the document says of every operation: the credential that it takes, and the permission that its caller has.
+//! Checks every operation against the credentials and the permission that the OpenAPI document states for it.
 
-use crate::http_access::stock::{Stock, in_order, refusal};
+use crate::http_access::fixture::{Fixture, in_order, refusal};
 use crate::support::operations::{Operation, operations};
-use crate::support::site::Answer;
+use crate::support::site::Reply;
 use api::{Permission, PermissionSet};
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Operations that need no credential but are not about bootstrap.
+/// Operations that need no credential, other than those for bootstrap.
 const OPEN: [&str; 9] = [
     "GET /metrics",
     "GET /api/v1/health",
@@ -20,8 +20,8 @@ const OPEN: [&str; 9] = [
     "GET /api/v1/auth/oauth/{provider}/callback",
 ];
 
-/// Operations for everybody with a credential, because they are about the caller only.
-const ANYBODY: [&str; 6] = [
+/// Operations that need a credential but no permission, because they concern only the caller.
+const ANY_USER: [&str; 6] = [
     "GET /api/v1/auth/me",
     "POST /api/v1/auth/logout",
     "POST /api/v1/auth/ws-ticket",
@@ -30,7 +30,7 @@ const ANYBODY: [&str; 6] = [
     "POST /api/v1/auth/totp/disable",
 ];
 
-/// What a caller who may do it is told all the same, by a node that is alone and has just been started.
+/// Operations that a freshly started single node refuses even to an authorised caller, with status and message.
 const REFUSED: [(&str, u16, &str); 10] = [
     ("POST /api/v1/services/{name}/restart", 409, "nothing to restart"),
     ("GET /api/v1/dns/stream", 400, "WebSocket"),
@@ -47,15 +47,15 @@ const REFUSED: [(&str, u16, &str); 10] = [
 const FORBIDDEN: (u16, &str, &str) = (403, "forbidden", "Admin role required");
 
 #[track_caller]
-pub(crate) fn is_credential_error(answer: &Answer, row: &str) {
+pub(crate) fn assert_unauthorized(reply: &Reply, row: &str) {
     let want = (401, "unauthorized", "Could not validate credentials");
-    assert_eq!(refusal(answer), want, "{row}");
-    assert_eq!(answer.headers["www-authenticate"], "Bearer", "{row}");
+    assert_eq!(refusal(reply), want, "{row}");
+    assert_eq!(reply.headers["www-authenticate"], "Bearer", "{row}");
 }
 
-/// For each permission an API key with those that `allowed` makes of it.
+/// Creates one API key per permission, with the permission set that `allowed` returns for it.
 async fn keys(
-    node: &Stock,
+    node: &Fixture,
     allowed: impl Fn(Permission) -> PermissionSet,
 ) -> BTreeMap<Permission, String> {
     let needed: BTreeSet<_> = in_order().iter().filter_map(Operation::needs).collect();
@@ -63,58 +63,58 @@ async fn keys(
     for needs in needed {
         let key = json!({ "name": needs.as_str(), "permissions": allowed(needs).names() });
         let admin = [("authorization", node.admin.as_str())];
-        let made = node.send("POST", "/api/v1/auth/api-keys", &admin, &key).await;
-        keys.insert(needs, format!("ApiKey {}", made.body["data"]["key"].as_str().unwrap()));
+        let created = node.send("POST", "/api/v1/auth/api-keys", &admin, &key).await;
+        keys.insert(needs, format!("ApiKey {}", created.body["data"]["key"].as_str().unwrap()));
     }
     keys
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn without_its_credential_and_its_permission_no_operation_is_done() {
-    let node = Stock::start().await;
+async fn every_operation_is_refused_without_its_credential_and_permission() {
+    let node = Fixture::start().await;
     let others = |needs| PermissionSet::all().iter().filter(|p| *p != needs).collect();
     let keys = keys(&node, others).await;
-    let before = node.standing();
+    let before = node.snapshot();
     for operation in operations() {
         let (row, path) = (operation.name(), node.path(&operation));
-        let ask = async |method: &str, authorization: &str| {
+        let call = async |method: &str, authorization: &str| {
             node.send(method, &path, &[("authorization", authorization)], &Value::Null).await
         };
         let method = operation.method.as_str();
         let key = operation.needs().map(|needs| keys[&needs].as_str());
-        let (stranger, forged, narrow, patch) = tokio::join!(
-            ask(method, ""),
-            ask(method, "Bearer a.b.c"),
-            ask(method, key.unwrap_or_default()),
-            ask("PATCH", "")
+        let (anonymous, forged, narrow, patch) = tokio::join!(
+            call(method, ""),
+            call(method, "Bearer a.b.c"),
+            call(method, key.unwrap_or_default()),
+            call("PATCH", "")
         );
         let schemes: Vec<_> = operation.credentials().map(|(name, _)| name).collect();
         match schemes.as_slice() {
             [] => {
                 assert!(OPEN.contains(&row.as_str()), "{row} is open and not listed");
-                assert_ne!(stranger.status, 403, "{row}");
+                assert_ne!(anonymous.status, 403, "{row}");
             }
-            // Closed, each in the shape of its dialect.
+            // These dialects refuse in their own error format.
             ["purenas_key"] => {
-                for answer in [&stranger, &forged] {
+                for reply in [&anonymous, &forged] {
                     let want = (200, &json!({ "error": "Invalid API key" }));
-                    assert_eq!((answer.status, &answer.body), want, "{row}");
+                    assert_eq!((reply.status, &reply.body), want, "{row}");
                 }
             }
             ["freeradius_token"] => {
-                for answer in [&stranger, &forged] {
+                for reply in [&anonymous, &forged] {
                     let want = (403, &json!({ "detail": "Token authentication failed" }));
-                    assert_eq!((answer.status, &answer.body), want, "{row}");
+                    assert_eq!((reply.status, &reply.body), want, "{row}");
                 }
             }
-            ["bootstrap"] => assert_eq!(refusal(&stranger).1, "already_initialised", "{row}"),
+            ["bootstrap"] => assert_eq!(refusal(&anonymous).1, "already_initialised", "{row}"),
             _ => {
-                is_credential_error(&stranger, &row);
-                is_credential_error(&forged, &row);
+                assert_unauthorized(&anonymous, &row);
+                assert_unauthorized(&forged, &row);
                 let is_for_users = schemes != ["local"];
                 assert_eq!(schemes.contains(&"api_key"), is_for_users, "{row}");
                 let any = is_for_users && key.is_none();
-                assert_eq!(any, ANYBODY.contains(&row.as_str()), "{row} needs a permission");
+                assert_eq!(any, ANY_USER.contains(&row.as_str()), "{row} needs a permission");
             }
         }
         if key.is_some() {
@@ -124,12 +124,12 @@ async fn without_its_credential_and_its_permission_no_operation_is_done() {
         assert_eq!((patch.status, refusal(&patch).1), (405, "method_not_allowed"), "{row}");
         assert!(allowed.contains(method), "{row}: {allowed}");
     }
-    node.is_as_before(&before);
+    node.assert_unchanged(&before);
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn with_nothing_but_its_permission_every_operation_is_done_and_an_operator_only_reads() {
-    let mut node = Stock::start().await;
+async fn every_operation_works_with_only_its_permission_and_operators_only_read() {
+    let mut node = Fixture::start().await;
     let admin = [("authorization", node.admin.as_str())];
     let roles = node.send("GET", "/api/v1/auth/roles", &admin, &Value::Null).await.body;
     let roles = roles["data"]["roles"].as_array().unwrap();
@@ -139,22 +139,22 @@ async fn with_nothing_but_its_permission_every_operation_is_done_and_an_operator
     for operation in in_order() {
         let (row, needs) = (operation.name(), operation.needs().unwrap());
         let is_operators = operator.contains(&json!(needs.as_str()));
-        // A peer's files have its keys.
+        // A VPN peer's configuration file contains its keys.
         let reads =
             operation.method == "GET" && !(row.contains("/vpn/") && row.ends_with("/config"));
         assert_eq!(is_operators, reads, "{row}");
         let done = node.perform(&operation, &keys[&needs], &[]).await;
         if operation.is_declined() {
             assert_eq!((done.status, refusal(&done).1), (501, "not_provided"), "{row}");
-        } else if operation.is_for_the_machine() {
+        } else if operation.needs_root() {
             assert!(
                 done.status == 409 && refusal(&done).2.contains("not its own"),
                 "{row}: {}",
                 done.body
             );
         } else if let Some((_, status, why)) = REFUSED.iter().find(|(name, ..)| *name == row) {
-            let (got, _, words) = refusal(&done);
-            assert!(got == *status && words.contains(why), "{row}: {}", done.body);
+            let (got, _, message) = refusal(&done);
+            assert!(got == *status && message.contains(why), "{row}: {}", done.body);
         } else {
             assert!(matches!(done.status, 200 | 201), "{row}: {}", done.body);
         }

@@ -1,20 +1,20 @@
-//! What is wrong with a request is said, and nothing is done.
+//! Invalid requests get a precise error and change nothing.
 
-use crate::http_access::stock::{NOWHERE, Stock, refusal};
+use crate::http_access::fixture::{Fixture, NOWHERE, refusal};
 use reqwest::header::{AUTHORIZATION, CONTENT_TYPE};
 use serde_json::{Value, json};
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_is_wrong_with_a_request_is_said_and_nothing_is_done() {
-    let node = Stock::start().await;
-    let before = node.standing();
+async fn an_invalid_request_is_explained_and_changes_nothing() {
+    let node = Fixture::start().await;
+    let before = node.snapshot();
     bodies_and_queries(&node).await;
     versions(&node).await;
-    node.is_as_before(&before);
+    node.assert_unchanged(&before);
     webhooks(&node).await;
 }
 
-async fn bodies_and_queries(node: &Stock) {
+async fn bodies_and_queries(node: &Fixture) {
     let deep = format!("{}1{}", "[".repeat(500), "]".repeat(500));
     let deep = format!(r#"{{"name":"x","permissions":{deep}}}"#);
     let rows: &[(&str, &str, &str, u16, &str)] = &[
@@ -41,15 +41,15 @@ async fn bodies_and_queries(node: &Stock) {
         let request = node.site.http.request(method.parse().unwrap(), url);
         let request =
             request.header(AUTHORIZATION, &node.admin).header(CONTENT_TYPE, "application/json");
-        let answer = request.body((*body).to_owned()).send().await.unwrap();
-        let got = answer.status().as_u16();
-        let answer: Value = answer.json().await.unwrap();
-        let text = answer["message"].as_str().unwrap();
+        let reply = request.body((*body).to_owned()).send().await.unwrap();
+        let got = reply.status().as_u16();
+        let reply: Value = reply.json().await.unwrap();
+        let text = reply["message"].as_str().unwrap();
         assert!(got == *status && text.contains(part), "{method} {path} {body}: {got} {text}");
     }
 }
 
-async fn versions(node: &Stock) {
+async fn versions(node: &Fixture) {
     for value in ["\"x\"", "\"7\", \"8\"", "-7", "99999999999999999999", " "] {
         for (method, path, body) in [
             ("PUT", "auth/users/admin", json!({})),
@@ -57,20 +57,20 @@ async fn versions(node: &Stock) {
             ("PUT", "auth/settings", json!({})),
         ] {
             let headers = [("authorization", node.admin.as_str()), ("if-match", value)];
-            let answer = node.send(method, &format!("/api/v1/{path}"), &headers, &body).await;
-            let (status, code, _) = refusal(&answer);
+            let reply = node.send(method, &format!("/api/v1/{path}"), &headers, &body).await;
+            let (status, code, _) = refusal(&reply);
             assert_eq!((status, code), (400, "bad_request"), "{method} {path} {value:?}");
         }
     }
-    // A simulated node would refuse its machine's name by 409: the version is looked at first.
+    // A simulated node would refuse the hostname change with 409, but the version is checked first.
     let headers = [("authorization", node.admin.as_str()), ("if-match", "1")];
     let names = json!({ "hostname": "rack8", "name": "x" });
     let refused = node.send("PUT", "/api/v1/system/general", &headers, &names).await;
     assert_eq!(refusal(&refused).1, "precondition_failed");
 }
 
-/// All that is wrong at once, and nothing of what is right.
-async fn webhooks(node: &Stock) {
+/// All invalid fields are reported at once, and no valid ones.
+async fn webhooks(node: &Fixture) {
     let long = format!("{NOWHERE}{}", "x".repeat(2048));
     let rows: [(Value, &[&str]); 8] = [
         (json!({"url": NOWHERE, "events": ["session.up"]}), &[]),
@@ -87,10 +87,10 @@ async fn webhooks(node: &Stock) {
     ];
     for (body, want) in rows {
         let admin = [("authorization", node.admin.as_str())];
-        let answer = node.send("POST", "/api/v1/webhooks", &admin, &body).await;
-        let errors = answer.body["errors"].as_array().into_iter().flatten();
-        let places: Vec<_> = errors.map(|error| error["path"].as_str().unwrap()).collect();
+        let reply = node.send("POST", "/api/v1/webhooks", &admin, &body).await;
+        let errors = reply.body["errors"].as_array().into_iter().flatten();
+        let paths: Vec<_> = errors.map(|error| error["path"].as_str().unwrap()).collect();
         let status = if want.is_empty() { 200 } else { 422 };
-        assert_eq!((answer.status, places.as_slice()), (status, want), "{body}");
+        assert_eq!((reply.status, paths.as_slice()), (status, want), "{body}");
     }
 }

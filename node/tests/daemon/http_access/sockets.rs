@@ -1,6 +1,6 @@
-//! The WebSocket that shows a node live.
+//! The live status WebSocket.
 
-use crate::http_access::stock::Stock;
+use crate::http_access::fixture::Fixture;
 use futures::{SinkExt as _, StreamExt as _};
 use gateway::eligibility::Fault;
 use raft_store::node_name;
@@ -15,10 +15,10 @@ use tokio_tungstenite::{WebSocketStream, client_async};
 
 type Socket = WebSocketStream<TlsStream<TcpStream>>;
 
-/// For what a node does every second, on a busy machine.
-const PATIENCE: Duration = Duration::from_secs(30);
+/// Timeout for something that happens every second, with margin for a busy machine.
+const TIMEOUT: Duration = Duration::from_secs(30);
 
-async fn connect(node: &Stock, query: &str, authorization: &str) -> Result<Socket, Error> {
+async fn connect(node: &Fixture, query: &str, authorization: &str) -> Result<Socket, Error> {
     let daemon = &node.site.daemon;
     let (at, identity) = (daemon.config.api_listen, &daemon.member.get().unwrap().identity);
     let name = node_name(&identity.cluster_id, identity.node).try_into().unwrap();
@@ -32,29 +32,29 @@ async fn connect(node: &Stock, query: &str, authorization: &str) -> Result<Socke
     client_async(request, stream).await.map(|(socket, _)| socket)
 }
 
-/// A query with a new ticket.
-async fn ticket(node: &Stock, authorization: &str) -> String {
+/// Returns a query string with a new ticket.
+async fn ticket(node: &Fixture, authorization: &str) -> String {
     let headers = [("authorization", authorization)];
-    let made = node.send("POST", "/api/v1/auth/ws-ticket", &headers, &Value::Null).await.body;
-    format!("?ticket={}", made["ticket"].as_str().unwrap())
+    let created = node.send("POST", "/api/v1/auth/ws-ticket", &headers, &Value::Null).await.body;
+    format!("?ticket={}", created["ticket"].as_str().unwrap())
 }
 
 async fn next(socket: &mut Socket) -> Message {
-    let message = tokio::time::timeout(PATIENCE, socket.next()).await.expect("a message in time");
+    let message = tokio::time::timeout(TIMEOUT, socket.next()).await.expect("a message in time");
     message.unwrap().unwrap()
 }
 
-/// The next frame that this is true of.
-async fn frame(socket: &mut Socket, is_it: impl Fn(&Value) -> bool) -> Value {
+/// Returns the next frame that matches the predicate.
+async fn frame(socket: &mut Socket, matches: impl Fn(&Value) -> bool) -> Value {
     loop {
         let frame = serde_json::from_str(next(socket).await.to_text().unwrap()).unwrap();
-        if is_it(&frame) {
+        if matches(&frame) {
             return frame;
         }
     }
 }
 
-/// The reason with which the node closes.
+/// Waits for the close frame and returns its reason.
 async fn end(socket: &mut Socket) -> String {
     loop {
         if let Message::Close(reason) = next(socket).await {
@@ -64,20 +64,22 @@ async fn end(socket: &mut Socket) -> String {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_socket_shows_the_node_until_its_login_ends_or_its_client_talks_or_the_node_stops() {
-    let node = Stock::start().await;
+async fn a_socket_streams_status_until_logout_flooding_or_shutdown() {
+    let node = Fixture::start().await;
     a_ticket_opens_one_socket_that_shows_the_node(&node).await;
     a_socket_ends_with_the_login_that_opened_it(&node).await;
-    what_a_client_sends_is_ignored_within_bounds(&node).await;
+    client_messages_are_ignored_up_to_a_limit(&node).await;
     let mut socket = connect(&node, "", &node.admin).await.unwrap();
     node.site.daemon.phase.stopping();
     assert_eq!(end(&mut socket).await, "the node stops");
 }
 
-async fn a_ticket_opens_one_socket_that_shows_the_node(node: &Stock) {
+async fn a_ticket_opens_one_socket_that_shows_the_node(node: &Fixture) {
     let query = ticket(node, &node.admin).await;
     let mut socket = connect(node, &query, "").await.unwrap();
-    let Err(Error::Http(refused)) = connect(node, &query, "").await else { panic!("good twice") };
+    let Err(Error::Http(refused)) = connect(node, &query, "").await else {
+        panic!("the ticket was accepted twice")
+    };
     assert_eq!(refused.status(), 401);
 
     let update = frame(&mut socket, |frame| frame["type"] == "status_update").await;
@@ -86,13 +88,13 @@ async fn a_ticket_opens_one_socket_that_shows_the_node(node: &Stock) {
     }
     let fitness = &node.site.daemon.member.get().unwrap().local.fitness;
     fitness.set(Fault::Interface, Some("eth1 is missing".to_owned()));
-    let told = frame(&mut socket, |frame| frame["event"]["type"] == "health_changed").await;
+    let changed = frame(&mut socket, |frame| frame["event"]["type"] == "health_changed").await;
     let event = json!({ "type": "health_changed", "node": "dev", "healthy": false, "reason": "eth1 is missing" });
-    assert_eq!(told, json!({ "channel": "cluster", "event": event }));
+    assert_eq!(changed, json!({ "channel": "cluster", "event": event }));
 }
 
-/// Also when it was opened by a ticket.
-async fn a_socket_ends_with_the_login_that_opened_it(node: &Stock) {
+/// This also holds for a socket opened with a ticket.
+async fn a_socket_ends_with_the_login_that_opened_it(node: &Fixture) {
     let other = format!("Bearer {}", node.site.token("admin", "tandem-dev").await);
     let query = ticket(node, &other).await;
     let mut sockets =
@@ -107,15 +109,15 @@ async fn a_socket_ends_with_the_login_that_opened_it(node: &Stock) {
     while !next(&mut stays).await.is_pong() {}
 }
 
-async fn what_a_client_sends_is_ignored_within_bounds(node: &Stock) {
-    let mut talks = connect(node, "", &node.admin).await.unwrap();
+async fn client_messages_are_ignored_up_to_a_limit(node: &Fixture) {
+    let mut flooding = connect(node, "", &node.admin).await.unwrap();
     for _ in 0..100 {
-        // The node may have closed by now.
-        let _ = talks.send(Message::text("{\"subscribe\":\"all\"}")).await;
+        // The node may already have closed the socket.
+        let _ = flooding.send(Message::text("{\"subscribe\":\"all\"}")).await;
     }
-    assert_eq!(end(&mut talks).await, "too many frames");
+    assert_eq!(end(&mut flooding).await, "too many frames");
     let mut large = connect(node, "", &node.admin).await.unwrap();
     let _ = large.send(Message::text("x".repeat(100_000))).await;
     let closed = async { while large.next().await.is_some_and(|message| message.is_ok()) {} };
-    tokio::time::timeout(PATIENCE, closed).await.expect("a large frame ends it");
+    tokio::time::timeout(TIMEOUT, closed).await.expect("a large frame ends it");
 }

@@ -1,7 +1,7 @@
-//! The second step of a login, in either of its forms.
+//! The second step of a 2FA login, with a challenge or with the password.
 
-use crate::http_access::permissions::is_credential_error;
-use crate::http_access::stock::{Stock, refusal};
+use crate::http_access::fixture::{Fixture, refusal};
+use crate::http_access::permissions::assert_unauthorized;
 use crate::support::totp::code_at;
 use gateway::clock;
 use serde_json::{Value, json};
@@ -9,8 +9,8 @@ use serde_json::{Value, json};
 const LOGIN: &str = "/api/v1/auth/login";
 const SECOND: &str = "/api/v1/auth/totp/login";
 
-/// Gives the administrator a second factor; its recovery codes.
-async fn set_up(node: &Stock) -> Vec<String> {
+/// Enables 2FA for the administrator and returns the recovery codes.
+async fn set_up(node: &Fixture) -> Vec<String> {
     let admin = [("authorization", node.admin.as_str())];
     let setup = node.send("POST", "/api/v1/auth/totp/setup", &admin, &Value::Null).await.body;
     let code = code_at(setup["data"]["secret"].as_str().unwrap(), clock::wall());
@@ -19,25 +19,25 @@ async fn set_up(node: &Stock) -> Vec<String> {
     serde_json::from_value(setup["data"]["recovery_codes"].clone()).unwrap()
 }
 
-async fn challenge(node: &Stock) -> Value {
+async fn challenge(node: &Fixture) -> Value {
     let first = json!({ "username": "admin", "password": "tandem-dev" });
     node.send("POST", LOGIN, &[], &first).await.body["challenge"].take()
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_second_step_takes_a_challenge_or_the_password_and_few_guesses() {
-    let node = Stock::start().await;
+async fn the_second_step_accepts_a_challenge_or_the_password_and_limits_attempts() {
+    let node = Fixture::start().await;
     let codes = set_up(&node).await;
     let first = challenge(&node).await;
     let bearer = format!("Bearer {}", first.as_str().unwrap());
     let me = node.send("GET", "/api/v1/auth/me", &[("authorization", &bearer)], &Value::Null).await;
-    is_credential_error(&me, "a challenge is no token");
+    assert_unauthorized(&me, "a challenge is not an access token");
     for body in [
         json!({ "challenge": first, "code": codes[0] }),
         json!({ "username": "admin", "password": "tandem-dev", "totp_code": codes[1] }),
     ] {
-        let answer = node.send("POST", SECOND, &[], &body).await;
-        assert_eq!((answer.status, &answer.body["role"]), (200, &json!("admin")), "{body}");
+        let reply = node.send("POST", SECOND, &[], &body).await;
+        assert_eq!((reply.status, &reply.body["role"]), (200, &json!("admin")), "{body}");
     }
     let code = &codes[2];
     for (body, status, why) in [
@@ -48,18 +48,19 @@ async fn a_second_step_takes_a_challenge_or_the_password_and_few_guesses() {
         (json!({ "challenge": first }), 422, "invalid"),
         (json!({ "username": "admin", "password": "x", "code": code }), 401, "bad_credentials"),
     ] {
-        let answer = node.send("POST", SECOND, &[], &body).await;
-        let (got, code, _) = refusal(&answer);
+        let reply = node.send("POST", SECOND, &[], &body).await;
+        let (got, code, _) = refusal(&reply);
         assert_eq!((got, code), (status, why), "{body}");
     }
 
-    // Two of these were guesses. A right password does not pay for more than three others.
+    // Two of these counted as failed attempts. A correct password does not reset the count, so three more cause a
+    // lockout.
     for n in 0..3 {
         let guess = json!({ "challenge": challenge(&node).await, "code": format!("x{n}") });
-        let answer = node.send("POST", SECOND, &[], &guess).await;
-        assert_eq!(refusal(&answer).1, "bad_code");
+        let reply = node.send("POST", SECOND, &[], &guess).await;
+        assert_eq!(refusal(&reply).1, "bad_code");
     }
     let right = json!({ "username": "admin", "password": "tandem-dev" });
-    let answer = node.send("POST", LOGIN, &[], &right).await;
-    assert_eq!(refusal(&answer).1, "locked_out");
+    let reply = node.send("POST", LOGIN, &[], &right).await;
+    assert_eq!(refusal(&reply).1, "locked_out");
 }

@@ -1,35 +1,35 @@
-//! `If-Match` at every operation: it is kept, or refused as without meaning.
+//! `If-Match` on every operation: it is either enforced or rejected as unsupported.
 
-use crate::http_access::stock::{Stock, in_order, refusal};
+use crate::http_access::fixture::{Fixture, in_order, refusal};
 use crate::support::operations::operations;
 
 #[tokio::test(flavor = "multi_thread")]
-async fn every_write_takes_a_version_or_says_that_it_has_none() {
-    let mut node = Stock::start().await;
+async fn every_operation_enforces_or_rejects_if_match() {
+    let mut node = Fixture::start().await;
     let (admin, mut versioned) = (node.admin.clone(), 0);
     let others = operations().into_iter().filter(|operation| operation.needs().is_none());
     for operation in others.chain(in_order()) {
-        // Whoever watches a node is not asked for anything.
+        // The monitoring endpoints ignore the header.
         if operation.is_declined() || ["/metrics", "/api/v1/health"].contains(&&*operation.path) {
             continue;
         }
         let row = operation.name();
-        let before = (operation.method != "GET").then(|| node.standing());
+        let before = (operation.method != "GET").then(|| node.snapshot());
         let old = node.perform(&operation, &admin, &[("if-match", "\"1\"")]).await;
         let want = if operation.is_versioned() {
             (412, "precondition_failed")
         } else {
             (400, "bad_request")
         };
-        let (status, code, words) = refusal(&old);
-        assert_eq!((status, code), want, "{row}: {words}");
+        let (status, code, message) = refusal(&old);
+        assert_eq!((status, code), want, "{row}: {message}");
         versioned += usize::from(operation.is_versioned());
         if let Some(before) = before {
             let new = node.perform(&operation, &admin, &[("if-none-match", "*")]).await;
             assert_eq!(refusal(&new).1, "bad_request", "{row}");
-            node.is_as_before(&before);
+            node.assert_unchanged(&before);
             if operation.needs().is_some() {
-                // Later ones are about what it makes, or can do without what it removes.
+                // Perform the operation, since later ones may need the object that it creates.
                 node.perform(&operation, &admin, &[]).await;
             }
         }

@@ -1,19 +1,19 @@
-//! What a node refuses, and what it says of it.
+//! Error responses to malformed requests and unknown objects.
 
 use crate::http_contract::https::HttpsClient;
-use crate::support::site::{Site, answer};
+use crate::support::site::{Site, send_request};
 use api::ApiError;
 use futures::stream;
 use serde_json::Value;
 use std::time::Duration;
 use tokio::time::interval;
 
-/// Method, path, body, status, code, and a part of the text. `ID` is a session.
+/// Method, path, body, expected status, error code and message fragment. `ID` stands for a session id.
 type Row = (&'static str, &'static str, &'static str, u16, &'static str, &'static str);
 
 const RATE: &str = "subscribers/ID/rate";
 
-const UNREADABLE: [Row; 25] = [
+const MALFORMED: [Row; 25] = [
     ("PUT", RATE, "{", 400, "bad_request", "EOF"),
     ("PUT", RATE, r#"{"rate_down":1,"rate_up":1}x"#, 400, "bad_request", "not JSON"),
     ("PUT", RATE, "[]", 422, "invalid", "invalid length 0"),
@@ -41,7 +41,7 @@ const UNREADABLE: [Row; 25] = [
     ("POST", "cluster/admit", "{}", 422, "invalid", "missing field `token`"),
 ];
 
-const ABSENT: [Row; 13] = [
+const NOT_FOUND: [Row; 13] = [
     ("GET", "subscribers/999", "", 404, "not_found", "subscriber 999 not found"),
     ("DELETE", "subscribers/999", "", 404, "not_found", "subscriber 999 not found"),
     (
@@ -65,37 +65,37 @@ const ABSENT: [Row; 13] = [
 ];
 
 async fn check_table(https: &HttpsClient, session: &str) {
-    for (method, path, body, status, code, part) in UNREADABLE.into_iter().chain(ABSENT) {
-        let refused = https.ask(method, &path.replace("ID", session), body).await;
+    for (method, path, body, status, code, part) in MALFORMED.into_iter().chain(NOT_FOUND) {
+        let refused = https.call(method, &path.replace("ID", session), body).await;
         let (got_status, got_code, text) = refused.refusal();
         assert_eq!((got_status, got_code), (status, code), "{method} {path} {body}: {text}");
         assert!(text.contains(part), "{method} {path} {body}: {text}");
     }
     let long = format!(r#"{{"rate_down":1,"rate_up":1{}}}"#, " ".repeat(70_000));
-    let refused = https.ask("PUT", &RATE.replace("ID", session), &long).await;
+    let refused = https.call("PUT", &RATE.replace("ID", session), &long).await;
     assert_eq!((refused.status, refused.refusal().1), (413, "too_large"));
     for key in ["", "a b", &"k".repeat(129)] {
         let request = https.request("DELETE", &format!("subscribers/{session}"), "");
         let request = request.header("idempotency-key", key).header("x-request-id", "r-1");
-        let refused = answer(request).await;
+        let refused = send_request(request).await;
         assert_eq!(refused.refusal().1, "bad_request", "{key:?}");
         assert_eq!(refused.header("x-request-id"), Some("r-1"));
     }
 }
 
-/// Sends a body that always gets on, and never comes to an end.
+/// Sends an endless body at one byte per second.
 async fn check_slow(https: &HttpsClient, method: &str, path: &str) {
-    let octets = stream::unfold(interval(Duration::from_secs(1)), async |mut clock| {
+    let bytes = stream::unfold(interval(Duration::from_secs(1)), async |mut clock| {
         clock.tick().await;
         Some((Ok::<_, std::io::Error>(" "), clock))
     });
     let request = https.request(method, path, "").header("content-type", "application/json");
-    let refused = answer(request.body(reqwest::Body::wrap_stream(octets))).await;
+    let refused = send_request(request.body(reqwest::Body::wrap_stream(bytes))).await;
     assert_eq!((refused.status, refused.refusal().1), (408, "too_slow"), "{method} {path}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_cannot_be_read_is_refused_with_its_place_and_changes_nothing() {
+async fn a_malformed_request_is_refused_with_its_field_and_changes_nothing() {
     let site = Site::start(&[]).await;
     let https = HttpsClient::of(&site).await;
     let sessions = https.data("GET", "subscribers", &Value::Null).await;
@@ -110,7 +110,7 @@ async fn what_cannot_be_read_is_refused_with_its_place_and_changes_nothing() {
 }
 
 #[test]
-fn the_cause_of_an_internal_error_is_not_told() {
+fn the_cause_of_an_internal_error_is_not_disclosed() {
     let body = serde_json::to_string(&ApiError::internal("secret path").body()).unwrap();
     assert!(!body.contains("secret path"), "{body}");
 }

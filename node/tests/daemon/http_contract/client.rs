@@ -1,4 +1,4 @@
-//! The typed client with a real node, and with servers that misbehave.
+//! The typed client against a real node and against misbehaving servers.
 
 use crate::http_contract::trust;
 use crate::support::site::Site;
@@ -17,9 +17,9 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use tower::ServiceExt as _;
 
-const PATIENCE: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 
-/// Serves it without TLS on loopback; the URL.
+/// Serves `router` over plain HTTP on loopback and returns its URL.
 async fn serve(router: Router) -> String {
     let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
     let url = format!("http://{}", listener.local_addr().unwrap());
@@ -28,27 +28,27 @@ async fn serve(router: Router) -> String {
     url
 }
 
-/// A node that answers every request with this refusal; its URL, and how often it was asked.
+/// Starts a server that returns this error for every request. Returns its URL and its request counter.
 async fn refusing(refusal: ApiError) -> (String, Arc<AtomicUsize>) {
-    let asked = Arc::new(AtomicUsize::new(0));
-    let count = asked.clone();
+    let requests = Arc::new(AtomicUsize::new(0));
+    let count = requests.clone();
     let refuse = move || {
         count.fetch_add(1, Ordering::Relaxed);
         std::future::ready(refusal.clone())
     };
-    (serve(Router::new().fallback(refuse)).await, asked)
+    (serve(Router::new().fallback(refuse)).await, requests)
 }
 
-/// A node that has no groups, and nothing else.
-fn well() -> Router {
+/// Returns a mock node that serves only an empty group list.
+fn healthy() -> Router {
     let none = async || Json(Envelope::new(GroupList { groups: vec![], count: 0 }));
     Router::new()
         .route("/api/v1/groups", get(none))
         .fallback(async |uri: Uri| ApiError::not_found(uri.to_string()))
 }
 
-/// A URL at which nobody listens.
-pub(crate) async fn nobody() -> String {
+/// Returns a URL at which nothing listens.
+pub(crate) async fn dead_url() -> String {
     let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
     format!("http://{}", listener.local_addr().unwrap())
 }
@@ -64,7 +64,7 @@ fn client(urls: &[&String], token: Option<&String>, timeout: Duration) -> Client
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_node_that_is_trusted_is_asked_with_all_that_calls_say() {
+async fn the_client_sends_all_parameters_to_a_trusted_node() {
     let site = Site::start(&[]).await;
     trust::check(&site).await;
     let c = site.client().await;
@@ -105,12 +105,12 @@ async fn a_node_that_is_trusted_is_asked_with_all_that_calls_say() {
     let done = once.disconnect(id).await.unwrap();
     assert_eq!(done.data.reason, "admin_reset");
     assert!(done.revision > changed.revision);
-    assert_eq!(once.disconnect(id).await.unwrap(), done, "the key goes along");
+    assert_eq!(once.disconnect(id).await.unwrap(), done, "the idempotency key is sent");
 }
 
 #[tokio::test]
-async fn a_local_read_says_so() {
-    let c = client(&[&serve(well()).await], None, PATIENCE);
+async fn a_local_read_sets_the_consistency_parameter() {
+    let c = client(&[&serve(healthy()).await], None, TIMEOUT);
     for (level, query) in [(ReadLevel::Local, "?consistency=local"), (ReadLevel::Linearizable, "")]
     {
         let totals = c.subscriber_totals(level).await.unwrap_err().to_string();
@@ -121,11 +121,11 @@ async fn a_local_read_says_so() {
 }
 
 #[tokio::test]
-async fn a_node_that_cannot_serve_is_passed_over_and_a_refusal_is_final() {
-    let well = serve(well()).await;
-    let client = |urls: &[&String]| client(urls, None, PATIENCE);
-    let (dead, dead_too) = (nobody().await, nobody().await);
-    assert_eq!(client(&[&dead, &well]).groups().await.unwrap().data.count, 0);
+async fn an_unavailable_node_is_skipped_and_a_refusal_is_final() {
+    let healthy = serve(healthy()).await;
+    let client = |urls: &[&String]| client(urls, None, TIMEOUT);
+    let (dead, dead_too) = (dead_url().await, dead_url().await);
+    assert_eq!(client(&[&dead, &healthy]).groups().await.unwrap().data.count, 0);
     match client(&[&dead, &dead_too]).groups().await {
         Err(ClientError::Unreachable { tried }) => {
             let urls: Vec<_> = tried.iter().map(|(url, _)| url).collect();
@@ -144,12 +144,12 @@ async fn a_node_that_cannot_serve_is_passed_over_and_a_refusal_is_final() {
     ];
     for (refusal, retry_after) in refusals {
         let code = refusal.label();
-        let (url, asked) = refusing(refusal).await;
-        let both = client(&[&url, &well]);
+        let (url, requests) = refusing(refusal).await;
+        let both = client(&[&url, &healthy]);
         both.groups().await.unwrap();
-        // The node that answered is asked first from now on.
+        // The client now tries the node that responded first.
         assert_eq!(both.members().await.unwrap_err().code(), Some("not_found"));
-        assert_eq!(asked.load(Ordering::Relaxed), 1, "{code}");
+        assert_eq!(requests.load(Ordering::Relaxed), 1, "{code}");
         match client(&[&url]).groups().await {
             Err(ClientError::Api { status: 503, body, retry_after_s, .. }) => {
                 assert_eq!((body.code.as_str(), retry_after_s), (code, retry_after));
@@ -157,17 +157,17 @@ async fn a_node_that_cannot_serve_is_passed_over_and_a_refusal_is_final() {
             other => panic!("{code}: {other:?}"),
         }
     }
-    // A node without a cluster is no reason to make one while the others are away.
+    // While other nodes are unreachable, an uninitialised node must not suggest that a cluster has to be created.
     let (new, _) = refusing(ApiError::NotInitialised).await;
     let got = client(&[&new, &dead]).groups().await;
     assert!(matches!(got, Err(ClientError::Unreachable { .. })), "{got:?}");
 }
 
 #[tokio::test]
-async fn a_patient_client_waits_for_a_cluster_that_starts_and_tells_what_for() {
-    let (asked, node) = (Arc::new(AtomicUsize::new(0)), well());
+async fn a_patient_client_waits_for_startup_and_reports_progress() {
+    let (requests, node) = (Arc::new(AtomicUsize::new(0)), healthy());
     let late = move |request: Request| {
-        let (n, node) = (asked.fetch_add(1, Ordering::Relaxed), node.clone());
+        let (n, node) = (requests.fetch_add(1, Ordering::Relaxed), node.clone());
         async move {
             let step = format!("{n} of 3 entries applied");
             let starting = ApiError::Starting { step }.into_response();
@@ -175,37 +175,37 @@ async fn a_patient_client_waits_for_a_cluster_that_starts_and_tells_what_for() {
         }
     };
     let url = serve(Router::new().fallback(late)).await;
-    let told = Arc::new(Mutex::new(Vec::new()));
-    let hear = told.clone();
-    let hasty = client(&[&nobody().await, &url], None, PATIENCE);
-    let patient = hasty.with_patience(PATIENCE, move |text| {
-        hear.lock().unwrap().push(text.to_owned());
+    let progress = Arc::new(Mutex::new(Vec::new()));
+    let sink = progress.clone();
+    let impatient = client(&[&dead_url().await, &url], None, TIMEOUT);
+    let patient = impatient.with_patience(TIMEOUT, move |text| {
+        sink.lock().unwrap().push(text.to_owned());
     });
-    assert_eq!(hasty.groups().await.unwrap_err().code(), Some("starting"));
+    assert_eq!(impatient.groups().await.unwrap_err().code(), Some("starting"));
     patient.groups().await.unwrap();
     let want = [1, 2].map(|n| format!("This node is starting: {n} of 3 entries applied"));
-    assert_eq!(*told.lock().unwrap(), want);
+    assert_eq!(*progress.lock().unwrap(), want);
 }
 
 #[tokio::test]
-async fn a_server_that_is_no_node_is_named_as_such_and_gets_no_second_request() {
+async fn a_foreign_server_is_reported_and_its_redirect_is_not_followed() {
     let url = serve(Router::new().fallback(async || "<html>it works</html>")).await;
-    let got = client(&[&url], None, PATIENCE).health().await;
+    let got = client(&[&url], None, TIMEOUT).health().await;
     assert!(matches!(got, Err(ClientError::Foreign { status: 200, .. })), "{got:?}");
 
-    let (elsewhere, asked) = refusing(ApiError::Forbidden).await;
+    let (elsewhere, requests) = refusing(ApiError::Forbidden).await;
     let moved = move |_: HeaderMap| {
         let to = [(LOCATION, elsewhere.clone())];
         std::future::ready((StatusCode::TEMPORARY_REDIRECT, to))
     };
     let url = serve(Router::new().fallback(moved)).await;
-    let got = client(&[&url], Some(&"secret".to_owned()), PATIENCE).groups().await;
+    let got = client(&[&url], Some(&"secret".to_owned()), TIMEOUT).groups().await;
     assert!(matches!(got, Err(ClientError::Foreign { status: 307, .. })), "{got:?}");
-    assert_eq!(asked.load(Ordering::Relaxed), 0, "the credential was for the first server only");
+    assert_eq!(requests.load(Ordering::Relaxed), 0, "the credential was for the first server only");
 }
 
 #[tokio::test]
-async fn a_node_that_is_silent_leaves_the_outcome_unknown() {
+async fn a_timeout_leaves_the_outcome_unknown() {
     let silent = Router::new().fallback(async || std::future::pending::<String>().await);
     let url = serve(silent).await;
     let got = client(&[&url], None, Duration::from_millis(200)).health().await;

@@ -1,6 +1,6 @@
-//! How nodes come to belong to a cluster, what its members are told to do, and what is left without a leader.
+//! Cluster bootstrap and join, member operations, and behaviour without a leader.
 
-use crate::http_contract::client::nobody;
+use crate::http_contract::client::dead_url;
 use crate::http_contract::https::HttpsClient;
 use crate::support::ports::free;
 use crate::support::trio::{Machine, client, config, eventually, init_request, join};
@@ -22,32 +22,32 @@ fn url(machine: &Machine) -> String {
     format!("https://{}", machine.daemon.config.api_addr)
 }
 
-/// Somebody at a node who can read its data directory.
-fn on_site(machine: &Machine) -> HttpsClient {
+/// Returns a client with the node's bootstrap token, which proves access to its data directory.
+fn bootstrap_client(machine: &Machine) -> HttpsClient {
     HttpsClient::at(&url(machine), machine.daemon.bootstrap.expose())
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_node_without_a_cluster_takes_init_or_join_and_nothing_else() {
+async fn a_node_without_a_cluster_accepts_only_init_or_join() {
     let dir = tempfile::tempdir().unwrap();
     let mut config_of_first = config("bng1", NodeRole::Data, dir.path());
     config_of_first.dataplane.as_mut().unwrap().access[0].group = "south".into();
     let first = Machine::start(config_of_first).await;
-    let local = on_site(&first);
+    let local = bootstrap_client(&first);
     assert_eq!(local.data("GET", "health", &NONE).await["status"], "uninitialised");
     let login = r#"{"username":"ann","password":"correct horse"}"#;
     for (method, path, body) in [("GET", "groups", ""), ("POST", "auth/login", login)] {
-        let refused = local.ask(method, path, body).await;
+        let refused = local.call(method, path, body).await;
         assert_eq!(refused.refusal().1, "not_initialised", "{path}");
         assert_eq!(refused.status, 503, "{path}");
     }
     for wrong in ["", "guess"] {
-        let refused = HttpsClient::at(&url(&first), wrong).ask("POST", "cluster/init", INIT).await;
+        let refused = HttpsClient::at(&url(&first), wrong).call("POST", "cluster/init", INIT).await;
         assert_eq!(refused.refusal().1, "unauthorized", "{wrong:?}");
     }
     let mut wrong: Value = serde_json::from_str(INIT).unwrap();
     (wrong["groups"][0]["vrid"], wrong["pools"][1]["gateway"]) = (json!(0), json!("nowhere"));
-    let refused = local.ask("POST", "cluster/init", &wrong.to_string()).await;
+    let refused = local.call("POST", "cluster/init", &wrong.to_string()).await;
     assert_eq!(refused.refusal().1, "invalid");
     let path = |n: usize| refused.body["errors"][n]["path"].as_str();
     assert_eq!(
@@ -55,13 +55,13 @@ async fn a_node_without_a_cluster_takes_init_or_join_and_nothing_else() {
         [Some("groups[0].vrid"), Some("pools[1].gateway"), None]
     );
     wrong["groups"][0]["vrrid"] = json!(1);
-    let refused = local.ask("POST", "cluster/init", &wrong.to_string()).await;
+    let refused = local.call("POST", "cluster/init", &wrong.to_string()).await;
     assert_eq!(refused.body["errors"][0]["path"], "groups[0].vrrid");
 
-    // Init is about the first node only, whoever else could do it.
+    // Init goes only to the first URL and never falls back to another node.
     let init: InitRequest = serde_json::from_str(INIT).unwrap();
     let settings = ClientConfig {
-        urls: vec![nobody().await, url(&first)],
+        urls: vec![dead_url().await, url(&first)],
         token: None,
         trust: TlsTrust::Insecure,
         timeout: Duration::from_secs(30),
@@ -69,26 +69,27 @@ async fn a_node_without_a_cluster_takes_init_or_join_and_nothing_else() {
     let lost = Client::new(settings).unwrap().cluster_init(&init, &first.daemon.bootstrap).await;
     assert!(matches!(lost, Err(ClientError::Unreachable { .. })), "{lost:?}");
 
-    // It brings many subscribers, and may be larger than other requests.
+    // An init request can carry many subscribers, so its size limit is higher.
     let large = format!("{INIT}{}", " ".repeat(3_000_000));
-    let made = local.ask("POST", "cluster/init", &large).await;
-    assert_eq!(made.body["data"]["node_id"], 1, "{}", made.body);
-    assert_eq!(local.ask("POST", "cluster/init", INIT).await.refusal().1, "already_initialised");
+    let created = local.call("POST", "cluster/init", &large).await;
+    assert_eq!(created.body["data"]["node_id"], 1, "{}", created.body);
+    assert_eq!(local.call("POST", "cluster/init", INIT).await.refusal().1, "already_initialised");
 
     let ann = LoginRequest { username: "ann".into(), password: Secret::new("correct horse") };
-    let stranger = client(&first.daemon, None);
-    let admin = stranger.with_token(stranger.login(&ann).await.unwrap().data.access_token);
+    let anonymous = client(&first.daemon, None);
+    let admin = anonymous.with_token(anonymous.login(&ann).await.unwrap().data.access_token);
     admission(&admin).await;
-    let wish = JoinTokenRequest { role: Some(NodeRole::Witness), ..JoinTokenRequest::default() };
-    let ticket = admin.join_token(&wish).await.unwrap().data.token;
+    let token_request =
+        JoinTokenRequest { role: Some(NodeRole::Witness), ..JoinTokenRequest::default() };
+    let ticket = admin.join_token(&token_request).await.unwrap().data.token;
     let second = Machine::start(config("wit", NodeRole::Witness, dir.path())).await;
-    let local = on_site(&second);
-    let refused = local.ask("POST", "cluster/join", r#"{"token":"tandem1.junk"}"#).await;
+    let local = bootstrap_client(&second);
+    let refused = local.call("POST", "cluster/join", r#"{"token":"tandem1.junk"}"#).await;
     assert_eq!(refused.refusal(), (422, "invalid", "token: join token is damaged"));
     let request = api::types::JoinRequest { token: ticket };
     let (at_second, token) = (client(&second.daemon, None), &second.daemon.bootstrap);
     let joined = at_second.cluster_join(&request, token).await.unwrap().data;
-    assert_eq!(joined.cluster_id.0, made.body["data"]["cluster_id"]);
+    assert_eq!(joined.cluster_id.0, created.body["data"]["cluster_id"]);
     let again = at_second.cluster_join(&request, token).await.unwrap_err();
     assert_eq!(again.code(), Some("already_initialised"));
     while !admin.cluster().await.unwrap().data.nodes.iter().all(|node| node.reachable) {}
@@ -98,16 +99,16 @@ async fn a_node_without_a_cluster_takes_init_or_join_and_nothing_else() {
     assert!(refused.to_string().contains("witness"), "{refused}");
 }
 
-/// A token lets one node in, which can be removed again.
+/// A join token admits one node, which can then be removed.
 async fn admission(admin: &Client) {
     let later = admin.join_token(&JoinTokenRequest::default()).await.unwrap().data.expires_at;
-    let wish = JoinTokenRequest {
+    let token_request = JoinTokenRequest {
         ttl_s: Some(60),
         name: Some("late".into()),
         role: Some(NodeRole::Witness),
         replace: false,
     };
-    let token = admin.join_token(&wish).await.unwrap().data;
+    let token = admin.join_token(&token_request).await.unwrap().data;
     assert!((3000..=3540).contains(&(later - token.expires_at)), "an hour, and a minute");
 
     let at = free(3);
@@ -130,7 +131,7 @@ async fn admission(admin: &Client) {
     assert_eq!(admin.members().await.unwrap().data.count, 1);
 }
 
-/// Two data nodes of a cluster, and an administrator's https at each.
+/// Starts a cluster of two data nodes, with an administrator's client for each.
 async fn pair(dir: &Path) -> (Vec<Machine>, Vec<HttpsClient>) {
     let mut machines = Vec::new();
     for name in ["bng1", "bng2"] {
@@ -141,29 +142,29 @@ async fn pair(dir: &Path) -> (Vec<Machine>, Vec<HttpsClient>) {
     machines[0].run(init).await.unwrap();
     let lease = machines[0].daemon.member.get().unwrap().local.lease.status();
     eventually("it serves the group", || (!lease.borrow().open.is_empty()).then_some(())).await;
-    let stranger = client(&machines[0].daemon, None);
+    let anonymous = client(&machines[0].daemon, None);
     let login = LoginRequest { username: "admin".into(), password: Secret::new("test-password") };
-    let token = stranger.login(&login).await.unwrap().data.access_token;
-    join(&stranger.with_token(token.clone()), &machines[1]).await;
+    let token = anonymous.login(&login).await.unwrap().data.access_token;
+    join(&anonymous.with_token(token.clone()), &machines[1]).await;
     let nodes =
         machines.iter().map(|machine| HttpsClient::at(&url(machine), token.expose())).collect();
     (machines, nodes)
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn members_do_as_they_are_told_and_without_a_leader_only_local_reads_are_answered() {
+async fn member_operations_work_and_without_a_leader_only_local_reads_succeed() {
     let dir = tempfile::tempdir().unwrap();
     let (mut machines, nodes) = pair(dir.path()).await;
-    // The other node has to know the members for a lease.
+    // Retry until the other node has known the members for one lease period.
     let moved = loop {
-        let mut moved = nodes[0].ask("POST", "groups/g1/failover", "").await;
+        let mut moved = nodes[0].call("POST", "groups/g1/failover", "").await;
         if !matches!(moved.status, 409 | 503) {
             break moved.body["data"].take();
         }
         clock::until(Some(clock::now() + Duration::from_millis(50))).await;
     };
     assert_eq!((&moved["from"], &moved["to"]), (&json!("bng1"), &json!("bng2")));
-    // Who owns the group would not lead for long.
+    // Transfer to the standby, since the active node would not keep leadership.
     let leader = nodes[0].data("POST", "cluster/leader", &json!({ "to": "bng1" })).await;
     assert_eq!(leader["to"], "bng1");
 
@@ -178,7 +179,7 @@ async fn members_do_as_they_are_told_and_without_a_leader_only_local_reads_are_a
         }
     }
 
-    // One that comes back alone has nobody to follow, and soon says so.
+    // A node that restarts alone has no leader, and reports that promptly.
     machines.pop().unwrap().crash().await;
     let config = machines.pop().unwrap().crash().await;
     let back = Machine::start(Config { profile: Profile::Default, ..config }).await;
@@ -188,8 +189,8 @@ async fn members_do_as_they_are_told_and_without_a_leader_only_local_reads_are_a
         ("GET", "subscribers/1?consistency=linearizable"),
         ("DELETE", "subscribers/1"),
     ];
-    let ask = |(method, path)| nodes[0].ask(method, path, "");
-    for refused in join_all(refused.map(ask)).await {
+    let call = |(method, path)| nodes[0].call(method, path, "");
+    for refused in join_all(refused.map(call)).await {
         assert_eq!((refused.status, refused.refusal().1), (503, "no_leader"));
         assert_eq!(refused.header("retry-after"), Some("1"));
     }

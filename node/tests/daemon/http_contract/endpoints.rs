@@ -1,20 +1,20 @@
-//! Every operation answers in its envelope with what is there. AthenaBNG's are in `node/tests/single/athena.rs`.
+//! Response contents of the native API. The AthenaBNG endpoints are tested in `single/athena.rs`.
 
 use crate::http_contract::https::HttpsClient;
-use crate::support::accountant::dial;
+use crate::support::accounting::connect_pppoe;
 use crate::support::site::Site;
 use model::Session;
 use serde_json::{Value, json};
 
-/// Method, path, body, a place in `data`, and what stands there.
+/// Method, path, body, a JSON pointer into `data`, and the value expected there.
 type Row<'a> = (&'a str, &'a str, Value, &'a str, Value);
 
 const NONE: Value = Value::Null;
 
 async fn check(https: &HttpsClient, rows: &[Row<'_>]) {
-    for (method, path, body, place, want) in rows {
+    for (method, path, body, pointer, want) in rows {
         let data = https.data(method, path, body).await;
-        assert_eq!(data.pointer(place), Some(want), "{method} {path} {body}: {data}");
+        assert_eq!(data.pointer(pointer), Some(want), "{method} {path} {body}: {data}");
     }
 }
 
@@ -24,7 +24,7 @@ async fn sessions(https: &HttpsClient) {
     let second_page = format!("subscribers?limit=2&after={}", id(1));
     let by_address = format!("subscribers?ip={}", all[1]["ip_address"].as_str().unwrap());
     let rate = format!("subscribers/{}/rate", id(0));
-    let words = json!({ "rate_down": "5 Mbit/s", "rate_up": "unlimited" });
+    let text_rates = json!({ "rate_down": "5 Mbit/s", "rate_up": "unlimited" });
     let rows = [
         ("GET", "subscribers?limit=2", NONE, "/next", id(1)),
         ("GET", &second_page, NONE, "/sessions/0/id", id(2)),
@@ -39,8 +39,8 @@ async fn sessions(https: &HttpsClient) {
         ("GET", "subscribers?search=port1.10", NONE, "/count", json!(0)),
         ("GET", "subscribers?order=rate&limit=2", NONE, "/count", json!(2)),
         ("GET", "subscribers/line?username=nobody", NONE, "/steps", json!([])),
-        ("PUT", &rate, words.clone(), "/rate_down", json!(5_000_000)),
-        ("PUT", &rate, words, "/rate_up", json!(0)),
+        ("PUT", &rate, text_rates.clone(), "/rate_down", json!(5_000_000)),
+        ("PUT", &rate, text_rates, "/rate_up", json!(0)),
         ("GET", "leases?limit=1", NONE, "/next", id(1)),
         ("GET", "leases?limit=5", NONE, "/leases/0/hostname", json!("cpe1")),
         ("GET", "pools", NONE, "/pools/2/sessions", json!(2)),
@@ -49,8 +49,8 @@ async fn sessions(https: &HttpsClient) {
     check(https, &rows).await;
 }
 
-/// `session` is the only one behind a shared address.
-async fn translation(https: &HttpsClient, session: &Session) {
+/// Checks the CGNAT endpoints. `session` is the only session behind the public address.
+async fn cgnat(https: &HttpsClient, session: &Session) {
     let block = session.nat.unwrap();
     let holders = |port: u16| format!("cgnat/holders/203.0.113.1?port={port}");
     let (inside, outside) = (holders(block.last_port), holders(block.first_port - 1));
@@ -65,8 +65,8 @@ async fn translation(https: &HttpsClient, session: &Session) {
 }
 
 async fn cluster_and_machine(https: &HttpsClient) {
-    let without = https.ask("POST", "cluster/join-tokens", "null").await;
-    assert_eq!(without.status, 200, "a body that may be left off: {}", without.body);
+    let without = https.call("POST", "cluster/join-tokens", "null").await;
+    assert_eq!(without.status, 200, "the body is optional: {}", without.body);
     let device = json!({ "vlan_id": 100, "parent": "eth2" });
     let route = json!({ "destination": "192.0.2.0/24", "gateway": "10.0.0.9" });
     let rows = [
@@ -173,13 +173,13 @@ async fn configuration(https: &HttpsClient) {
     check(https, &rows).await;
 }
 
-/// A rule is made, reordered, changed and removed.
+/// Creates, reorders, changes and removes a rule.
 async fn firewall(https: &HttpsClient) {
     let block = |port: &str| json!({ "action": "block", "protocol": "udp", "rule_match": { "dst_port": port } });
     let old = https.data("POST", "rules", &block("25")).await["id"].take();
-    let made = https.data("POST", "rules", &block("53")).await;
-    assert_eq!(made["rule_match"]["dst_port"], "53");
-    let id = made["id"].as_str().unwrap();
+    let created = https.data("POST", "rules", &block("53")).await;
+    assert_eq!(created["rule_match"]["dst_port"], "53");
+    let id = created["id"].as_str().unwrap();
     let (rule, order) = (format!("rules/{id}"), json!({ "order": [id, old] }).to_string());
     let some = json!({ "rule_ids": [old] }).to_string();
     let rows = [
@@ -191,26 +191,26 @@ async fn firewall(https: &HttpsClient) {
         ("DELETE", "aliases/nobody", "", 404),
     ];
     for (method, path, body, status) in rows {
-        let answer = https.ask(method, path, body).await;
-        assert_eq!(answer.status, status, "{method} {path} {body}: {}", answer.body);
+        let reply = https.call(method, path, body).await;
+        assert_eq!(reply.status, status, "{method} {path} {body}: {}", reply.body);
     }
     let list = https.data("GET", "rules", &NONE).await;
     assert_eq!(
         (&list["rules"][0]["id"], &list["rules"][0]["status"]),
         (&json!(id), &json!("disabled"))
     );
-    let gone = https.ask("DELETE", &rule, "").await.body;
+    let gone = https.call("DELETE", &rule, "").await.body;
     assert_eq!(gone, json!({ "status": "ok", "data": {}, "message": "Rule removed" }));
-    assert_eq!(https.ask("GET", &rule, "").await.status, 404);
+    assert_eq!(https.call("GET", &rule, "").await.status, 404);
 }
 
-/// Metrics and documentation are open to everybody.
-async fn open_pages(stranger: &HttpsClient) {
+/// Metrics and API documentation need no credential.
+async fn open_pages(anonymous: &HttpsClient) {
     let page = async |path: &str| {
-        let answer = stranger.request("GET", path, "").send().await.unwrap();
-        assert_eq!(answer.status(), 200, "{path}");
-        let kind = answer.headers()["content-type"].to_str().unwrap().to_owned();
-        (kind, answer.text().await.unwrap())
+        let reply = anonymous.request("GET", path, "").send().await.unwrap();
+        assert_eq!(reply.status(), 200, "{path}");
+        let kind = reply.headers()["content-type"].to_str().unwrap().to_owned();
+        (kind, reply.text().await.unwrap())
     };
     let (kind, metrics) = page("/metrics").await;
     assert_eq!(kind, "text/plain; version=0.0.4; charset=utf-8");
@@ -219,15 +219,15 @@ async fn open_pages(stranger: &HttpsClient) {
     assert_eq!(document, serde_json::to_value(server::http::openapi()).unwrap());
     let (_, docs) = page("/api/docs/").await;
     assert!(docs.contains("swagger-ui"), "{docs}");
-    assert!(!docs.contains("://"), "the page loads something from afar: {docs}");
+    assert!(!docs.contains("://"), "the page loads an external resource: {docs}");
     assert!(page("/api/docs/swagger-ui-bundle.js").await.1.len() > 100_000);
-    let moved = stranger.ask("GET", "/api/redoc", "").await;
+    let moved = anonymous.call("GET", "/api/redoc", "").await;
     assert_eq!((moved.status, moved.header("location")), (308, Some("/api/docs")));
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn every_operation_answers_in_its_envelope() {
-    // The first pool in which there is room gives the address of a new session.
+async fn every_operation_responds_in_the_standard_envelope() {
+    // A new session gets its address from the first pool that has a free one.
     let shared = json!({
         "group": "dev", "service": "pppoe", "range": "100.66.0.2-100.66.0.9", "prefix_len": 24,
         "gateway": "100.66.0.1",
@@ -236,8 +236,8 @@ async fn every_operation_answers_in_its_envelope() {
     let site = Site::start(&[("pools.cgnat", shared)]).await;
     let https = HttpsClient::of(&site).await;
     sessions(&https).await;
-    let session = dial(site.daemon.member.get().unwrap(), 1).await;
-    translation(&https, &session).await;
+    let session = connect_pppoe(site.daemon.member.get().unwrap(), 1).await;
+    cgnat(&https, &session).await;
     cluster_and_machine(&https).await;
     dhcp(&https).await;
     configuration(&https).await;

@@ -1,23 +1,23 @@
-//! Somebody who asks a node by HTTPS.
+//! A raw HTTPS client for the API.
 
-use crate::support::site::{Answer, Site, answer};
-use crate::support::trio::PATIENCE;
+use crate::support::site::{Reply, Site, send_request};
+use crate::support::trio::TIMEOUT;
 use gateway::clock;
 use serde_json::Value;
 
-/// One who asks, with a credential.
+/// An HTTPS client with a bearer token.
 pub(crate) struct HttpsClient {
     http: reqwest::Client,
     url: String,
     token: String,
 }
 
-impl Answer {
+impl Reply {
     pub(crate) fn header(&self, name: &str) -> Option<&str> {
         self.headers.get(name).map(|value| value.to_str().unwrap())
     }
 
-    /// Status, code and text of a refusal, which has the shape of all.
+    /// Checks the format of an error response, and returns its status, code and message.
     pub(crate) fn refusal(&self) -> (u16, &str, &str) {
         let body = &self.body;
         assert_eq!(body["status"], "error", "{} {body}", self.status);
@@ -27,7 +27,7 @@ impl Answer {
 }
 
 impl HttpsClient {
-    /// An administrator's.
+    /// Returns a client logged in as administrator.
     pub(crate) async fn of(site: &Site) -> Self {
         Self::at(&site.url, &site.token("admin", "tandem-dev").await)
     }
@@ -39,7 +39,7 @@ impl HttpsClient {
         Self { http: http.build().unwrap(), url: url.to_owned(), token: token.to_owned() }
     }
 
-    /// A request to a path from the root, or below `/api/v1`, with a body that goes as it is.
+    /// Builds a request with an unmodified body. A relative path is below `/api/v1`.
     pub(crate) fn request(&self, method: &str, path: &str, body: &str) -> reqwest::RequestBuilder {
         let root = if path.starts_with('/') { "" } else { "/api/v1/" };
         let url = format!("{}{root}{path}", self.url);
@@ -53,21 +53,22 @@ impl HttpsClient {
         request
     }
 
-    pub(crate) async fn ask(&self, method: &str, path: &str, body: &str) -> Answer {
-        answer(self.request(method, path, body)).await
+    pub(crate) async fn call(&self, method: &str, path: &str, body: &str) -> Reply {
+        send_request(self.request(method, path, body)).await
     }
 
-    /// What stands in the envelope of a good answer. A busy machine may elect a leader at any time, and has done nothing then.
+    /// Returns the `data` of a successful response. Retries on `no_leader`, since a busy machine may start an election
+    /// at any time and the request then has no effect.
     pub(crate) async fn data(&self, method: &str, path: &str, body: &Value) -> Value {
         let text = if body.is_null() { String::new() } else { body.to_string() };
-        let give_up = clock::now() + PATIENCE;
-        let mut answer = self.ask(method, path, &text).await;
-        while answer.body["code"] == "no_leader" && clock::now() < give_up {
-            answer = self.ask(method, path, &text).await;
+        let deadline = clock::now() + TIMEOUT;
+        let mut reply = self.call(method, path, &text).await;
+        while reply.body["code"] == "no_leader" && clock::now() < deadline {
+            reply = self.call(method, path, &text).await;
         }
-        assert!(matches!(answer.status, 200 | 201), "{method} {path} {text}: {}", answer.body);
-        assert_eq!(answer.body["status"], "ok", "{method} {path}");
-        assert_eq!(answer.header("x-request-id").map(str::len), Some(16), "{method} {path}");
-        answer.body["data"].take()
+        assert!(matches!(reply.status, 200 | 201), "{method} {path} {text}: {}", reply.body);
+        assert_eq!(reply.body["status"], "ok", "{method} {path}");
+        assert_eq!(reply.header("x-request-id").map(str::len), Some(16), "{method} {path}");
+        reply.body["data"].take()
     }
 }

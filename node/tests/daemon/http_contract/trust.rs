@@ -1,4 +1,4 @@
-//! Whom the typed client believes to be a node.
+//! Certificate verification in the typed client.
 
 use crate::support::site::Site;
 use api::{Client, ClientConfig, ClientError, TlsTrust};
@@ -11,11 +11,11 @@ fn client(url: &str, trust: TlsTrust) -> Result<Client, ClientError> {
     Client::new(ClientConfig { urls: vec![url.to_owned()], token: None, trust, timeout })
 }
 
-/// Only a trusted node is believed.
+/// Checks which trust settings accept the node's certificate.
 pub(crate) async fn check(site: &Site) {
     let identity = &site.daemon.member.get().unwrap().identity;
     let other = ClusterCa::generate(&ClusterId("other".into())).unwrap().cert_pem;
-    // Its certificate names the address, not this.
+    // The certificate has the IP address, but not this name.
     let renamed = site.url.replace("127.0.0.1", "localhost");
     let ca = |pem: &str| TlsTrust::Ca { pem: pem.to_owned() };
     let pin = |pem: &str| TlsTrust::Fingerprint { sha256: fingerprint(pem) };
@@ -23,19 +23,19 @@ pub(crate) async fn check(site: &Site) {
     let pairs: Vec<_> = sha256.as_bytes().chunks(2).map(String::from_utf8_lossy).collect();
     let colons = TlsTrust::Fingerprint { sha256: pairs.join(":") };
     let rows = [
-        ("its authority", &site.url, ca(&identity.ca_pem), true),
-        ("another authority", &site.url, ca(&other), false),
-        ("its authority, another name", &renamed, ca(&identity.ca_pem), false),
-        ("fingerprint of the authority", &site.url, pin(&identity.ca_pem), true),
+        ("its CA", &site.url, ca(&identity.ca_pem), true),
+        ("another CA", &site.url, ca(&other), false),
+        ("its CA, another name", &renamed, ca(&identity.ca_pem), false),
+        ("fingerprint of the CA", &site.url, pin(&identity.ca_pem), true),
         ("fingerprint with colons", &site.url, colons, true),
-        ("fingerprint of the authority, another name", &renamed, pin(&identity.ca_pem), true),
+        ("fingerprint of the CA, another name", &renamed, pin(&identity.ca_pem), true),
         ("fingerprint of the node", &site.url, pin(&identity.cert_pem), true),
-        ("fingerprint of another authority", &site.url, pin(&other), false),
-        ("system authorities", &site.url, TlsTrust::System, false),
-        ("anybody", &renamed, TlsTrust::Insecure, true),
+        ("fingerprint of another CA", &site.url, pin(&other), false),
+        ("system CAs", &site.url, TlsTrust::System, false),
+        ("no verification", &renamed, TlsTrust::Insecure, true),
     ];
-    for (row, url, trust, believed) in rows {
-        match (client(url, trust).unwrap().health().await, believed) {
+    for (row, url, trust, accepted) in rows {
+        match (client(url, trust).unwrap().health().await, accepted) {
             (Ok(_), true) | (Err(ClientError::Unreachable { .. }), false) => {}
             (other, _) => panic!("{row}: {other:?}"),
         }
@@ -43,7 +43,7 @@ pub(crate) async fn check(site: &Site) {
 }
 
 #[test]
-fn a_client_that_can_trust_nobody_is_not_made() {
+fn invalid_trust_settings_are_rejected() {
     let rows = [
         (TlsTrust::Ca { pem: String::new() }, "holds no certificate"),
         (TlsTrust::Ca { pem: "-----BEGIN CERTIFICATE-----\nx".into() }, "TLS set-up"),

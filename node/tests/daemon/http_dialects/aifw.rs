@@ -1,4 +1,4 @@
-//! The dialect of AiFw: every path that its reference names, and the words that its readers look for.
+//! The AiFw dialect on the main API listener: every path of AiFw's reference, and the fields that its clients read.
 
 use crate::support::site::Site;
 use futures::future::join_all;
@@ -6,12 +6,12 @@ use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// Method and path of every row of the reference.
+/// Method and path of every operation in AiFw's reference.
 pub(crate) const ROWS: &str = include_str!("aifw.txt");
-/// A condition that does not hold by then fails the test.
-const PATIENCE: Duration = Duration::from_secs(30);
+/// Timeout for a condition to become true.
+const TIMEOUT: Duration = Duration::from_secs(30);
 
-/// A path with this in the place of its parameters.
+/// Replaces every parameter of a path with `with`.
 pub(crate) fn filled(path: &str, with: &str) -> String {
     let parts = path.split('/').map(|part| if part.starts_with('{') { with } else { part });
     parts.collect::<Vec<_>>().join("/")
@@ -35,10 +35,10 @@ async fn every_row_of_the_reference_is_served_or_declined() {
         let is_declined = *is_declined.unwrap_or_else(|| panic!("{row} is not in the document"));
         let url = format!("{}{}", site.url, filled(path, "1"));
         let request = site.http.request(method.parse().unwrap(), url).bearer_auth(&admin);
-        // No operation takes this body, so that nothing is changed.
+        // No operation accepts this body, so nothing changes.
         let response = request.json("no object").send().await.unwrap();
         let status = response.status().as_u16();
-        // Some of the others are streams.
+        // Read only error bodies, since some successful responses are endless streams.
         let body = if status < 400 { Value::Null } else { response.json().await.unwrap() };
         let code = body["code"].as_str().unwrap_or_default();
         if is_declined {
@@ -50,34 +50,35 @@ async fn every_row_of_the_reference_is_served_or_declined() {
         is_declined
     };
     let mut declined = Vec::new();
-    for together in ROWS.lines().collect::<Vec<_>>().chunks(16) {
-        declined.extend(join_all(together.iter().map(check)).await);
+    for batch in ROWS.lines().collect::<Vec<_>>().chunks(16) {
+        declined.extend(join_all(batch.iter().map(check)).await);
     }
     let count = declined.iter().filter(|is_declined| **is_declined).count();
     assert_eq!((declined.len(), count), (417, 151));
 }
 
-/// Asks as administrator; the whole body.
-async fn ask(site: &Site, admin: &str, method: &str, path: &str, body: &Value) -> Value {
-    let answer = site.ask(admin, method, path, &[], body).await;
-    assert_eq!(answer.status, 200, "{method} {path}: {}", answer.body);
-    answer.body
+/// Sends a request as administrator and returns the whole response body.
+async fn call(site: &Site, admin: &str, method: &str, path: &str, body: &Value) -> Value {
+    let reply = site.call(admin, method, path, &[], body).await;
+    assert_eq!(reply.status, 200, "{method} {path}: {}", reply.body);
+    reply.body
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn answers_have_the_fields_that_readers_of_the_dialect_look_for() {
+async fn responses_have_the_fields_that_aifw_clients_read() {
     let site = Site::start(&[]).await;
     let admin = site.token("admin", "tandem-dev").await;
-    let get = async |path: &str| ask(&site, &admin, "GET", path, &Value::Null).await["data"].take();
+    let get =
+        async |path: &str| call(&site, &admin, "GET", path, &Value::Null).await["data"].take();
     let named = async |name: &str| {
         let name = json!({ "name": name });
-        let changed = ask(&site, &admin, "PUT", "system/general", &name).await;
+        let changed = call(&site, &admin, "PUT", "system/general", &name).await;
         changed["data"]["version"].as_u64().unwrap()
     };
     let (one, two) = (named("one").await, named("two").await);
     let hostname = std::fs::read_to_string("/proc/sys/kernel/hostname").unwrap();
     let hostname = hostname.trim().split('.').next().unwrap();
-    for (path, place, want) in [
+    for (path, pointer, want) in [
         ("status", "/serving/0", json!("dev")),
         ("pending", "/firewall", json!(false)),
         ("config/history", "/versions/0/created_by", json!("admin")),
@@ -88,24 +89,24 @@ async fn answers_have_the_fields_that_readers_of_the_dialect_look_for() {
         ("system/info", "/hostname", json!(hostname)),
     ] {
         let data = get(path).await;
-        assert_eq!(data.pointer(place), Some(&want), "{path}: {data}");
+        assert_eq!(data.pointer(pointer), Some(&want), "{path}: {data}");
     }
     assert!(get("status").await["pf_states"].is_u64());
     assert!(get("system/banner").await["motd"].is_string());
     let zones = get("system/timezones").await;
     assert!(zones["timezones"].as_array().unwrap().contains(&json!("UTC")), "{zones}");
-    let saved = ask(&site, &admin, "POST", "config/save", &Value::Null).await;
+    let saved = call(&site, &admin, "POST", "config/save", &Value::Null).await;
     assert!(saved["data"]["version"].as_u64().unwrap() > two, "{saved}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_window_tells_how_long_it_is_open_and_what_stays() {
+async fn a_commit_confirm_window_reports_its_remaining_time_and_version() {
     let site = Site::start(&[]).await;
     let admin = site.token("admin", "tandem-dev").await;
-    let post = async |path: &str| ask(&site, &admin, "POST", path, &Value::Null).await;
+    let post = async |path: &str| call(&site, &admin, "POST", path, &Value::Null).await;
     let left = async || {
         let status = "config/commit-confirm/status";
-        let status = ask(&site, &admin, "GET", status, &Value::Null).await;
+        let status = call(&site, &admin, "GET", status, &Value::Null).await;
         status["data"]["seconds_remaining"].as_u64()
     };
     assert_eq!(left().await, None);
@@ -114,20 +115,21 @@ async fn a_window_tells_how_long_it_is_open_and_what_stays() {
     let at_first = opened["data"]["seconds_remaining"].as_u64().unwrap();
     assert!((290..=300).contains(&at_first), "{opened}");
     let passes = async { while left().await.unwrap() >= at_first {} };
-    tokio::time::timeout(PATIENCE, passes).await.expect("the time left runs down");
+    tokio::time::timeout(TIMEOUT, passes).await.expect("the time left runs down");
 
     let confirm = "config/commit-confirm/confirm";
-    let running = ask(&site, &admin, "GET", "config/version", &Value::Null).await;
+    let running = call(&site, &admin, "GET", "config/version", &Value::Null).await;
     let stays = format!("Confirmed: version {} stays", running["data"]["version"]);
     assert_eq!(post(confirm).await["message"], stays);
     assert_eq!(post(confirm).await["message"], "No pending commit-confirm");
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_cannot_be_set_here_is_refused_and_nothing_is_set() {
+async fn unsupported_settings_are_refused_and_change_nothing() {
     let site = Site::start(&[]).await;
     let admin = site.token("admin", "tandem-dev").await;
-    let get = async |path: &str| ask(&site, &admin, "GET", path, &Value::Null).await["data"].take();
+    let get =
+        async |path: &str| call(&site, &admin, "GET", path, &Value::Null).await["data"].take();
     let before = get("config/version").await;
     let elsewhere = json!({ "version": 1, "interface_map": { "em0": "eth0" } });
     let rows = [
@@ -147,16 +149,16 @@ async fn what_cannot_be_set_here_is_refused_and_nothing_is_set() {
         ("GET", "connections?offset=1000001", Value::Null, 400, "offset must be"),
     ];
     for (method, path, body, status, part) in rows {
-        let refused = site.ask(&admin, method, path, &[], &body).await;
+        let refused = site.call(&admin, method, path, &[], &body).await;
         let message = refused.body["message"].as_str().unwrap();
         assert_eq!(refused.status, status, "{method} {path} {body}: {message}");
         assert!(message.contains(part), "{method} {path} {body}: {message}");
     }
     assert_eq!(get("config/version").await, before);
 
-    // What was read may be sent back.
+    // A response can be sent back as a request.
     let mut general = get("system/general").await;
     general["contact"] = json!("noc");
-    ask(&site, &admin, "PUT", "system/general", &general).await;
+    call(&site, &admin, "PUT", "system/general", &general).await;
     assert_eq!(get("system/general").await, general);
 }

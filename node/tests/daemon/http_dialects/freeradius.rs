@@ -1,4 +1,4 @@
-//! What FreeRADIUS sends through `rlm_rest`, and what it gets.
+//! The FreeRADIUS dialect, tested with the requests that `rlm_rest` sends.
 
 use crate::support::site::Site;
 use reqwest::RequestBuilder;
@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 const TOKEN: &str = "165f9a790787fc38e5cc12c1640db230";
 const FORM: &str = "application/x-www-form-urlencoded";
 const MULTIPART: &str = "multipart/form-data; boundary=x";
-/// As FreeRADIUS sends it: every value a text, and an empty one for what it does not have.
+/// An accounting Start as FreeRADIUS sends it: every value is a string, and a missing one is empty.
 const START: &str = r#"{"status_type":"Start","session_id":"35000006","unique_id":"75058e50",
     "username":"admin","realm":"","nas_ip_address":"172.16.64.91","nas_port_id":"1",
     "nas_port_type":"Async","session_time":"","authentication":"RADIUS","input_octets":"",
@@ -33,12 +33,12 @@ impl Reply {
         serde_json::from_str(&self.text).unwrap_or_else(|e| panic!("{e}: {}", self.text))
     }
 
-    fn seen(&self) -> (u16, &str) {
+    fn status_and_text(&self) -> (u16, &str) {
         (self.status, &self.text)
     }
 
-    /// What is wrong with a field.
-    fn wrong(&self, field: &str) -> String {
+    /// Returns the first validation error of a field.
+    fn field_error(&self, field: &str) -> String {
         assert_eq!(self.status, 400, "{}", self.text);
         let first = self.json()[field][0].as_str().map(str::to_owned);
         first.unwrap_or_else(|| panic!("{field}: {}", self.text))
@@ -49,13 +49,13 @@ async fn start() -> Site {
     Site::start(&[("api.freeradius.token", json!(TOKEN))]).await
 }
 
-/// A node with a subscriber, who has a fixed address.
+/// Starts a node with a subscriber `ann`, who has a static address.
 async fn start_with_ann() -> Site {
     let site = start().await;
     let admin = site.token("admin", "tandem-dev").await;
     let ann = json!({ "password": "correct horse", "address": "100.64.0.9" });
-    let made = site.ask(&admin, "PUT", "subscribers/users/ann", &[], &ann).await;
-    assert!(made.status < 300, "{}", made.body);
+    let created = site.call(&admin, "PUT", "subscribers/users/ann", &[], &ann).await;
+    assert!(created.status < 300, "{}", created.body);
     site
 }
 
@@ -68,13 +68,13 @@ async fn json(site: &Site, path: &str, body: &str) -> Reply {
     post(site, path, "application/json", body.to_owned()).await
 }
 
-/// Asks for sessions.
+/// Queries the accounting sessions.
 async fn sessions(site: &Site, query: &str) -> Reply {
     let url = format!("{}/api/v1/accounting/?token={TOKEN}&{query}", site.url);
     Reply::to(site.http.get(url).header("host", "n1:8443")).await
 }
 
-/// A form with a file, as `curl -F` sends it.
+/// Builds a multipart form with a file, as `curl -F` does.
 fn multipart(fields: &[(&str, &str)], file: &str) -> String {
     let mut body = String::new();
     for (name, value) in fields {
@@ -88,21 +88,25 @@ fn multipart(fields: &[(&str, &str)], file: &str) -> String {
 #[tokio::test(flavor = "multi_thread")]
 async fn every_path_is_served_with_and_without_a_slash() {
     let site = start_with_ann().await;
-    let welcome = json!({ "control:Auth-Type": "Accept", "reply:Framed-IP-Address": "100.64.0.9" });
+    let accept = json!({ "control:Auth-Type": "Accept", "reply:Framed-IP-Address": "100.64.0.9" });
     for path in ["authorize", "freeradius/authorize"] {
         for path in [path.to_owned(), format!("{path}/")] {
             let reply = post(&site, &path, FORM, "username=ann&password=correct+horse").await;
-            assert_eq!((reply.status, reply.json()), (200, welcome.clone()), "{path}");
+            assert_eq!((reply.status, reply.json()), (200, accept.clone()), "{path}");
         }
     }
-    assert_eq!(json(&site, "accounting", START).await.seen(), (201, ""), "the first report");
+    assert_eq!(
+        json(&site, "accounting", START).await.status_and_text(),
+        (201, ""),
+        "the first report"
+    );
     for (path, body, status) in [
         ("postauth", r#"{"username":"ann","reply":"Access-Accept"}"#, 201),
         ("accounting", START, 200),
     ] {
         for path in [path.to_owned(), format!("{path}/"), format!("freeradius/{path}/")] {
             let reply = json(&site, &path, body).await;
-            assert_eq!(reply.seen(), (status, ""), "{path}");
+            assert_eq!(reply.status_and_text(), (status, ""), "{path}");
             let kind = reply.headers.get("content-type");
             assert_eq!(kind, None, "{path}: rlm_rest would read it");
         }
@@ -116,7 +120,7 @@ async fn every_path_is_served_with_and_without_a_slash() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_refused_user_is_an_empty_answer_or_a_reject() {
+async fn a_refused_user_gets_an_empty_response_or_a_reject() {
     let site = start_with_ann().await;
     let chap = |response: &str| {
         json!({
@@ -125,10 +129,10 @@ async fn a_refused_user_is_an_empty_answer_or_a_reject() {
         })
         .to_string()
     };
-    // MD5 over 7, the password and the challenge.
+    // MD5 of the CHAP id 7, the password and the challenge.
     let right = json(&site, "authorize", &chap("add01f727637e0407f8431d64836ecd3")).await;
     assert_eq!(right.json()["control:Auth-Type"], "Accept");
-    let strangers = [
+    let bad_logins = [
         chap("add01f727637e0407f8431d64836ecd4"),
         chap("add0"),
         r#"{"username":"ann","password":"wrong"}"#.to_owned(),
@@ -136,11 +140,11 @@ async fn a_refused_user_is_an_empty_answer_or_a_reject() {
         "{}".to_owned(),
         String::new(),
     ];
-    for body in &strangers {
-        assert_eq!(json(&site, "authorize", body).await.seen(), (200, ""), "{body}");
+    for body in &bad_logins {
+        assert_eq!(json(&site, "authorize", body).await.status_and_text(), (200, ""), "{body}");
     }
     site.set(&[("api.freeradius.authorize_reject", json!(true))]).await;
-    for body in &strangers {
+    for body in &bad_logins {
         let reply = json(&site, "authorize", body).await;
         let want = json!({ "control:Auth-Type": "Reject" });
         assert_eq!((reply.status, reply.json()), (401, want), "{body}");
@@ -148,9 +152,9 @@ async fn a_refused_user_is_an_empty_answer_or_a_reject() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn only_the_token_opens_and_it_opens_nothing_else() {
+async fn only_the_dialect_token_is_accepted_and_only_for_the_dialect() {
     let site = Site::start(&[]).await;
-    let ask = async |path: &str, credential: Option<&str>| {
+    let call = async |path: &str, credential: Option<&str>| {
         let mut request = site.http.post(format!("{}/api/v1/{path}", site.url));
         if let Some(value) = credential {
             request = request.header("authorization", value);
@@ -162,8 +166,8 @@ async fn only_the_token_opens_and_it_opens_nothing_else() {
     let invalid = (400, r#"{"detail":"Invalid token"}"#.to_owned());
     let (bearer, open) = (format!("Bearer {TOKEN}"), (200, String::new()));
     let in_query = format!("authorize/?token={TOKEN}");
-    assert_eq!(ask("authorize", Some(&bearer)).await, failed, "no token is configured");
-    assert_eq!(ask("authorize/?token=", None).await, failed);
+    assert_eq!(call("authorize", Some(&bearer)).await, failed, "no token is configured");
+    assert_eq!(call("authorize/?token=", None).await, failed);
 
     site.set(&[("api.freeradius.token", json!(TOKEN))]).await;
     let admin = format!("Bearer {}", site.token("admin", "tandem-dev").await);
@@ -174,14 +178,14 @@ async fn only_the_token_opens_and_it_opens_nothing_else() {
         ("authorize", Some(TOKEN), &invalid),
         (&in_query, None, &open),
         ("authorize", Some(&format!("{bearer}, x")), &open),
-        // A header goes before the query.
+        // The header takes precedence over the query.
         (&in_query, Some("Bearer x"), &failed),
     ] {
-        assert_eq!(ask(path, credential).await, *want, "{path} {credential:?}");
+        assert_eq!(call(path, credential).await, *want, "{path} {credential:?}");
     }
     for path in ["subscribers", "radius/users"] {
-        let shut = site.ask(TOKEN, "GET", path, &[], &Value::Null).await;
-        assert_eq!(shut.status, 401, "{path}");
+        let refused = site.call(TOKEN, "GET", path, &[], &Value::Null).await;
+        assert_eq!(refused.status, 401, "{path}");
     }
 }
 
@@ -194,9 +198,9 @@ async fn a_report_is_read_as_freeradius_writes_it() {
     assert_eq!(post(&site, "accounting/", FORM, form).await.status, 201);
     for status in ["Accounting-On", "Accounting-Off"] {
         let reply = json(&site, "accounting", &json!({ "status_type": status }).to_string()).await;
-        assert_eq!(reply.seen(), (200, ""), "{status}");
+        assert_eq!(reply.status_and_text(), (200, ""), "{status}");
     }
-    let kept = sessions(&site, "").await.json();
+    let stored = sessions(&site, "").await.json();
     let rows = [
         (0, "unique_id", json!("75058e50")),
         (0, "nas_port_id", json!("1")),
@@ -206,25 +210,25 @@ async fn a_report_is_read_as_freeradius_writes_it() {
         (1, "start_time", json!("2018-03-10T13:44:17.234Z")),
     ];
     for (at, field, want) in rows {
-        assert_eq!(kept[at][field], want, "{field}: {kept}");
+        assert_eq!(stored[at][field], want, "{field}: {stored}");
     }
-    // The fields of the original's documentation.
+    // The fields that the original API documents.
     let documented = "called_station_id nas_port_type groupname id realm terminate_cause nas_ip_address \
         authentication stop_time nas_port_id service_type username update_time connection_info_stop start_time \
         output_octets calling_station_id input_octets interval session_time session_id connection_info_start \
         framed_protocol framed_ip_address unique_id";
     for field in documented.split_whitespace() {
-        assert!(kept[0].get(field).is_some(), "{field}");
+        assert!(stored[0].get(field).is_some(), "{field}");
     }
-    assert_eq!(kept.as_array().unwrap().len(), 2, "{kept}");
+    assert_eq!(stored.as_array().unwrap().len(), 2, "{stored}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_is_wrong_is_told_by_field() {
+async fn validation_errors_are_reported_per_field() {
     let site = start().await;
     let reply = json(&site, "accounting", "{}").await;
     for field in ["status_type", "session_id", "unique_id", "nas_ip_address"] {
-        assert_eq!(reply.wrong(field), "This field is required.");
+        assert_eq!(reply.field_error(field), "This field is required.");
     }
     let body = json!({
         "status_type": "Pause", "session_id": "", "unique_id": "x".repeat(300),
@@ -240,10 +244,10 @@ async fn what_is_wrong_is_told_by_field() {
         ("start_time", "wrong format"),
         ("realm", "Control characters"),
     ] {
-        assert!(reply.wrong(field).contains(part), "{field}: {}", reply.text);
+        assert!(reply.field_error(field).contains(part), "{field}: {}", reply.text);
     }
     let object = json(&site, "accounting", r#"{"username":{}}"#).await;
-    assert_eq!(object.wrong("username"), "Not a valid string.");
+    assert_eq!(object.field_error("username"), "Not a valid string.");
     let large = "x".repeat(70_000);
     for (kind, body, status) in
         [("application/json", "{", 400), ("text/plain", "x", 415), (FORM, large.as_str(), 413)]
@@ -267,7 +271,7 @@ async fn what_is_wrong_is_told_by_field() {
         (&many, "at most 10000"),
     ] {
         let reply = post(&site, "batch", MULTIPART, multipart(&fields, file)).await;
-        assert!(reply.wrong("csvfile").contains(part), "{file:.40}: {}", reply.text);
+        assert!(reply.field_error("csvfile").contains(part), "{file:.40}: {}", reply.text);
     }
     let good = json!({ "name": "b", "strategy": "prefix", "prefix": "x", "number_of_users": 1 });
     for (field, value, part) in [
@@ -281,15 +285,19 @@ async fn what_is_wrong_is_told_by_field() {
         let mut body = good.clone();
         body[field] = value;
         let reply = json(&site, "batch", &body.to_string()).await;
-        assert!(reply.wrong(field).contains(part), "{body}: {}", reply.text);
+        assert!(reply.field_error(field).contains(part), "{body}: {}", reply.text);
     }
-    assert_eq!(json(&site, "batch", &good.to_string()).await.status, 201, "none was made before");
+    assert_eq!(
+        json(&site, "batch", &good.to_string()).await.status,
+        201,
+        "the refused requests created no batch"
+    );
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn sessions_are_listed_by_page_and_by_what_is_asked_for() {
+async fn sessions_are_paginated_and_filtered() {
     let site = start().await;
-    let tell = async |id: &str, more: Value| {
+    let send_report = async |id: &str, more: Value| {
         let mut report = json!({
             "status_type": "Stop", "session_id": "s", "unique_id": id, "nas_ip_address": "192.0.2.1"
         });
@@ -298,7 +306,7 @@ async fn sessions_are_listed_by_page_and_by_what_is_asked_for() {
         assert_eq!(reply.status, 201, "{id}: {}", reply.text);
     };
     for n in 0..25 {
-        tell(&format!("s{n}"), json!({ "username": "admin" })).await;
+        send_report(&format!("s{n}"), json!({ "username": "admin" })).await;
     }
     let link = |page: u32, rel: &str| {
         format!("<https://n1:8443/api/v1/accounting/?username=admin&page={page}>; rel=\"{rel}\"")
@@ -312,24 +320,24 @@ async fn sessions_are_listed_by_page_and_by_what_is_asked_for() {
     ] {
         let page = sessions(&site, query).await;
         assert_eq!(page.json().as_array().unwrap().len(), count, "{query}");
-        let told = page.headers.get("link").map(|links| links.to_str().unwrap().to_owned());
-        assert_eq!(told, links, "{query}");
+        let header = page.headers.get("link").map(|links| links.to_str().unwrap().to_owned());
+        assert_eq!(header, links, "{query}");
     }
     let beyond = sessions(&site, "page=4").await;
-    assert_eq!(beyond.seen(), (404, r#"{"detail":"Invalid page."}"#));
+    assert_eq!(beyond.status_and_text(), (404, r#"{"detail":"Invalid page."}"#));
 
     let at = |station: &str, start: &str, stop: &str| {
         json!({
             "username": "carl", "called_station_id": station, "start_time": start, "stop_time": stop
         })
     };
-    tell("whole", at("c", "2018-03-10T08:00:00Z", "2018-03-10T09:00:00Z")).await;
-    tell("elsewhere", at("d", "2018-03-10T07:00:00Z", "2018-03-10T09:00:00Z")).await;
-    tell("early", at("c", "2018-03-09T23:00:00Z", "2018-03-10T09:00:00Z")).await;
-    tell("late", at("c", "2018-03-10T22:00:00Z", "2018-03-11T01:00:00Z")).await;
+    send_report("whole", at("c", "2018-03-10T08:00:00Z", "2018-03-10T09:00:00Z")).await;
+    send_report("elsewhere", at("d", "2018-03-10T07:00:00Z", "2018-03-10T09:00:00Z")).await;
+    send_report("early", at("c", "2018-03-09T23:00:00Z", "2018-03-10T09:00:00Z")).await;
+    send_report("late", at("c", "2018-03-10T22:00:00Z", "2018-03-11T01:00:00Z")).await;
     let mut open = at("c", "2018-03-10T06:00:00Z", "");
     open["status_type"] = json!("Start");
-    tell("open", open).await;
+    send_report("open", open).await;
     for (query, want) in [
         ("", "late whole elsewhere open early"),
         ("&is_open=true", "open"),
@@ -343,15 +351,15 @@ async fn sessions_are_listed_by_page_and_by_what_is_asked_for() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_batch_is_made_of_a_file_whose_users_come_in() {
+async fn users_imported_from_a_csv_batch_can_log_in() {
     let site = start().await;
     let fields = [("name", "import"), ("strategy", "csv"), ("expiration_date", "2099-12-31")];
     let file =
         "eve,cleartext$secret,eve@example.net,Eve,\"Lee, Jr.\"\r\n,,bob@example.net,Bob,\r\n";
     let reply = post(&site, "batch/", MULTIPART, multipart(&fields, file)).await;
     assert_eq!(reply.status, 201, "{}", reply.text);
-    let made = reply.json();
-    for (place, want) in [
+    let created = reply.json();
+    for (pointer, want) in [
         ("/pdf", Value::Null),
         ("/csvfile", json!("people.csv")),
         ("/expiration_date", json!("2099-12-31")),
@@ -359,10 +367,10 @@ async fn a_batch_is_made_of_a_file_whose_users_come_in() {
         ("/users/1/username", json!("bob")),
         ("/user_credentials/0/0", json!("bob")),
     ] {
-        assert_eq!(made.pointer(place), Some(&want), "{place}: {made}");
+        assert_eq!(created.pointer(pointer), Some(&want), "{pointer}: {created}");
     }
     for (username, password) in
-        [("eve", &json!("secret")), ("bob", &made["user_credentials"][0][1])]
+        [("eve", &json!("secret")), ("bob", &created["user_credentials"][0][1])]
     {
         let body = json!({ "username": username, "password": password }).to_string();
         let reply = json(&site, "authorize", &body).await;

@@ -1,10 +1,10 @@
-//! What programs written for PureNAS ask: everything by GET, with the key in the query.
+//! The PureNAS dialect: every action is a GET with the key in the query.
 
 use crate::support::site::Site;
 use serde_json::{Value, json};
 
 const KEY: &str = "key of the dialect & more";
-/// [`KEY`] in a query.
+/// [`KEY`] as a query string.
 const QUERY: &str = "?key=key+of%20the%20dialect+%26+more";
 
 const ACTION: &str = "Not specified action";
@@ -20,7 +20,7 @@ async fn raw(site: &Site, uri: &str) -> Value {
     response.json().await.unwrap()
 }
 
-/// With the key.
+/// Sends a GET request with the key.
 async fn get(site: &Site, path: &str) -> Value {
     raw(site, &format!("{path}{QUERY}")).await
 }
@@ -30,7 +30,7 @@ fn refused(text: &str) -> Value {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn every_action_says_what_it_did_or_what_it_lacks() {
+async fn every_action_reports_its_result_or_the_invalid_argument() {
     let site = Site::start(&[("api.purenas.key", json!(KEY))]).await;
     let rows = [
         ("subscriber/allow/100.65.200.1", "Added 100.65.200.1 to allowed_clients set"),
@@ -90,14 +90,14 @@ async fn every_action_says_what_it_did_or_what_it_lacks() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_same_is_there_in_the_envelope_of_version_1() {
+async fn the_v1_policy_api_has_the_same_actions() {
     let site = Site::start(&[]).await;
     let admin = site.token("admin", "tandem-dev").await;
     let (none, mac) = (Value::Null, "02:00:00:00:00:01");
     let (allow, disallow) = (json!({ "allowed": true }), json!({ "allowed": false }));
     let rates = json!({ "rate_down": 5, "rate_up": 6 });
     let rows = [
-        // method, path, body, a place in `data`, what stands there
+        // method, path, body, JSON pointer into `data`, expected value
         ("PUT", "subscribers/100.65.200.1/allowed", allow, "/allowed", json!(true)),
         ("PUT", "subscribers/100.65.200.1/mac", json!({ "mac": mac }), "/bound_mac", json!(mac)),
         ("DELETE", "subscribers/100.65.200.1/mac", none.clone(), "/bound_mac", none.clone()),
@@ -109,18 +109,18 @@ async fn the_same_is_there_in_the_envelope_of_version_1() {
         ("DELETE", "bans/icmp/198.51.100.7", none.clone(), "/banned", json!(false)),
         ("GET", "bans", none, "/count", json!(1)),
     ];
-    for (method, path, body, place, want) in rows {
-        let answer = site.ask(&admin, method, &format!("policy/{path}"), &[], &body).await.body;
-        assert_eq!(answer["data"].pointer(place), Some(&want), "{method} {path}: {answer}");
+    for (method, path, body, pointer, want) in rows {
+        let reply = site.call(&admin, method, &format!("policy/{path}"), &[], &body).await.body;
+        assert_eq!(reply["data"].pointer(pointer), Some(&want), "{method} {path}: {reply}");
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn only_a_get_with_the_key_tells_or_does_anything() {
+async fn only_a_get_with_the_key_reads_or_changes_anything() {
     let site = Site::start(&[]).await;
     let admin = site.token("admin", "tandem-dev").await;
     let bans = async || {
-        let list = site.ask(&admin, "GET", "policy/bans", &[], &Value::Null).await;
+        let list = site.call(&admin, "GET", "policy/bans", &[], &Value::Null).await;
         list.body["data"]["count"].as_u64().unwrap()
     };
     let paths = [
@@ -147,7 +147,7 @@ async fn only_a_get_with_the_key_tells_or_does_anything() {
         }
     }
 
-    // Proxies and browsers send HEAD of their own accord.
+    // Proxies and browsers send HEAD requests on their own, so HEAD must have no effect.
     let url = format!("{}/api/ban/ip/198.51.100.1{QUERY}", site.url);
     site.http.head(&url).send().await.unwrap();
     for method in ["POST", "PUT", "DELETE"] {
@@ -158,7 +158,7 @@ async fn only_a_get_with_the_key_tells_or_does_anything() {
     assert_eq!(get(&site, "subscriber/getall").await["100.65.200.1"], Value::Null);
     get(&site, "ban/ip/198.51.100.1").await;
     assert_eq!(bans().await, 1);
-    let trail = site.ask(&admin, "GET", "auth/audit?limit=1", &[], &Value::Null).await.body;
+    let trail = site.call(&admin, "GET", "auth/audit?limit=1", &[], &Value::Null).await.body;
     let record = &trail["data"]["audit"][0];
     assert_eq!((&record["action"], &record["user_id"]), (&json!("policy.ban"), &json!("purenas")));
 

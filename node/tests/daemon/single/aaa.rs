@@ -1,6 +1,6 @@
-//! Accounting servers, and those who change sessions, against a running node without packets.
+//! RADIUS accounting, CoA and Disconnect-Request against a running node.
 
-use crate::support::accountant::{Accountant, SECRET, dial, eventually};
+use crate::support::accounting::{AccountingServer, SECRET, connect_pppoe, eventually};
 use crate::support::ports::free;
 use crate::support::site::Site;
 use ::radius::coa::ErrorCause;
@@ -15,8 +15,9 @@ use std::net::SocketAddr;
 use std::sync::atomic::Ordering;
 use tokio::net::UdpSocket;
 
-/// Asks for a change as a RADIUS server does, at another address than the one that the node's answers would leave from by themselves.
-async fn ask(port: u16, code: Code, attributes: &[(AttributeId, Vec<u8>)]) -> Answer {
+/// Sends a CoA or Disconnect-Request. It goes to 127.0.0.2, so the node must choose the source address of its response
+/// explicitly.
+async fn send_dynamic(port: u16, code: Code, attributes: &[(AttributeId, Vec<u8>)]) -> Answer {
     let address = SocketAddr::from(([127, 0, 0, 2], port));
     let server = Server { address, secret: Secret::new(SECRET) };
     let mut client = Client::new(Config { sockets: 1, ..Config::authentication(vec![server]) });
@@ -41,8 +42,8 @@ async fn ask(port: u16, code: Code, attributes: &[(AttributeId, Vec<u8>)]) -> An
             }
         }
         actions = tokio::select! {
-            heard = socket.recv_from(&mut octets) => {
-                let (len, from) = heard.unwrap();
+            received = socket.recv_from(&mut octets) => {
+                let (len, from) = received.unwrap();
                 client.step(Event::Datagram { socket: 0, from, octets: &octets[..len] }, clock::now())
             }
             () = clock::until(client.deadline()) => client.step(Event::Deadline, clock::now()),
@@ -51,11 +52,11 @@ async fn ask(port: u16, code: Code, attributes: &[(AttributeId, Vec<u8>)]) -> An
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_session_is_accounted_from_its_beginning_to_the_end_that_a_server_asks_for() {
-    let accountant = Accountant::start().await;
+async fn a_session_is_accounted_from_start_through_coa_to_disconnect() {
+    let accounting_server = AccountingServer::start().await;
     let port = free(1).port();
     let server =
-        json!({"address": "127.0.0.1", "port": accountant.address.port(), "secret": SECRET});
+        json!({"address": "127.0.0.1", "port": accounting_server.address.port(), "secret": SECRET});
     let radius = json!({
         "nas_address": "192.0.2.1",
         "accounting": {"servers": {"a": server}, "timeout_s": 3},
@@ -65,39 +66,39 @@ async fn a_session_is_accounted_from_its_beginning_to_the_end_that_a_server_asks
     let member = site.daemon.member.get().unwrap();
     let state = || member.local.store.state();
 
-    // Nobody answers yet, and nothing is lost.
-    let (first, second) = (dial(member, 1).await, dial(member, 2).await);
-    let missed = || accountant.missed.load(Ordering::Acquire) > 1;
-    eventually("the server was asked in vain", || missed().then_some(())).await;
+    // The server does not respond yet, so the records stay queued.
+    let (first, second) = (connect_pppoe(member, 1).await, connect_pppoe(member, 2).await);
+    let missed = || accounting_server.missed.load(Ordering::Acquire) > 1;
+    eventually("requests go unanswered", || missed().then_some(())).await;
     assert_eq!(state().accounting_len(), 2);
-    accountant.is_there.store(true, Ordering::Release);
-    let begun = [accountant.record(0).await, accountant.record(1).await];
+    accounting_server.is_up.store(true, Ordering::Release);
+    let starts = [accounting_server.record(0).await, accounting_server.record(1).await];
     eventually("both have left the log", || (state().accounting_len() == 0).then_some(())).await;
 
     let text = |session: &Session| session.accounting_id().write();
-    let begin = begun.iter().find(|r| r.get(attr::ACCT_SESSION_ID) == Some(&text(&first)[..]));
-    let begin = begin.expect("the first session was told");
-    assert_eq!(begin.get(attr::ACCT_STATUS_TYPE), Some(&[0, 0, 0, 1][..]));
-    assert_ne!(begin.get(attr::ACCT_DELAY_TIME), Some(&[0; 4][..]), "it is old news");
+    let start = starts.iter().find(|r| r.get(attr::ACCT_SESSION_ID) == Some(&text(&first)[..]));
+    let start = start.expect("the first session has a Start");
+    assert_eq!(start.get(attr::ACCT_STATUS_TYPE), Some(&[0, 0, 0, 1][..]));
+    assert_ne!(start.get(attr::ACCT_DELAY_TIME), Some(&[0; 4][..]), "the record was delayed");
 
     let by_id = |session: &Session| (attr::ACCT_SESSION_ID, text(session));
     let rate = (attr::TANDEM_RATE_DOWN, 5_000_000_u64.write());
     let change = [by_id(&first), rate.clone(), (attr::CLASS, vec![7])];
-    assert_eq!(ask(port, Code::CoaRequest, &change).await, Answer::Done);
+    assert_eq!(send_dynamic(port, Code::CoaRequest, &change).await, Answer::Done);
     assert_eq!(state().session(first.id).unwrap().rate.down_bps, 5_000_000);
-    let stranger = [(attr::USER_NAME, b"nobody".to_vec()), rate];
+    let unknown_user = [(attr::USER_NAME, b"nobody".to_vec()), rate];
     let refused = Answer::Refused(Some(ErrorCause::SessionContextNotFound));
-    assert_eq!(ask(port, Code::CoaRequest, &stranger).await, refused);
+    assert_eq!(send_dynamic(port, Code::CoaRequest, &unknown_user).await, refused);
 
     let by_user = [(attr::USER_NAME, b"u1@isp".to_vec())];
-    assert_eq!(ask(port, Code::DisconnectRequest, &by_user).await, Answer::Done);
+    assert_eq!(send_dynamic(port, Code::DisconnectRequest, &by_user).await, Answer::Done);
     assert!(state().session(first.id).is_none() && state().session(second.id).is_some());
-    let end = accountant.record(2).await;
+    let stop = accounting_server.record(2).await;
     for name in [attr::ACCT_SESSION_ID, attr::USER_NAME, attr::NAS_IDENTIFIER, attr::NAS_PORT_ID] {
-        assert_eq!(end.get(name), begin.get(name), "{name}");
+        assert_eq!(stop.get(name), start.get(name), "{name}");
     }
-    assert_eq!(end.get(attr::ACCT_STATUS_TYPE), Some(&[0, 0, 0, 2][..]));
-    assert_eq!(end.get(attr::ACCT_TERMINATE_CAUSE), Some(&[0, 0, 0, 6][..]), "Admin-Reset");
-    assert_eq!(end.get(attr::CLASS), Some(&[7][..]), "as it was changed");
-    assert!(end.get(attr::ACCT_INPUT_OCTETS).is_some());
+    assert_eq!(stop.get(attr::ACCT_STATUS_TYPE), Some(&[0, 0, 0, 2][..]));
+    assert_eq!(stop.get(attr::ACCT_TERMINATE_CAUSE), Some(&[0, 0, 0, 6][..]), "Admin-Reset");
+    assert_eq!(stop.get(attr::CLASS), Some(&[7][..]), "as set by the CoA");
+    assert!(stop.get(attr::ACCT_INPUT_OCTETS).is_some());
 }

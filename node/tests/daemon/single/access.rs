@@ -1,4 +1,4 @@
-//! Access on real nodes: router, log and state, without sockets in front.
+//! Authentication and authorisation on real nodes. Requests go straight to the router, without sockets.
 
 mod cluster;
 mod hostile;
@@ -22,7 +22,7 @@ use tower::ServiceExt as _;
 
 const PASSWORD: &str = "tandem-test";
 
-/// How many logins of a user can be renewed.
+/// Counts a user's refresh token families, one per renewable login.
 fn families(node: &Node, username: &str) -> usize {
     let state = node.state();
     let is_own = |document: &Document| {
@@ -32,7 +32,7 @@ fn families(node: &Node, username: &str) -> usize {
     state.documents(Collection::RefreshToken).filter(|(_, document)| is_own(document)).count()
 }
 
-/// Waits until somebody listens there.
+/// Waits until the address accepts connections.
 async fn listens(address: std::net::SocketAddr) {
     while tokio::net::TcpStream::connect(address).await.is_err() {
         tokio::time::sleep(std::time::Duration::from_millis(5)).await;
@@ -46,13 +46,13 @@ struct Node {
     _dir: TempDir,
 }
 
-struct Answer {
+struct Reply {
     status: StatusCode,
     headers: HeaderMap,
     json: Value,
 }
 
-impl Answer {
+impl Reply {
     #[track_caller]
     fn is(self, status: u16) -> Value {
         assert_eq!(self.status.as_u16(), status, "{}", self.json);
@@ -65,12 +65,12 @@ impl Answer {
 }
 
 impl Node {
-    /// A node of a cluster of its own, with sessions.
+    /// Starts a single-node cluster with simulated sessions.
     async fn new(sessions: u32) -> Self {
         Self::start(sessions, false).await.0
     }
 
-    /// The same, and it listens.
+    /// Starts a node that also listens on its API address.
     async fn serving() -> (Self, tokio::task::JoinHandle<()>) {
         let (node, serving) = Self::start(0, true).await;
         (node, serving.unwrap())
@@ -113,7 +113,7 @@ impl Node {
         path: &str,
         headers: &[(&str, &str)],
         body: String,
-    ) -> Answer {
+    ) -> Reply {
         let mut request = Request::builder().method(method).uri(path);
         for (name, value) in headers {
             request = request.header(*name, *value);
@@ -126,27 +126,27 @@ impl Node {
         let (parts, body) = response.into_parts();
         let body = to_bytes(body, usize::MAX).await.unwrap();
         let json = serde_json::from_slice(&body).unwrap_or(Value::Null);
-        Answer { status: parts.status, headers: parts.headers, json }
+        Reply { status: parts.status, headers: parts.headers, json }
     }
 
-    /// `path` is what stands behind `/api/v1/`.
-    async fn ask(&self, method: &str, path: &str, auth: &str, body: Value) -> Answer {
+    /// Sends a request; `path` is relative to `/api/v1/`.
+    async fn call(&self, method: &str, path: &str, auth: &str, body: Value) -> Reply {
         let body = if body.is_null() { String::new() } else { body.to_string() };
         let path = format!("/api/v1/{path}");
         let headers = if auth.is_empty() { vec![] } else { vec![("authorization", auth)] };
         self.send(method, &path, &headers, body).await
     }
 
-    async fn get(&self, path: &str, auth: &str) -> Answer {
-        self.ask("GET", path, auth, Value::Null).await
+    async fn get(&self, path: &str, auth: &str) -> Reply {
+        self.call("GET", path, auth, Value::Null).await
     }
 
-    async fn login_as(&self, username: &str, password: &str) -> Answer {
+    async fn login_as(&self, username: &str, password: &str) -> Reply {
         let body = json!({ "username": username, "password": password });
-        self.ask("POST", "auth/login", "", body).await
+        self.call("POST", "auth/login", "", body).await
     }
 
-    /// The authorization of an access token.
+    /// Logs in and returns the `Authorization` header.
     async fn auth(&self, username: &str, password: &str) -> String {
         bearer(&self.login_as(username, password).await.is(200))
     }
@@ -158,19 +158,19 @@ impl Node {
     /// Adds a user with password `password`.
     async fn add_user(&self, name: &str, role: &str) {
         let body = json!({ "username": name, "password": "password", "role": role });
-        self.ask("POST", "auth/users", &self.admin().await, body).await.is(201);
+        self.call("POST", "auth/users", &self.admin().await, body).await.is(201);
     }
 
     /// Adds a role.
     async fn add_role(&self, name: &str, permissions: &[&str]) {
         let body = json!({ "name": name, "permissions": permissions });
-        self.ask("POST", "auth/roles", &self.admin().await, body).await.is(201);
+        self.call("POST", "auth/roles", &self.admin().await, body).await.is(201);
     }
 
-    /// The newest audit records.
+    /// Returns the newest audit records.
     async fn audit(&self, count: u32) -> Vec<Value> {
         let auth = self.admin().await;
-        // The login just now is one of them.
+        // Skip the record of the login above.
         let mut page = self.get(&format!("auth/audit?limit={}", count + 1), &auth).await.is(200);
         let mut all: Vec<Value> = serde_json::from_value(page["data"]["audit"].take()).unwrap();
         assert_eq!(all.remove(0)["action"], "login");

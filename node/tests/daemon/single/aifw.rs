@@ -1,4 +1,4 @@
-//! The AiFw dialect on a running node: history and restore, windows, series, a live socket.
+//! The AiFw dialect on a running node: history and restore, commit-confirm, time series and the live WebSocket.
 
 use crate::support::site::args;
 use api::types::LoginRequest;
@@ -20,7 +20,7 @@ use tokio_tungstenite::tungstenite::Message;
 use tokio_tungstenite::tungstenite::client::IntoClientRequest as _;
 use tokio_tungstenite::{WebSocketStream, client_async};
 
-const PATIENCE: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 
 struct Site {
     at: SocketAddr,
@@ -40,7 +40,7 @@ impl Site {
             urls: vec![format!("https://{}", args.listen)],
             token: None,
             trust: TlsTrust::Insecure,
-            timeout: PATIENCE,
+            timeout: TIMEOUT,
         });
         let login = LoginRequest { username: "admin".into(), password: Secret::new("tandem-dev") };
         let token = client.unwrap().login(&login).await.unwrap().data.access_token;
@@ -49,8 +49,8 @@ impl Site {
         Self { at: args.listen, http, token, ca_pem, _data: data }
     }
 
-    /// Status and body of an answer.
-    async fn ask(&self, method: &str, path: &str, body: Value) -> (u16, Value) {
+    /// Sends a request and returns the status and body.
+    async fn call(&self, method: &str, path: &str, body: Value) -> (u16, Value) {
         let url = format!("https://{}/api/v1/{path}", self.at);
         let mut request = self.http.request(method.parse().unwrap(), url);
         request = request.bearer_auth(self.token.expose());
@@ -62,9 +62,9 @@ impl Site {
     }
 
     async fn data(&self, method: &str, path: &str, body: Value) -> Value {
-        let (status, mut answer) = self.ask(method, path, body).await;
-        assert_eq!(status, 200, "{method} {path}: {answer}");
-        answer["data"].take()
+        let (status, mut reply) = self.call(method, path, body).await;
+        assert_eq!(status, 200, "{method} {path}: {reply}");
+        reply["data"].take()
     }
 
     async fn get(&self, path: &str) -> Value {
@@ -77,14 +77,14 @@ impl Site {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_restored_version_runs_at_once_and_the_history_tells() {
+async fn a_restored_version_takes_effect_at_once_and_appears_in_the_history() {
     let site = Site::start().await;
     let before = site.get("config/version").await["version"].as_u64().unwrap();
     let changed = site.data("PUT", "system/general", json!({ "name": "one" })).await;
     let one = changed["version"].as_u64().unwrap();
     assert_eq!((&changed["ok"], &changed["requires_reboot"]), (&json!(true), &json!(false)));
     let same = site.data("PUT", "system/general", json!({ "name": "one" })).await;
-    assert_eq!(same["version"], one, "the same again is no new version");
+    assert_eq!(same["version"], one, "an identical change creates no version");
     site.data("PUT", "system/general", json!({ "name": "two", "contact": "noc" })).await;
 
     let diff = site.get(&format!("config/diff?v1={one}")).await;
@@ -97,7 +97,7 @@ async fn a_restored_version_runs_at_once_and_the_history_tells() {
     assert_eq!(site.name().await, "one");
     site.data("POST", "config/restore", json!({ "version": before })).await;
     assert_eq!(site.name().await, "", "also the version before the first commit");
-    assert_eq!(site.ask("POST", "config/restore", json!({ "version": 1 })).await.0, 404);
+    assert_eq!(site.call("POST", "config/restore", json!({ "version": 1 })).await.0, 404);
 
     let history = site.get("config/history").await;
     let applied = |i: usize| history["versions"][i]["applied"].as_bool().unwrap();
@@ -112,9 +112,9 @@ async fn a_restored_version_runs_at_once_and_the_history_tells() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_export_can_be_imported_unless_somebody_is_editing() {
+async fn an_export_can_be_imported_unless_the_candidate_is_being_edited() {
     let site = Site::start().await;
-    let (status, mut tree) = site.ask("GET", "config/export", Value::Null).await;
+    let (status, mut tree) = site.call("GET", "config/export", Value::Null).await;
     assert_eq!(status, 200);
     tree["system"]["name"] = json!("imported");
     let preview = site.data("POST", "config/import-preview", tree.clone()).await;
@@ -124,7 +124,7 @@ async fn an_export_can_be_imported_unless_somebody_is_editing() {
 
     let edit = json!({ "path": "system.location", "value": "rack 7" });
     site.data("POST", "system/config/set", edit).await;
-    let (status, refused) = site.ask("POST", "config/import", tree).await;
+    let (status, refused) = site.call("POST", "config/import", tree).await;
     assert_eq!(status, 409, "{refused}");
     assert!(refused["message"].as_str().unwrap().contains("admin is editing"), "{refused}");
     let pending = site.get("pending").await;
@@ -132,7 +132,7 @@ async fn an_export_can_be_imported_unless_somebody_is_editing() {
     let check = site.get("config/check").await;
     assert_eq!(check["valid"], true);
     assert!(check["warnings"][0].as_str().unwrap().contains("is not committed"), "{check}");
-    // A single value goes into both, so that the later commit does not undo it.
+    // A direct change goes into both the running configuration and the candidate, so a later commit does not undo it.
     site.data("PUT", "system/banner", json!({ "login_banner": "Hands off" })).await;
     site.data("POST", "config/save", json!({ "comment": "before the move" })).await;
     assert_eq!(site.get("pending").await["count"], 1, "the candidate is still there");
@@ -142,13 +142,13 @@ async fn an_export_can_be_imported_unless_somebody_is_editing() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn changes_in_a_window_go_back_together_unless_confirmed() {
+async fn changes_in_a_window_roll_back_together_unless_confirmed() {
     let site = Site::start().await;
     site.data("PUT", "system/general", json!({ "name": "kept" })).await;
     let arm = json!({ "timeout_secs": 10, "description": "new cable" });
     site.data("POST", "config/commit-confirm", arm.clone()).await;
-    assert_eq!(site.ask("POST", "config/commit-confirm", arm.clone()).await.0, 409);
-    // Neither a change at once nor a commit confirms a window.
+    assert_eq!(site.call("POST", "config/commit-confirm", arm.clone()).await.0, 409);
+    // Neither a direct change nor a commit confirms the window.
     let changed = site.data("PUT", "system/general", json!({ "name": "lost" })).await;
     assert!(changed["warning"].as_str().unwrap().contains("goes back"), "{changed}");
     let edit = json!({ "path": "system.contact", "value": "nobody" });
@@ -162,7 +162,7 @@ async fn changes_in_a_window_go_back_together_unless_confirmed() {
             tokio::task::yield_now().await;
         }
     };
-    tokio::time::timeout(PATIENCE, back).await.expect("it goes back by itself");
+    tokio::time::timeout(TIMEOUT, back).await.expect("automatic rollback");
     assert_eq!(site.get("system/general").await["contact"], "");
     assert_eq!(site.get("config/commit-confirm/status").await["active"], false);
     let history = site.get("config/history").await;
@@ -182,7 +182,7 @@ async fn changes_in_a_window_go_back_together_unless_confirmed() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_node_tells_of_itself() {
+async fn a_node_reports_its_status_and_metrics() {
     let site = Site::start().await;
     let names = site.get("metrics/list").await;
     assert!(names["names"].as_array().unwrap().contains(&json!("traffic.bps_in")), "{names}");
@@ -194,7 +194,7 @@ async fn a_node_tells_of_itself() {
             }
         }
     };
-    let series = tokio::time::timeout(PATIENCE, recorded).await.expect("two seconds are recorded");
+    let series = tokio::time::timeout(TIMEOUT, recorded).await.expect("two seconds are recorded");
     assert_eq!((&series["tier"], &series["interval_secs"]), (&json!("live"), &json!(1)));
     assert_eq!(series["points"][1]["v"], 2.0, "{series}");
     assert!(site.get("metrics").await["values"]["system.memory_used"].as_f64().unwrap() > 0.0);
@@ -208,17 +208,17 @@ async fn a_node_tells_of_itself() {
     assert!(info["disk_total_bytes"].as_u64().unwrap() > 0, "{info}");
     assert!(site.get("system/timezones").await["count"].as_u64().unwrap() > 0);
     let named = json!({ "hostname": "other", "name": "x" });
-    let (status, refused) = site.ask("PUT", "system/general", named).await;
+    let (status, refused) = site.call("PUT", "system/general", named).await;
     assert_eq!(status, 409, "a simulated node leaves the machine alone: {refused}");
     assert_eq!(site.name().await, "");
-    let (status, reload) = site.ask("POST", "reload", Value::Null).await;
+    let (status, reload) = site.call("POST", "reload", Value::Null).await;
     assert_eq!((status, &reload["message"]), (200, &json!("Reloaded on 1 nodes")));
     assert_eq!(site.get("logs").await["node"], "dev");
 }
 
 /// Connects with a ticket, as a browser does.
 async fn watch(site: &Site) -> WebSocketStream<TlsStream<TcpStream>> {
-    let (_, ticket) = site.ask("POST", "auth/ws-ticket", Value::Null).await;
+    let (_, ticket) = site.call("POST", "auth/ws-ticket", Value::Null).await;
     let url = format!("wss://{}/api/v1/ws?ticket={}", site.at, ticket["ticket"].as_str().unwrap());
     let mut roots = RootCertStore::empty();
     roots.add(CertificateDer::from_pem_slice(site.ca_pem.as_bytes()).unwrap()).unwrap();
@@ -230,14 +230,14 @@ async fn watch(site: &Site) -> WebSocketStream<TlsStream<TcpStream>> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_socket_tells_every_second_until_its_user_logs_out() {
+async fn a_socket_sends_updates_every_second_until_logout() {
     let site = Site::start().await;
     let mut socket = watch(&site).await;
     let mut next = async || loop {
-        match tokio::time::timeout(PATIENCE, socket.next()).await.unwrap().unwrap().unwrap() {
+        match tokio::time::timeout(TIMEOUT, socket.next()).await.unwrap().unwrap().unwrap() {
             Message::Text(text) => {
                 let frame: Value = serde_json::from_str(&text).unwrap();
-                // Events of the cluster come when they happen.
+                // Skip cluster events, which can arrive at any time.
                 if frame.get("channel").is_none() {
                     return frame;
                 }
@@ -259,7 +259,7 @@ async fn a_socket_tells_every_second_until_its_user_logs_out() {
             json!({"name": "pppoe", "running": true, "enabled": true})
         );
     }
-    site.ask("POST", "auth/logout", Value::Null).await;
+    site.call("POST", "auth/logout", Value::Null).await;
     let end = loop {
         let frame = next().await;
         if frame.is_string() {

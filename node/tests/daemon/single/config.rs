@@ -1,6 +1,6 @@
-//! The configuration of a running node: edit, compare, commit, take back.
+//! Configuration of a running node: edit, compare, commit and roll back.
 
-use crate::support::call::{ann, fresh};
+use crate::support::call::{admin_caller, linearizable};
 use crate::support::site::Site;
 use api::ApiError;
 use api::types::config::{
@@ -15,9 +15,9 @@ use server::operations::config::{
 };
 use std::time::Duration;
 
-/// The tree that runs.
+/// Returns the running configuration.
 pub(crate) async fn running(site: &Site) -> Value {
-    show_config(site.api(), fresh(NoQuery {})).await.unwrap().0.config
+    show_config(site.api(), linearizable(NoQuery {})).await.unwrap().0.config
 }
 
 pub(crate) struct Node {
@@ -31,16 +31,16 @@ impl Node {
 
     pub(crate) async fn set(&self, path: &str, value: Value) -> usize {
         let request = SetRequest { path: path.into(), value };
-        set_config(ann(), self.site.api(), Body(request)).await.unwrap().0.count
+        set_config(admin_caller(), self.site.api(), Body(request)).await.unwrap().0.count
     }
 
     pub(crate) async fn commit(&self, confirm_s: Option<u32>) -> Result<u64, ApiError> {
         let request = OptionalBody(CommitRequest { comment: "test".into(), confirm_s });
-        commit_config(ann(), self.site.api(), request).await.map(|done| done.0.version)
+        commit_config(admin_caller(), self.site.api(), request).await.map(|done| done.0.version)
     }
 
     async fn view(&self) -> ConfigView {
-        show_config(self.site.api(), fresh(NoQuery {})).await.unwrap().0
+        show_config(self.site.api(), linearizable(NoQuery {})).await.unwrap().0
     }
 
     pub(crate) async fn running(&self) -> Value {
@@ -48,11 +48,14 @@ impl Node {
     }
 
     pub(crate) async fn compare(&self) -> CompareResponse {
-        compare_config(self.site.api(), fresh(NoQuery {})).await.unwrap().0
+        compare_config(self.site.api(), linearizable(NoQuery {})).await.unwrap().0
     }
 
     pub(crate) async fn history(&self) -> ArchiveList {
-        list_config_versions(self.site.api(), fresh(HistoryQuery::default())).await.unwrap().0
+        list_config_versions(self.site.api(), linearizable(HistoryQuery::default()))
+            .await
+            .unwrap()
+            .0
     }
 }
 
@@ -68,7 +71,7 @@ async fn a_commit_changes_pools_and_settings_in_one_step_and_a_rollback_brings_t
         "gateway": "100.70.0.1", "rate_down": "50mbit"
     });
     assert_eq!(node.set("pools.extra", pool).await, 7, "one value and the six of the pool");
-    assert!(node.running().await["pools"].get("extra").is_none(), "a candidate is not in force");
+    assert!(node.running().await["pools"].get("extra").is_none(), "the candidate is not running");
     let compare = node.compare().await;
     assert_eq!((compare.count, compare.errors.len()), (7, 0), "{}", compare.text);
 
@@ -81,7 +84,7 @@ async fn a_commit_changes_pools_and_settings_in_one_step_and_a_rollback_brings_t
     let versions: Vec<_> = history.versions.iter().map(|v| v.version).collect();
     assert_eq!(versions, [version, 0], "the commit, and what was before it");
     let back = OptionalBody(RollbackRequest::default());
-    rollback_config(ann(), node.site.api(), back).await.unwrap();
+    rollback_config(admin_caller(), node.site.api(), back).await.unwrap();
     assert!(node.running().await["pools"].get("extra").is_some(), "only the candidate changed");
     node.commit(None).await.unwrap();
     assert!(node.running().await["pools"].get("extra").is_none());
@@ -89,7 +92,7 @@ async fn a_commit_changes_pools_and_settings_in_one_step_and_a_rollback_brings_t
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_is_wrong_is_told_at_once_and_changes_nothing() {
+async fn an_invalid_candidate_is_refused_and_changes_nothing() {
     let node = Node::start().await;
     node.set("pppoe.lcp_echo_failure", json!(0)).await;
     node.set("pools.dhcp.gateway", json!("100.65.0.2")).await;
@@ -106,12 +109,12 @@ async fn what_is_wrong_is_told_at_once_and_changes_nothing() {
     assert_eq!(node.running().await["pools"]["dhcp"]["gateway"], "100.65.0.1");
     let delete = async |path: &str| {
         let request = Body(DeleteRequest { path: path.into() });
-        delete_config(ann(), node.site.api(), request).await.err()
+        delete_config(admin_caller(), node.site.api(), request).await.err()
     };
     let refused = delete("pools.nothing").await;
     assert!(matches!(refused, Some(ApiError::NotFound { .. })), "{refused:?}");
-    // Sessions draw from it: only the state knows.
-    discard_config(ann(), node.site.api()).await.unwrap();
+    // The pool is in use, which only the replicated state shows.
+    discard_config(admin_caller(), node.site.api()).await.unwrap();
     assert_eq!(delete("pools.dhcp").await, None);
     let Err(ApiError::Invalid { errors }) = node.commit(None).await else {
         panic!("a pool in use must stay");
@@ -120,7 +123,7 @@ async fn what_is_wrong_is_told_at_once_and_changes_nothing() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_commit_that_nobody_confirms_goes_back_and_a_confirmed_one_stays() {
+async fn an_unconfirmed_commit_rolls_back_and_a_confirmed_one_stays() {
     let node = Node::start().await;
     node.set("system.name", json!("kept")).await;
     node.commit(Some(10)).await.unwrap();
@@ -136,7 +139,7 @@ async fn a_commit_that_nobody_confirms_goes_back_and_a_confirmed_one_stays() {
             tokio::task::yield_now().await;
         }
     };
-    tokio::time::timeout(Duration::from_secs(30), back).await.expect("it goes back by itself");
+    tokio::time::timeout(Duration::from_secs(30), back).await.expect("automatic rollback");
     let history = node.history().await;
     assert_eq!(history.versions[0].author, "system");
     assert_eq!(node.view().await.confirm, None);
@@ -149,8 +152,8 @@ async fn a_secret_is_never_shown_and_survives_a_round_trip() {
     node.commit(None).await.unwrap();
     let shown = node.running().await;
     assert_eq!(shown["api"]["freeradius"]["token"], "********");
-    let edit = load_config(ann(), node.site.api(), Body(shown)).await.unwrap().0;
-    assert_eq!(edit.count, 0, "what was shown comes back without a difference");
+    let edit = load_config(admin_caller(), node.site.api(), Body(shown)).await.unwrap().0;
+    assert_eq!(edit.count, 0, "loading the masked configuration changes nothing");
     node.set("api.freeradius.token", json!("another-secret-of-some-length")).await;
     let compare = node.compare().await;
     assert_eq!(compare.count, 1);

@@ -1,24 +1,24 @@
-//! Lists of customers, who is kept out, and what each has used, over the real API of a running node.
+//! Customer import, suspension, search and usage through the API of a running node.
 
 use crate::support::site::Site;
 use api::types::SubscriberQuery;
 use api::types::local_user::{ImportReport, LocalUserQuery, UsageQuery, UserState};
 use api::{ClientError, ReadLevel};
 
-/// What is wrong with a file, by place.
-async fn wrong(client: &api::Client, file: &[u8]) -> Vec<String> {
+/// Imports a file that must be refused, and returns the locations of its errors.
+async fn import_errors(client: &api::Client, file: &[u8]) -> Vec<String> {
     let refused = client.import_users(file.to_vec(), false).await.unwrap_err();
     let ClientError::Api { status: 422, body, .. } = refused else { panic!("{refused:?}") };
     body.errors.into_iter().map(|error| error.path).collect()
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_list_of_customers_comes_in_whole_or_not_at_all() {
+async fn a_customer_import_is_all_or_nothing() {
     let site = Site::start(&[]).await;
     let client = site.client().await;
     let state = || site.daemon.member.get().unwrap().local.store.state();
     let before = state().subscribers().count();
-    // As Excel saves it in Germany.
+    // A CSV file as the German version of Excel saves it.
     let list = b"Kunden;;;;;\r\nUser Name;Password;Download;Upload;IP;Tariff\r\nj\xfcrgen;gr\xfc\xdfe;100 Mbit/s;20M;;Gold\r\n02-00-00-00-00-AA;;;;100.64.200.7;\r\n";
     let report = client.import_users(list.to_vec(), true).await.unwrap().data;
     assert_eq!((report.added, report.dry_run, state().subscribers().count()), (2, true, before));
@@ -27,12 +27,12 @@ async fn a_list_of_customers_comes_in_whole_or_not_at_all() {
     let user = state().subscriber("jürgen").unwrap().clone();
     assert_eq!((user.password.expose(), user.plan.as_str()), ("grüße", "Gold"));
     assert_eq!(user.rate.unwrap().down_bps, 100_000_000);
-    assert!(state().subscriber("02:00:00:00:00:aa").is_some(), "as IPoE hosts are called");
+    assert!(state().subscriber("02:00:00:00:00:aa").is_some(), "normalised like an IPoE username");
 
-    // A later list says nothing of rates and passwords: they stay.
+    // A later import without rate and password columns keeps those values.
     let later = "user,note\njürgen,pays late\n02:00:00:00:00:aa,\nnew,\n";
-    assert_eq!(wrong(&client, later.as_bytes()).await, ["line 4, password"]);
-    assert_eq!(state().subscriber("jürgen").unwrap().note, "", "none of it");
+    assert_eq!(import_errors(&client, later.as_bytes()).await, ["line 4, password"]);
+    assert_eq!(state().subscriber("jürgen").unwrap().note, "", "nothing was imported");
     let report = client.import_users(later.replace("new,\n", "").into_bytes(), false).await;
     let want =
         ImportReport { changed: 1, unchanged: 1, encoding: "UTF-8".into(), ..Default::default() };
@@ -42,14 +42,14 @@ async fn a_list_of_customers_comes_in_whole_or_not_at_all() {
     assert_eq!(user.rate.unwrap().up_bps, 20_000_000);
 
     let clash = "user,password,ip\na,x,100.64.200.7\nb,x,192.0.2.1\n";
-    assert_eq!(wrong(&client, clash.as_bytes()).await, ["line 3, address"]);
+    assert_eq!(import_errors(&client, clash.as_bytes()).await, ["line 3, address"]);
     let taken = client.import_users(clash.replace("192.0.2.1", "").into_bytes(), false).await;
-    assert!(taken.unwrap_err().to_string().contains("\"a\""), "named, and none came in");
+    assert!(taken.unwrap_err().to_string().contains("\"a\""), "the error names the customer");
     assert_eq!(state().subscribers().count(), before + 2);
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn who_is_suspended_loses_its_sessions_and_has_a_mark_in_the_list() {
+async fn a_suspended_customer_is_disconnected_and_listed_as_suspended() {
     let site = Site::start(&[]).await;
     let client = site.client().await;
     let all = client.subscribers(&SubscriberQuery::default(), ReadLevel::Linearizable).await;
@@ -74,7 +74,7 @@ async fn who_is_suspended_loses_its_sessions_and_has_a_mark_in_the_list() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_session_is_found_by_whatever_a_customer_can_tell() {
+async fn a_session_is_found_by_name_address_or_mac_in_any_notation() {
     let site = Site::start(&[]).await;
     let client = site.client().await;
     let found = async |text: &str| {
@@ -89,7 +89,7 @@ async fn a_session_is_found_by_whatever_a_customer_can_tell() {
     let mac = one.mac_address.to_string();
     let cisco = mac.replace(':', "");
     let cisco = format!("{}.{}.{}", &cisco[..4], &cisco[4..8], &cisco[8..]);
-    let ways = [
+    let searches = [
         one.username.to_uppercase(),
         one.username[..5].to_owned(),
         one.ip_address.to_string(),
@@ -97,7 +97,7 @@ async fn a_session_is_found_by_whatever_a_customer_can_tell() {
         mac.replace(':', "-").to_uppercase(),
         cisco,
     ];
-    for text in ways {
+    for text in searches {
         assert_eq!(found(&text).await, [one.id.0], "{text}");
     }
     let network = all[0].ip_address.octets();
@@ -107,7 +107,7 @@ async fn a_session_is_found_by_whatever_a_customer_can_tell() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn days_without_sense_are_refused() {
+async fn invalid_date_ranges_are_refused() {
     let site = Site::start(&[]).await;
     let client = site.client().await;
     for (from, to) in [("2026-02-30", None), ("2026-02-02", Some("2026-02-01"))] {

@@ -1,6 +1,6 @@
-//! Listeners that are far behind, or want little of what happens.
+//! Event consumers that fall far behind, or whose filter matches little.
 
-use crate::support::accountant::{after_at_most, eventually};
+use crate::support::accounting::{eventually, eventually_after};
 use crate::support::receiver::{Receiver, SECRET};
 use crate::support::site::Site;
 use api::types::event::{EventId, EventKind, EventQuery, StreamItem};
@@ -19,14 +19,14 @@ async fn a_session(client: &Client) -> SessionId {
     list.data.sessions[0].id
 }
 
-/// Makes an event and returns its revision.
+/// Causes an event and returns its revision.
 async fn change(client: &Client, session: SessionId, rate: u64) -> Revision {
     let rate = RateRequest { rate_down: rate, rate_up: rate };
     client.set_rate(session, &rate).await.unwrap().revision.unwrap()
 }
 
-/// Lets so much happen that what came after `old` is no longer kept.
-async fn bury(store: &Store, old: Revision) {
+/// Writes until the changes after `old` have left the retained history.
+async fn expire_history(store: &Store, old: Revision) {
     let op = DocumentOp::Put {
         collection: Collection::Ticket,
         key: DocKey::FromRevision,
@@ -43,12 +43,12 @@ async fn bury(store: &Store, old: Revision) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn who_comes_back_too_late_is_told_so_and_goes_on() {
+async fn a_consumer_that_is_too_far_behind_gets_a_resync_and_continues() {
     let site = Site::start(&[]).await;
     let client = site.client().await;
     let session = a_session(&client).await;
     let receiver = Receiver::start().await;
-    receiver.answers(503);
+    receiver.respond_with(503);
     let request = WebhookRequest {
         url: receiver.url.clone(),
         events: vec![EventKind::SessionChanged],
@@ -60,7 +60,7 @@ async fn who_comes_back_too_late_is_told_so_and_goes_on() {
         .await;
     let lost = change(&client, session, 2_000_000).await;
     let store = site.daemon.member.get().unwrap().local.store.clone();
-    bury(&store, lost).await;
+    expire_history(&store, lost).await;
 
     let last_event_id = Some(EventId::all_of(old));
     let mut reader = client.follow_events(EventQuery { last_event_id, ..EventQuery::default() });
@@ -68,11 +68,12 @@ async fn who_comes_back_too_late_is_told_so_and_goes_on() {
     assert!(resync.from > EventId::all_of(lost), "{resync:?}");
     assert!(resync.message.contains("list the sessions anew"), "{resync:?}");
 
-    // The event that waited is delivered; of the next one only a dead letter can tell.
-    receiver.answers(200);
+    // The event that was being retried is delivered; the next one is lost and leaves only a dead letter.
+    receiver.respond_with(200);
     let dead = || store.state().document_count(Collection::WebhookDeadLetter);
-    // The pause before the next try has grown meanwhile, up to a minute.
-    after_at_most(Duration::from_secs(60), "a dead letter", || (dead() == 1).then_some(())).await;
+    // The retry backoff has grown meanwhile, up to a minute.
+    eventually_after(Duration::from_secs(60), "a dead letter", || (dead() == 1).then_some(()))
+        .await;
     let letters = client.dead_letters(&DeadLetterQuery::default()).await.unwrap().data.dead_letters;
     assert!(letters[0].event.is_none() && letters[0].error.contains("no longer kept"));
 
@@ -86,19 +87,21 @@ async fn who_comes_back_too_late_is_told_so_and_goes_on() {
     };
     assert_eq!((event.id, event.data.rate_up), (new, 3_000_000));
     let rates = || receiver.events().iter().map(|e| e.data.rate_up).collect::<Vec<_>>();
-    eventually("it goes on", || (rates() == [1_000_000, 3_000_000]).then_some(())).await;
+    eventually("delivery continues", || (rates() == [1_000_000, 3_000_000]).then_some(())).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn who_wants_little_hears_how_far_it_is_though_much_happens() {
-    /// Between two places comes a quarter of a minute.
-    const TWICE: Duration = Duration::from_secs(30);
+async fn a_filtered_stream_gets_position_updates_on_a_busy_node() {
+    /// Twice the interval between position updates.
+    const POSITION_TIMEOUT: Duration = Duration::from_secs(30);
     let site = Site::start(&[]).await;
     let client = site.client().await;
     let session = a_session(&client).await;
     let query = EventQuery { username: Some("nobody".into()), ..EventQuery::default() };
     let mut reader = client.follow_events(query);
-    let StreamItem::Position(first) = reader.next().await.unwrap() else { panic!("no place") };
+    let StreamItem::Position(first) = reader.next().await.unwrap() else {
+        panic!("expected a position")
+    };
     let busy = async {
         for rate in 1.. {
             change(&client, session, rate).await;
@@ -106,9 +109,9 @@ async fn who_wants_little_hears_how_far_it_is_though_much_happens() {
         }
     };
     let next = tokio::select! {
-        next = tokio::time::timeout(TWICE, reader.next()) => next.expect("a word in time"),
-        () = busy => unreachable!("it goes on"),
+        next = tokio::time::timeout(POSITION_TIMEOUT, reader.next()) => next.expect("a position update in time"),
+        () = busy => unreachable!("the loop is endless"),
     };
-    let StreamItem::Position(next) = next.unwrap() else { panic!("no place") };
+    let StreamItem::Position(next) = next.unwrap() else { panic!("expected a position") };
     assert!(next > first, "{next} after {first}");
 }

@@ -1,6 +1,6 @@
-//! What a small change costs when there is much already: in the log, in memory, in time.
+//! Cost of a small change to a large configuration: Raft log size, memory and time.
 
-use crate::support::call::{ann, fresh};
+use crate::support::call::{admin_caller, linearizable};
 use crate::support::site::Site;
 use api::ApiError;
 use api::types::config::{CommitRequest, ConfigView, DeleteRequest, HistoryQuery, SetRequest};
@@ -16,8 +16,8 @@ use server::operations::dhcp::create_reservation;
 use server::operations::firewall::create_rule;
 use std::time::Duration;
 
-/// Most octets of the log for one small change: what changes, three times over, its audit record and the envelopes.
-const SMALL_OCTETS: u64 = 8 * 1024;
+/// Most Raft log bytes for one small change: three copies of the change, its audit record and framing.
+const SMALL_CHANGE_BYTES_MAX: u64 = 8 * 1024;
 
 struct Bench {
     site: Site,
@@ -30,16 +30,16 @@ impl Bench {
 
     async fn set(&self, path: &str, value: Value) {
         let request = SetRequest { path: path.into(), value };
-        set_config(ann(), self.site.api(), Body(request)).await.unwrap();
+        set_config(admin_caller(), self.site.api(), Body(request)).await.unwrap();
     }
 
     async fn commit(&self) {
         let request = OptionalBody(CommitRequest::default());
-        commit_config(ann(), self.site.api(), request).await.unwrap();
+        commit_config(admin_caller(), self.site.api(), request).await.unwrap();
     }
 
     async fn view(&self) -> ConfigView {
-        show_config(self.site.api(), fresh(NoQuery {})).await.unwrap().0
+        show_config(self.site.api(), linearizable(NoQuery {})).await.unwrap().0
     }
 
     async fn add_rule(&self, n: usize) {
@@ -48,15 +48,15 @@ impl Bench {
             "label": format!("rule number {n}"),
         });
         let request = Body(serde_json::from_value(rule).unwrap());
-        create_rule(ann(), self.site.api(), request).await.unwrap();
+        create_rule(admin_caller(), self.site.api(), request).await.unwrap();
     }
 
     async fn reserve(&self, n: usize) {
         let request = Body(serde_json::from_value(reservation(n)).unwrap());
-        create_reservation(ann(), self.site.api(), request).await.unwrap();
+        create_reservation(admin_caller(), self.site.api(), request).await.unwrap();
     }
 
-    /// Octets that have gone into the log so far.
+    /// Returns the bytes appended to the Raft log so far.
     fn logged(&self) -> u64 {
         self.site.daemon.member.get().unwrap().local.store.metrics().octets_appended
     }
@@ -74,7 +74,7 @@ fn reservation(n: usize) -> Value {
     json!({ "ip_address": address(n), "mac_address": mac(n), "hostname": format!("host-{n}") })
 }
 
-/// That many reservations as the tree has them.
+/// Returns `count` reservations in the format of the configuration tree.
 fn reservations(count: usize) -> Value {
     let one = |n| (address(n), json!({ "mac": mac(n), "description": "x".repeat(200) }));
     Value::Object((0..count).map(one).collect())
@@ -87,9 +87,9 @@ fn memory_kib() -> u64 {
     line.split_whitespace().nth(1).unwrap().parse().unwrap()
 }
 
-/// Does something that many times and prints what the first and the last tenth have cost.
+/// Runs `each` repeatedly and prints the cost of the first and the last tenth of the runs.
 async fn measure(what: &str, bench: &Bench, times: usize, each: impl AsyncFn(usize)) {
-    let (octets, memory) = (bench.logged(), memory_kib());
+    let (bytes, memory) = (bench.logged(), memory_kib());
     let mut took = Vec::new();
     for n in 0..times {
         let start = gateway::clock::now();
@@ -103,12 +103,13 @@ async fn measure(what: &str, bench: &Bench, times: usize, each: impl AsyncFn(usi
         took.iter().sum::<Duration>(),
         mean(&took[..tenth]),
         mean(&took[times - tenth..]),
-        (bench.logged() - octets) / 1024 / u64::try_from(times).unwrap(),
+        (bench.logged() - bytes) / 1024 / u64::try_from(times).unwrap(),
         memory_kib().saturating_sub(memory) / 1024,
     );
 }
 
-/// As a measurement: `CHANGES=1000 cargo nextest run --release --workspace -E 'test(many_small_changes)' --no-capture`.
+/// To use as a benchmark: `CHANGES=1000 cargo nextest run --release --workspace -E 'test(many_small_changes)'
+/// --no-capture`.
 #[tokio::test(flavor = "multi_thread")]
 async fn many_small_changes_cost_alike() {
     let changes = std::env::var("CHANGES").ok().and_then(|text| text.parse().ok()).unwrap_or(10);
@@ -136,8 +137,8 @@ async fn a_small_change_of_a_large_configuration_is_small_in_the_log() {
     let mut changes = 0;
     let mut check = |what: &str, before: u64| {
         changes += 1;
-        let octets = bench.logged() - before;
-        assert!(octets < SMALL_OCTETS, "{what} took {octets} octets of the log");
+        let bytes = bench.logged() - before;
+        assert!(bytes < SMALL_CHANGE_BYTES_MAX, "{what} took {bytes} bytes of the log");
         bench.logged()
     };
     let mut at = bench.logged();
@@ -145,7 +146,7 @@ async fn a_small_change_of_a_large_configuration_is_small_in_the_log() {
     at = check("a first edit", at);
     bench.set("pppoe.lcp_echo_interval", json!(11)).await;
     at = check("a second edit", at);
-    commit_config(ann(), bench.site.api(), OptionalBody(confirm)).await.unwrap();
+    commit_config(admin_caller(), bench.site.api(), OptionalBody(confirm)).await.unwrap();
     at = check("a commit to be confirmed", at);
     bench.commit().await;
     at = check("its confirmation", at);
@@ -157,90 +158,96 @@ async fn a_small_change_of_a_large_configuration_is_small_in_the_log() {
     bench.commit().await;
     at = check("a setting of the pool", at);
     let gone = DeleteRequest { path: format!("pools.dhcp.reservations.\"{}\"", address(7)) };
-    delete_config(ann(), bench.site.api(), Body(gone)).await.unwrap();
+    delete_config(admin_caller(), bench.site.api(), Body(gone)).await.unwrap();
     bench.commit().await;
-    check("a reservation that goes", at);
+    check("a deleted reservation", at);
 
-    // And nothing is lost on the way.
+    // No change was lost.
     let running = bench.view().await.config;
     let reserved = running["pools"]["dhcp"]["reservations"].as_object().unwrap();
     assert_eq!((reserved.len(), reserved.contains_key(&address(7))), (1500, false));
     assert_eq!(running["pools"]["dhcp"]["lease_s"], 7200);
-    let old = show_config_version(bench.site.api(), PathArg(first), fresh(NoQuery {})).await;
+    let old = show_config_version(bench.site.api(), PathArg(first), linearizable(NoQuery {})).await;
     let old = old.unwrap().0.config;
     let reserved = old["pools"]["dhcp"]["reservations"].as_object().unwrap();
     assert_eq!((reserved.len(), &old["system"]), (1500, &Value::Null));
-    let history = list_config_versions(bench.site.api(), fresh(HistoryQuery::default())).await;
+    let history =
+        list_config_versions(bench.site.api(), linearizable(HistoryQuery::default())).await;
     assert_eq!(history.unwrap().0.count, 7, "{changes} changes");
 }
 
-/// So deep that JSON can be written, and is not read again.
+/// Returns JSON nested so deeply that it can be serialised but not parsed.
 fn deep() -> Value {
     (0..127).fold(json!(1), |inner, _| json!({ "x": inner }))
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_nobody_could_read_again_is_not_taken_and_stands_in_nobodys_way() {
+async fn an_unparsable_candidate_is_refused_and_blocks_nothing() {
     let bench = Bench::start().await;
     let set = SetRequest { path: "system.name".into(), value: deep() };
     let tree = json!({ "system": { "name": deep() } });
     let refused = [
-        set_config(ann(), bench.site.api(), Body(set)).await.err().unwrap(),
-        load_config(ann(), bench.site.api(), Body(tree)).await.err().unwrap(),
+        set_config(admin_caller(), bench.site.api(), Body(set)).await.err().unwrap(),
+        load_config(admin_caller(), bench.site.api(), Body(tree)).await.err().unwrap(),
     ];
     for refused in refused {
         let ApiError::Invalid { errors } = &refused else { panic!("{refused:?}") };
         assert!(errors[0].path.starts_with("system.name.x.x."), "{refused:?}");
     }
-    // One that is there already.
-    for way in 0..4 {
+    // An unparsable candidate that is already stored must not block edits.
+    for case in 0..4 {
         let candidate = json!({ "author": "eve", "tree": deep() });
         bench.site.put_document(Collection::Config, "candidate", &candidate).await;
-        assert_eq!(compare_config(bench.site.api(), fresh(NoQuery {})).await.unwrap().0.count, 0);
+        assert_eq!(
+            compare_config(bench.site.api(), linearizable(NoQuery {})).await.unwrap().0.count,
+            0
+        );
         assert!(!bench.view().await.pending);
-        match way {
-            0 => drop(discard_config(ann(), bench.site.api()).await.unwrap()),
+        match case {
+            0 => drop(discard_config(admin_caller(), bench.site.api()).await.unwrap()),
             1 => bench.set("system.name", json!("south")).await,
             2 => bench.add_rule(1).await,
             _ => bench.reserve(1).await,
         }
-        let view = show_config_candidate(bench.site.api(), fresh(NoQuery {})).await.unwrap().0;
-        assert_eq!(view.pending, way == 1, "{way}");
+        let view =
+            show_config_candidate(bench.site.api(), linearizable(NoQuery {})).await.unwrap().0;
+        assert_eq!(view.pending, case == 1, "{case}");
     }
     let committed =
-        commit_config(ann(), bench.site.api(), OptionalBody(CommitRequest::default())).await;
+        commit_config(admin_caller(), bench.site.api(), OptionalBody(CommitRequest::default()))
+            .await;
     assert!(matches!(committed, Err(ApiError::Conflict { .. })), "nothing to commit");
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_tree_that_is_too_large_is_called_so() {
+async fn an_oversized_configuration_is_refused_as_too_large() {
     let bench = Bench::start().await;
     let tree = json!({ "system": { "banner": "x".repeat(3 << 20) } });
-    let refused = load_config(ann(), bench.site.api(), Body(tree)).await.err().unwrap();
+    let refused = load_config(admin_caller(), bench.site.api(), Body(tree)).await.err().unwrap();
     assert_eq!(
         refused.to_string(),
         "the whole configuration would have 3073 KiB, 2048 KiB are possible"
     );
 
-    // Callers know it by 413 and `too_large`, whichever way it grows.
+    // Clients get 413 and `too_large`, whichever operation exceeds the limit.
     let site = &bench.site;
     let token = site.token("admin", "tandem-dev").await;
     let tree = json!({ "system": { "banner": "x".repeat((2 << 20) - 200) } });
-    let loaded = site.ask(&token, "POST", "system/config/load", &[], &tree).await;
+    let loaded = site.call(&token, "POST", "system/config/load", &[], &tree).await;
     assert_eq!(loaded.status, 200, "{}", loaded.body["message"]);
     let contact = json!({ "path": "system.contact", "value": "x".repeat(400) });
     let alias =
         json!({ "name": "far", "alias_type": "network", "entries": vec!["192.0.2.0/24"; 40] });
     for (path, body) in [("system/config/set", contact), ("aliases", alias)] {
-        let refused = site.ask(&token, "POST", path, &[], &body).await;
+        let refused = site.call(&token, "POST", path, &[], &body).await;
         assert_eq!((refused.status, &refused.body["code"]), (413, &json!("too_large")), "{path}");
-        let words = refused.body["message"].as_str().unwrap();
-        assert!(words.ends_with("KiB, 2048 KiB are possible"), "{path}: {words}");
+        let message = refused.body["message"].as_str().unwrap();
+        assert!(message.ends_with("KiB, 2048 KiB are possible"), "{path}: {message}");
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_build_that_does_not_know_all_of_the_configuration_keeps_what_it_knows_and_steps_back() {
+async fn a_build_that_lacks_some_settings_applies_the_rest_and_becomes_ineligible() {
     let bench = Bench::start().await;
     bench.set("system.name", json!("south")).await;
     bench.commit().await;
@@ -253,21 +260,21 @@ async fn a_build_that_does_not_know_all_of_the_configuration_keeps_what_it_knows
         "routes": { "198.51.100.0/24": { "gateway": "192.0.2.9" } },
     } });
     bench.site.put_document(Collection::Config, "running", &newer).await;
-    let unfit = faults.wait_for(|faults| !faults.is_empty());
-    let words =
-        tokio::time::timeout(Duration::from_secs(10), unfit).await.unwrap().unwrap().clone();
-    let words = words.values().next().unwrap();
-    assert!(words.contains("and 1 more") && words.contains("upgrade this node"), "{words}");
+    let ineligible = faults.wait_for(|faults| !faults.is_empty());
+    let message =
+        tokio::time::timeout(Duration::from_secs(10), ineligible).await.unwrap().unwrap().clone();
+    let message = message.values().next().unwrap();
+    assert!(message.contains("and 1 more") && message.contains("upgrade this node"), "{message}");
     let known = settings(&local.store.state());
-    assert_eq!((known.webhooks.attempts, known.routes.len()), (3, 1), "it serves by what it knows");
+    assert_eq!((known.webhooks.attempts, known.routes.len()), (3, 1), "the known settings apply");
 
-    // It would write the configuration without what it does not know.
+    // A write would drop the unknown parts of the configuration, so it is refused.
     let change = SetRequest { path: "system.name".into(), value: json!("north") };
-    let refused = set_config(ann(), bench.site.api(), Body(change)).await.err().unwrap();
+    let refused = set_config(admin_caller(), bench.site.api(), Body(change)).await.err().unwrap();
     assert!(matches!(refused, ApiError::OutOfService { .. }), "{refused:?}");
 
     let known = json!({ "config": { "system": { "name": "south" } } });
     bench.site.put_document(Collection::Config, "running", &known).await;
-    let fit = faults.wait_for(|faults| faults.is_empty());
-    tokio::time::timeout(Duration::from_secs(10), fit).await.unwrap().unwrap();
+    let eligible = faults.wait_for(|faults| faults.is_empty());
+    tokio::time::timeout(Duration::from_secs(10), eligible).await.unwrap().unwrap();
 }

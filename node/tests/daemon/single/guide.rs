@@ -1,11 +1,11 @@
-//! The commands of `docs/api-guide.md` and of the pages that build on it do what the pages say.
+//! Runs the shell examples of the API guide, and of the pages that build on it, against a node.
 
 use crate::support::ports::free;
 use node::dev::{self, DevArgs};
 use std::process::Stdio;
 use tokio::process::Command;
 
-/// The others use what the first has set up.
+/// The later pages use what the first one sets up.
 const GUIDES: [&str; 3] = [
     include_str!("../../../../docs/api-guide.md"),
     include_str!("../../../../docs/api-aifw.md"),
@@ -14,9 +14,9 @@ const GUIDES: [&str; 3] = [
 /// Programs that the commands call.
 const PROGRAMS: [&str; 3] = ["bash", "curl", "jq"];
 
-/// The blocks of commands as one script, which says where each begins.
+/// Joins the `sh` blocks into one script, which prints the line number of each block.
 fn script() -> String {
-    // An answer without what is asked for prints `null`, which would otherwise pass.
+    // `jq -e` fails on a missing field, which would otherwise print `null` and pass.
     let mut script = "jq() { command jq -e \"$@\"; }\n".to_owned();
     let mut inside = false;
     for (number, line) in GUIDES.iter().flat_map(|guide| (1..).zip(guide.lines())) {
@@ -43,19 +43,19 @@ async fn the_commands_of_the_api_guide_work() {
         }
     }
     let listen = free(3);
-    let folder = tempfile::tempdir().unwrap();
+    let dir = tempfile::tempdir().unwrap();
     let password = "tandem-dev".to_owned();
     let args = DevArgs { listen, data_dir: None, sessions: 10, password: password.clone() };
-    let _daemon = dev::start(&args, folder.path().to_owned()).await.unwrap();
-    let ran = Command::new("bash")
+    let _daemon = dev::start(&args, dir.path().to_owned()).await.unwrap();
+    let output = Command::new("bash")
         .args(["-euo", "pipefail", "-c", &script()])
         .env("TANDEM", format!("https://{listen}"))
-        .env("CURL_CA_BUNDLE", folder.path().join("identity/ca.pem"))
+        .env("CURL_CA_BUNDLE", dir.path().join("identity/ca.pem"))
         .env("PASSWORD", password)
         .output()
         .await
         .unwrap();
-    let said = String::from_utf8_lossy(&ran.stdout);
-    let complained = String::from_utf8_lossy(&ran.stderr);
-    assert!(ran.status.success(), "{said}\n{complained}");
+    let stdout = String::from_utf8_lossy(&output.stdout);
+    let stderr = String::from_utf8_lossy(&output.stderr);
+    assert!(output.status.success(), "{stdout}\n{stderr}");
 }

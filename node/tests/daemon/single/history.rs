@@ -1,6 +1,6 @@
-//! What the API tells of sessions that have ended, and of how the group got its owner.
+//! Session history, mass outages and failover history in the API.
 
-use crate::support::accountant::{dial, eventually};
+use crate::support::accounting::{connect_pppoe, eventually};
 use crate::support::site::Site;
 use api::ClientError;
 use api::types::past::{Disturbance, DisturbanceQuery, PastQuery, TakeoverQuery};
@@ -8,19 +8,19 @@ use model::DownReason;
 use raft_store::Command;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn ended_sessions_are_found_by_name_and_by_the_place_where_many_were_lost() {
+async fn ended_sessions_are_listed_by_username_and_grouped_into_outages() {
     let site = Site::start(&[]).await;
     let (client, member) = (site.client().await, site.daemon.member.get().unwrap());
     let store = &member.local.store;
     let mut lost = Vec::new();
     for n in 1..=6 {
-        lost.push(dial(member, n).await);
+        lost.push(connect_pppoe(member, n).await);
     }
     for session in &lost {
         let (session, reason) = (session.id, DownReason::LostCarrier);
         store.propose(Command::Disconnect { session, reason }).await.unwrap();
     }
-    let again = dial(member, 6).await;
+    let again = connect_pppoe(member, 6).await;
     eventually("all are counted", || {
         let state = store.state();
         state.past_sessions(None).all(|(_, past)| past.is_counted).then_some(())
@@ -53,7 +53,7 @@ async fn ended_sessions_are_found_by_name_and_by_the_place_where_many_were_lost(
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_first_owner_of_a_group_is_in_the_record_of_takeovers() {
+async fn the_first_assignment_of_a_group_is_in_the_failover_history() {
     let site = Site::start(&[]).await;
     let client = site.client().await;
     let of = |group: &str| TakeoverQuery { group: Some(group.into()), limit: None };

@@ -1,13 +1,13 @@
-//! Requests that are out to break something, to a real node over HTTPS.
+//! Robustness test: generated valid and malformed requests to a real node over HTTPS.
 //!
-//! They are made from the OpenAPI document, so a new endpoint is tried without a word here. Of whatever is sent:
-//! nothing is answered with a fault of the node, and what is refused has changed nothing.
+//! The requests are derived from the OpenAPI document, so new endpoints are covered automatically. No request may cause
+//! a server error, and a refused request must change nothing.
 
 mod generate;
 mod http;
 
 use crate::support::ports::free;
-use crate::support::standing::Standing;
+use crate::support::snapshot::StateSnapshot;
 use gateway::clock;
 use generate::Generator;
 use http::{Http, Reply, Request};
@@ -24,21 +24,21 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// How long sequences are tried, and how long a shorter one is looked for after a failure.
-const LASTS: Duration = Duration::from_secs(15);
-/// Requests of one sequence; each begins with a node of its own.
+/// Time budget for trying sequences, and again for shrinking after a failure.
+const TIME_BUDGET: Duration = Duration::from_secs(15);
+/// Number of requests per sequence. Each sequence starts a new node.
 const REQUESTS: std::ops::Range<usize> = 100..400;
-/// Place of an administrator's credential.
-const GOOD: usize = 2;
-/// Requests that are shown after a failure.
+/// Index of an administrator's credential.
+const ADMIN_INDEX: usize = 2;
+/// Number of requests printed after a failure.
 const SHOWN: usize = 20;
-/// Numbers of a failed sequence, to play it again.
+/// Environment variable with the seeds of a failed sequence, to replay it.
 const REPLAY: &str = "HOSTILE_SEQUENCE";
 
 struct Site {
     node: Arc<Daemon>,
     http: Http,
-    /// Values of `Authorization`: good ones of several roles, and others.
+    /// `Authorization` values: valid ones for several roles, and invalid ones.
     credentials: Vec<String>,
     _data: tempfile::TempDir,
 }
@@ -62,7 +62,7 @@ impl Site {
         }
         let key = site.post("api-keys", &admin, &json!({ "name": "k" })).await;
         let key = format!("ApiKey {}", key["data"]["key"].as_str().unwrap());
-        // Most requests may do what they want to do.
+        // Weight the choice so that most requests are authorised.
         site.credentials.extend([admin.clone(), admin.clone()]);
         site.credentials.extend(vec![key; 9]);
         let (head, tail) = admin.split_at(admin.len() - 6);
@@ -77,11 +77,11 @@ impl Site {
     }
 
     async fn read(&mut self, target: &str) -> Reply {
-        let credential = self.credentials[GOOD].clone();
+        let credential = self.credentials[ADMIN_INDEX].clone();
         let headers = vec![("authorization", credential)];
         let (method, target) = ("GET".into(), target.to_owned());
         let request = Request { method, target, headers, ..Request::default() };
-        self.http.ask(&request).await.unwrap()
+        self.http.call(&request).await.unwrap()
     }
 
     async fn post(&mut self, what: &str, credential: &str, body: &Value) -> Value {
@@ -95,7 +95,7 @@ impl Site {
             body: body.to_string().into_bytes(),
             ..Request::default()
         };
-        let reply = self.http.ask(&request).await.unwrap();
+        let reply = self.http.call(&request).await.unwrap();
         assert!(reply.status < 300, "{request}: {reply:?}");
         serde_json::from_str(&reply.body).unwrap()
     }
@@ -107,10 +107,10 @@ impl Site {
     }
 }
 
-/// Whether the answer is one that a node may give to anything.
-fn judge(reply: &Reply) -> Result<(), String> {
+/// Fails if the response is a server error.
+fn check_status(reply: &Reply) -> Result<(), String> {
     let fine = match reply.status {
-        // Declined parts of dialects, and no leader for a moment on a busy machine.
+        // Allow operations that are not provided, and a brief loss of the leader on a busy machine.
         501 => true,
         503 => reply.body.contains("\"no_leader\""),
         status => status < 500,
@@ -118,7 +118,7 @@ fn judge(reply: &Reply) -> Result<(), String> {
     if fine { Ok(()) } else { Err(format!("{}: {}", reply.status, reply.body)) }
 }
 
-/// Plays a sequence on a new node; returns the operations that accepted something.
+/// Plays a sequence on a new node and returns the operations that accepted a request.
 async fn play(sequence: &[u64]) -> Result<BTreeSet<String>, String> {
     let mut site = Site::start().await;
     let mut generator = Generator::new();
@@ -128,7 +128,7 @@ async fn play(sequence: &[u64]) -> Result<BTreeSet<String>, String> {
             generator.learn(&target, &body);
         }
     }
-    let (mut told, mut accepted) = (Vec::new(), BTreeSet::new());
+    let (mut sent, mut accepted) = (Vec::new(), BTreeSet::new());
     for &number in sequence {
         let mut rng = Pcg64::seed_from_u64(number);
         let mut request = generator.request(&mut rng);
@@ -136,19 +136,20 @@ async fn play(sequence: &[u64]) -> Result<BTreeSet<String>, String> {
         if !credential.is_empty() {
             request.headers.push(("authorization", credential));
         }
-        told.push(request.to_string());
-        let before = Standing::of(&site.node);
+        sent.push(request.to_string());
+        let before = StateSnapshot::of(&site.node);
         let fail = |why: String| {
-            let last = &told[told.len().saturating_sub(SHOWN)..];
+            let last = &sent[sent.len().saturating_sub(SHOWN)..];
             format!(
                 "request {} of the sequence, the last ones being\n{}\n=> {why}",
-                told.len(),
+                sent.len(),
                 last.join("\n")
             )
         };
-        let reply = site.http.ask(&request).await.map_err(|e| fail(format!("no answer: {e}")))?;
-        judge(&reply).map_err(&fail)?;
-        let later = Standing::of(&site.node);
+        let reply =
+            site.http.call(&request).await.map_err(|e| fail(format!("no response: {e}")))?;
+        check_status(&reply).map_err(&fail)?;
+        let later = StateSnapshot::of(&site.node);
         if reply.status >= 400 && before != later {
             let what = before.difference(&later);
             return Err(fail(format!("refused with {}, but changed {what}", reply.status)));
@@ -163,7 +164,7 @@ async fn play(sequence: &[u64]) -> Result<BTreeSet<String>, String> {
     Ok(accepted)
 }
 
-fn play_alone(sequence: &[u64]) -> Result<BTreeSet<String>, String> {
+fn play_in_new_runtime(sequence: &[u64]) -> Result<BTreeSet<String>, String> {
     let runtime = tokio::runtime::Runtime::new().unwrap();
     let outcome = runtime.block_on(play(sequence));
     runtime.shutdown_timeout(Duration::from_secs(5));
@@ -171,13 +172,13 @@ fn play_alone(sequence: &[u64]) -> Result<BTreeSet<String>, String> {
 }
 
 #[test]
-fn no_sequence_of_requests_makes_a_node_fail_or_changes_what_it_refuses() {
+fn no_request_sequence_causes_a_server_error_or_changes_state_when_refused() {
     if let Ok(numbers) = std::env::var(REPLAY) {
         let sequence: Vec<u64> = numbers.split(',').map(|n| n.trim().parse().unwrap()).collect();
-        play_alone(&sequence).unwrap();
+        play_in_new_runtime(&sequence).unwrap();
         return;
     }
-    let end = Cell::new(clock::now() + LASTS);
+    let end = Cell::new(clock::now() + TIME_BUDGET);
     let failed = Cell::new(false);
     let accepted = RefCell::new(BTreeSet::new());
     let config = ProptestConfig { cases: 1000, failure_persistence: None, ..Default::default() };
@@ -186,9 +187,9 @@ fn no_sequence_of_requests_makes_a_node_fail_or_changes_what_it_refuses() {
         if clock::now() >= end.get() {
             return Ok(());
         }
-        let played = play_alone(&sequence).map_err(|why| {
+        let played = play_in_new_runtime(&sequence).map_err(|why| {
             if !failed.replace(true) {
-                end.set(clock::now() + LASTS);
+                end.set(clock::now() + TIME_BUDGET);
             }
             TestCaseError::fail(why)
         });
@@ -198,13 +199,13 @@ fn no_sequence_of_requests_makes_a_node_fail_or_changes_what_it_refuses() {
     match outcome {
         Ok(()) => {
             let accepted = accepted.into_inner();
-            println!("nothing was accepted by {:#?}", Generator::new().beyond(&accepted));
+            println!("nothing was accepted by {:#?}", Generator::new().never_accepted(&accepted));
             let writes = accepted.iter().filter(|operation| !operation.starts_with("GET ")).count();
             assert!(writes > 0, "no write was accepted, so no state was tried");
         }
         Err(TestError::Fail(why, sequence)) => {
             let numbers: Vec<_> = sequence.iter().map(u64::to_string).collect();
-            panic!("{why}\nto play it again: {REPLAY}={}", numbers.join(","));
+            panic!("{why}\nto replay it: {REPLAY}={}", numbers.join(","));
         }
         Err(TestError::Abort(why)) => panic!("{why}"),
     }

@@ -1,7 +1,7 @@
-//! Interfaces of a node, and VLAN devices, each changed in one step. A simulated node leaves the machine's kernel alone.
+//! Direct changes to interfaces and VLAN devices. A simulated node does not change the host's kernel.
 
 use crate::single::config::running;
-use crate::support::call::{ann, fresh};
+use crate::support::call::{admin_caller, linearizable};
 use crate::support::site::Site;
 use api::ApiError;
 use api::types::config::{CommitRequest, SetRequest};
@@ -14,13 +14,13 @@ use server::operations::interfaces::{
 };
 use server::operations::vlans::{create_vlan, delete_vlan, list_vlan_table, update_vlan};
 
-/// Of the node that is asked.
+/// Selects the node that receives the request.
 fn here() -> Read<NodeQuery> {
-    fresh(NodeQuery::default())
+    linearizable(NodeQuery::default())
 }
 
 fn at(node: &str) -> Read<NodeQuery> {
-    fresh(NodeQuery { node: Some(node.into()) })
+    linearizable(NodeQuery { node: Some(node.into()) })
 }
 
 fn vlan(vlan_id: u16) -> VlanRequest {
@@ -40,25 +40,26 @@ fn vlan(vlan_id: u16) -> VlanRequest {
 async fn a_vlan_device_is_made_changed_moved_and_removed() {
     let site = Site::start(&[]).await;
     let address = Some("192.0.2.5/24".to_owned());
-    let wish = VlanRequest { ipv4_address: address.clone(), ..vlan(100) };
-    let add =
-        async |vlan| create_vlan(ann(), site.api(), here(), Body(vlan)).await.map(|made| made.1.0);
-    let made = add(wish.clone()).await.unwrap();
-    assert_eq!((made.id.as_str(), made.ipv4_mode.as_str()), ("eth2.100", "static"));
+    let request = VlanRequest { ipv4_address: address.clone(), ..vlan(100) };
+    let add = async |vlan| {
+        create_vlan(admin_caller(), site.api(), here(), Body(vlan)).await.map(|created| created.1.0)
+    };
+    let created = add(request.clone()).await.unwrap();
+    assert_eq!((created.id.as_str(), created.ipv4_mode.as_str()), ("eth2.100", "static"));
     let want = json!({"vlan": {"parent": "eth2", "id": 100}, "addresses": ["192.0.2.5/24"]});
     assert_eq!(running(&site).await["nodes"]["dev"]["interfaces"]["eth2.100"], want);
-    let again = add(wish).await;
+    let again = add(request).await;
     assert!(matches!(again, Err(ApiError::Conflict { .. })), "{again:?}");
     let taken = VlanRequest { ipv4_address: Some("100.64.0.9/24".into()), ..vlan(101) };
     let taken = add(taken).await;
     assert!(matches!(taken, Err(ApiError::Invalid { .. })), "a subscriber's: {taken:?}");
 
-    // What is absent stays, another tag is another device.
+    // Omitted fields are kept, and changing the VLAN id renames the device.
     let narrow = VlanRequest { mtu: Some(1400), ..vlan(100) };
     let change = async |id, vlan| {
-        update_vlan(ann(), site.api(), PathArg(id), here(), Body(vlan)).await.unwrap().0
+        update_vlan(admin_caller(), site.api(), PathArg(id), here(), Body(vlan)).await.unwrap().0
     };
-    let changed = change(made.id, narrow).await;
+    let changed = change(created.id, narrow).await;
     assert_eq!((changed.mtu, &changed.ipv4_address), (Some(1400), &address));
     let moved = change(changed.id, vlan(7)).await;
     let mut list = list_vlan_table(site.api(), at("dev")).await.unwrap().0.vlans;
@@ -67,7 +68,9 @@ async fn a_vlan_device_is_made_changed_moved_and_removed() {
     assert_eq!((moved.id.as_str(), moved.mtu, moved.installed), ("eth2.7", Some(1400), None));
 
     let remove = async || {
-        delete_vlan(ann(), site.api(), PathArg(moved.id.clone()), here()).await.map(|gone| gone.0)
+        delete_vlan(admin_caller(), site.api(), PathArg(moved.id.clone()), here())
+            .await
+            .map(|gone| gone.0)
     };
     remove().await.unwrap();
     let gone = remove().await;
@@ -76,28 +79,30 @@ async fn a_vlan_device_is_made_changed_moved_and_removed() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_interface_is_changed_and_what_was_read_may_be_sent_back() {
+async fn an_interface_is_changed_and_its_settings_round_trip() {
     let site = Site::start(&[]).await;
     let lo = || PathArg("lo".to_owned());
     let set = async |request| {
-        set_interface(ann(), site.api(), lo(), here(), Body(request)).await.map(|set| set.1)
+        set_interface(admin_caller(), site.api(), lo(), here(), Body(request))
+            .await
+            .map(|set| set.1)
     };
     let details = list_interface_details(site.api(), here()).await.unwrap().0;
     let (found, _) = details.find("lo").unwrap();
     assert_eq!((found.netmask.as_deref(), found.is_vlan), (Some("255.0.0.0"), false));
 
-    let wish = InterfaceRequest {
+    let request = InterfaceRequest {
         ipv6_address: Some("2001:db8::5/128".into()),
         description: Some("router id".into()),
         ..InterfaceRequest::default()
     };
-    let changed = set(wish).await.unwrap();
+    let changed = set(request).await.unwrap();
     let shown = interface_settings(site.api(), lo(), here()).await.unwrap().0;
     assert_eq!(shown, changed);
     assert_eq!(shown.ipv6_address.as_deref(), Some("2001:db8::5/128"));
     let tree = running(&site).await;
     let want = json!({"addresses": ["2001:db8::5/128"], "description": "router id"});
-    assert_eq!(tree["nodes"]["dev"]["interfaces"]["lo"], want, "only what was asked for");
+    assert_eq!(tree["nodes"]["dev"]["interfaces"]["lo"], want, "only the requested fields");
     let same = serde_json::from_value(serde_json::to_value(&shown).unwrap()).unwrap();
     assert_eq!(set(same).await.unwrap(), shown);
     assert_eq!(running(&site).await, tree);
@@ -124,11 +129,13 @@ async fn an_interface_is_changed_and_what_was_read_may_be_sent_back() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn people_name_the_use_of_an_interface_but_its_ports_are_named_by_the_node() {
+async fn roles_can_be_set_except_those_that_bngd_toml_defines() {
     let site = Site::start(&[]).await;
     let role = async |node, role: &str| {
         let request = Body(RoleRequest { role: role.into() });
-        let set = set_interface_role(ann(), site.api(), PathArg("lo".into()), node, request).await;
+        let set =
+            set_interface_role(admin_caller(), site.api(), PathArg("lo".into()), node, request)
+                .await;
         set.map(|set| set.1.role)
     };
     assert_eq!(role(here(), "management").await.unwrap(), "management");
@@ -145,8 +152,11 @@ async fn people_name_the_use_of_an_interface_but_its_ports_are_named_by_the_node
 
     let value = json!({"lo": {"mtu": 9000}});
     let typo = SetRequest { path: "nodes.bng9.interfaces".into(), value };
-    set_config(ann(), site.api(), Body(typo)).await.unwrap();
-    match commit_config(ann(), site.api(), OptionalBody(CommitRequest::default())).await.err() {
+    set_config(admin_caller(), site.api(), Body(typo)).await.unwrap();
+    match commit_config(admin_caller(), site.api(), OptionalBody(CommitRequest::default()))
+        .await
+        .err()
+    {
         Some(ApiError::Invalid { errors }) => assert_eq!(errors[0].path, "nodes.bng9"),
         other => panic!("{other:?}"),
     }

@@ -1,4 +1,4 @@
-//! Users that the cluster itself lets in, over the real API of a running node.
+//! Local subscriber accounts, through the API of a running node.
 
 use crate::support::site::Site;
 use serde_json::{Value, json};
@@ -9,10 +9,10 @@ const ALICE: &str = "subscribers/users/alice@example.net";
 async fn a_user_is_added_changed_and_removed_and_its_password_never_shown() {
     let site = Site::start(&[]).await;
     let admin = site.token("admin", "tandem-dev").await;
-    let ask = async |method: &str, path: &str, body: &Value| {
-        let answer = site.ask(&admin, method, path, &[], body).await;
-        assert!(!answer.body.to_string().contains("tale of"), "{}", answer.body);
-        (answer.status, answer.body["data"].clone())
+    let call = async |method: &str, path: &str, body: &Value| {
+        let reply = site.call(&admin, method, path, &[], body).await;
+        assert!(!reply.body.to_string().contains("tale of"), "{}", reply.body);
+        (reply.status, reply.body["data"].clone())
     };
     let password = || {
         let state = site.daemon.member.get().unwrap().local.store.state();
@@ -26,43 +26,43 @@ async fn a_user_is_added_changed_and_removed_and_its_password_never_shown() {
         "username": "alice@example.net", "rate_down": 100_000_000, "rate_up": 20_000_000,
         "address": "100.64.200.1", "pool": "pppoe", "state": "active", "plan": "", "note": ""
     });
-    assert_eq!(ask("PUT", ALICE, &plan).await, (200, shown.clone()));
-    assert_eq!(ask("GET", ALICE, &Value::Null).await, (200, shown.clone()));
-    let list = ask("GET", "subscribers/users", &Value::Null).await;
+    assert_eq!(call("PUT", ALICE, &plan).await, (200, shown.clone()));
+    assert_eq!(call("GET", ALICE, &Value::Null).await, (200, shown.clone()));
+    let list = call("GET", "subscribers/users", &Value::Null).await;
     assert_eq!(list, (200, json!({ "users": [shown], "count": 1 })));
 
-    // Another rate, and no password: the old one stays.
+    // Change the rate and omit the password, which is kept.
     plan.as_object_mut().unwrap().remove("password");
     (plan["rate_down"], shown["rate_down"]) = (json!(0), json!(0));
-    assert_eq!(ask("PUT", ALICE, &plan).await, (200, shown));
+    assert_eq!(call("PUT", ALICE, &plan).await, (200, shown));
     assert_eq!(password().as_deref(), Some("a tale of two"));
-    let trail = ask("GET", "auth/audit?limit=1", &Value::Null).await.1["audit"][0].clone();
+    let trail = call("GET", "auth/audit?limit=1", &Value::Null).await.1["audit"][0].clone();
     assert_eq!(trail["action"], "local_user.put", "{trail}");
     let rates = (&trail["before"]["rate_down"], &trail["after"]["rate_down"]);
     assert_eq!(rates, (&json!(100_000_000), &json!(0)), "{trail}");
 
-    // What is absent is taken away, but for the password.
+    // Omitted fields are cleared, except for the password.
     let plain = json!({
         "username": "alice@example.net", "rate_down": null, "rate_up": null, "address": null,
         "pool": null, "state": "active", "plan": "", "note": ""
     });
-    assert_eq!(ask("PUT", ALICE, &json!({})).await, (200, plain));
+    assert_eq!(call("PUT", ALICE, &json!({})).await, (200, plain));
     assert_eq!(password().as_deref(), Some("a tale of two"));
-    assert_eq!(ask("DELETE", ALICE, &Value::Null).await.0, 200);
-    assert_eq!(ask("DELETE", ALICE, &Value::Null).await.0, 404);
-    assert_eq!((ask("GET", ALICE, &Value::Null).await.0, password()), (404, None));
+    assert_eq!(call("DELETE", ALICE, &Value::Null).await.0, 200);
+    assert_eq!(call("DELETE", ALICE, &Value::Null).await.0, 404);
+    assert_eq!((call("GET", ALICE, &Value::Null).await.0, password()), (404, None));
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_wrong_user_is_refused_with_everything_that_is_wrong() {
+async fn an_invalid_user_is_refused_with_all_its_errors() {
     let token = "165f9a790787fc38";
     let site = Site::start(&[("api.freeradius.token", json!(token))]).await;
     let admin = site.token("admin", "tandem-dev").await;
     let batch =
         json!({ "name": "wifi", "strategy": "prefix", "prefix": "wifi", "number_of_users": 1 });
-    assert_eq!(site.ask(token, "POST", "batch", &[], &batch).await.status, 201);
+    assert_eq!(site.call(token, "POST", "batch", &[], &batch).await.status, 201);
     let alice = json!({ "password": "x", "address": "100.64.200.1" });
-    assert_eq!(site.ask(&admin, "PUT", ALICE, &[], &alice).await.status, 200);
+    assert_eq!(site.call(&admin, "PUT", ALICE, &[], &alice).await.status, 200);
 
     let long = "x".repeat(254);
     let rows: &[(&str, Value, u16, &[&str])] = &[
@@ -76,18 +76,18 @@ async fn a_wrong_user_is_refused_with_everything_that_is_wrong() {
             &["password", "pool", "address", "rate_up"],
         ),
         ("bob", json!({ "password": "x", "rate_down": 1 }), 422, &["rate_up"]),
-        ("bob", alice, 409, &[]), // her address
+        ("bob", alice, 409, &[]), // address already taken
     ];
     for (name, body, status, paths) in rows {
         let path = format!("subscribers/users/{name}");
-        let answer = site.ask(&admin, "PUT", &path, &[], body).await;
-        assert_eq!(answer.status, *status, "{name} {body}: {}", answer.body);
-        let errors = answer.body["errors"].as_array().cloned().unwrap_or_default();
+        let reply = site.call(&admin, "PUT", &path, &[], body).await;
+        assert_eq!(reply.status, *status, "{name} {body}: {}", reply.body);
+        let errors = reply.body["errors"].as_array().cloned().unwrap_or_default();
         let found: Vec<_> = errors.iter().filter_map(|error| error["path"].as_str()).collect();
-        assert_eq!(found, *paths, "{name} {body}: {}", answer.body);
+        assert_eq!(found, *paths, "{name} {body}: {}", reply.body);
     }
-    let versioned = site.ask(&admin, "DELETE", ALICE, &[("if-match", "*")], &Value::Null).await;
+    let versioned = site.call(&admin, "DELETE", ALICE, &[("if-match", "*")], &Value::Null).await;
     assert_eq!(versioned.status, 400, "a user has no version: {}", versioned.body);
-    let list = site.ask(&admin, "GET", "subscribers/users", &[], &Value::Null).await.body;
+    let list = site.call(&admin, "GET", "subscribers/users", &[], &Value::Null).await.body;
     assert_eq!(list["data"]["count"], 2, "{list}");
 }

@@ -1,4 +1,4 @@
-//! Policy over the real API of a running node: the PureNAS dialect, and `/api/v1/policy`.
+//! Subscriber policy on a running node, through the PureNAS dialect and `/api/v1/policy`.
 
 use crate::support::site;
 use api::types::{SubscriberQuery, SubscriberSummary};
@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 use std::net::Ipv4Addr;
 
 const KEY: &str = "0123456789abcdef";
-/// In the network of the DHCP pool, and nobody's.
+/// An unassigned address in the DHCP pool's network.
 const FREE: Ipv4Addr = Ipv4Addr::new(100, 65, 200, 1);
 const LEVEL: ReadLevel = ReadLevel::Linearizable;
 
@@ -30,7 +30,7 @@ impl Site {
         self.raw(&format!("{path}?key={KEY}")).await
     }
 
-    /// What an action says, once it is done.
+    /// Performs an action that must succeed, and returns its output.
     async fn done(&self, path: &str) -> String {
         let body = self.get(path).await;
         assert_eq!(body["success"], true, "{path}: {body}");
@@ -43,7 +43,7 @@ impl Site {
         body["output"].as_str().unwrap().to_owned()
     }
 
-    /// The row of an address in `getall`.
+    /// Returns the `getall` row of an address.
     async fn row(&self, address: Ipv4Addr) -> Value {
         self.get("subscriber/getall").await[address.to_string()].take()
     }
@@ -54,7 +54,7 @@ impl Site {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_static_subscriber_lives_its_life_in_the_dialect() {
+async fn a_static_subscriber_is_allowed_shaped_bound_and_blocked() {
     let site = Site::start(Some(KEY)).await;
     assert_eq!(site.row(FREE).await, Value::Null);
     assert_eq!(
@@ -88,13 +88,13 @@ async fn a_static_subscriber_lives_its_life_in_the_dialect() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_the_cluster_refuses_is_an_error_of_the_action() {
+async fn a_refused_action_returns_an_error() {
     let site = Site::start(Some(KEY)).await;
     for (path, part) in [
         ("subscriber/allow/100.64.9.9", "no IPoE network"), // PPPoE
         ("subscriber/allow/203.0.113.1", "no IPoE network"),
         ("subscriber/allow/100.65.0.1", "no IPoE network"), // the gateway
-        ("subscriber/allow/100.64.0.2", "change its user"), // dialled in
+        ("subscriber/allow/100.64.0.2", "change its user"), // held by a PPPoE session
         ("subscriber/disallow/100.65.200.1", "not found"),
         ("subscriber/mac/100.65.200.1/02:00:00:00:00:01", "no such static subscriber"),
         ("subscriber/shape/100.65.200.1/1000", "not found"),
@@ -111,7 +111,7 @@ async fn what_the_cluster_refuses_is_an_error_of_the_action() {
     assert_eq!(site.get("subscriber/explode/1.2.3.4").await["error"], "Not specified action");
 }
 
-/// The first simulated DHCP client.
+/// Returns the first simulated DHCP session.
 async fn leased(client: &Client) -> SubscriberSummary {
     let query = SubscriberQuery { service: Some(GroupService::Dhcp), ..SubscriberQuery::default() };
     client.subscribers(&query, LEVEL).await.unwrap().data.sessions.remove(0)
@@ -144,7 +144,7 @@ async fn a_dhcp_client_is_a_subscriber_of_the_dialect_as_well() {
         assert!(error.contains(&format!("{ip} belongs to {mac} by DHCP")), "{error}");
     }
 
-    // It goes away, and is a subscriber all the same.
+    // A blocked address stays listed after its session has ended.
     client.disconnect(id).await.unwrap();
     let away = site.row(ip).await;
     assert_eq!((&away["state"], &away["flag"]), (&json!("INACTIVE"), &json!("S")));
@@ -169,15 +169,15 @@ async fn a_reserved_address_is_a_subscriber_before_it_has_a_lease() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn who_waits_is_listed_and_let_in_where_it_was_heard() {
+async fn a_pending_host_is_listed_and_allowed_where_it_was_seen() {
     let site = Site::start(Some(KEY)).await;
     let member = site.0.daemon.member.get().unwrap();
     let group = member.local.store.state().groups().next().unwrap().id;
     let empty = json!({ "success": true, "waitauth": [] });
     assert_eq!(site.get("subscriber/getwaitauth").await, empty);
     let mac = MacAddr([2, 0, 0, 0, 0, 0x77]);
-    let place = Attachment { port: PortId(1), vlans: Vlans { outer: 7, inner: 0 }, mac };
-    member.waiting.note(group, FREE, place, Tick::from_ms(u64::MAX / 2), UnixMs(5_000));
+    let attachment = Attachment { port: PortId(1), vlans: Vlans { outer: 7, inner: 0 }, mac };
+    member.waiting.note(group, FREE, attachment, Tick::from_ms(u64::MAX / 2), UnixMs(5_000));
     let want = json!([{ "ip": FREE.to_string(), "mac": "02:00:00:00:00:77" }]);
     assert_eq!(site.get("subscriber/getwaitauth").await["waitauth"], want);
     let listed = site.client().await.waiting().await.unwrap().data.sources;
@@ -189,7 +189,7 @@ async fn who_waits_is_listed_and_let_in_where_it_was_heard() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn bans_are_put_on_and_lifted_in_both_ways_of_speaking() {
+async fn bans_are_added_and_removed_through_both_apis() {
     let site = Site::start(Some(KEY)).await;
     let client = site.client().await;
     assert_eq!(site.done("ban/ip/198.51.100.0/24").await, "== Banned 198.51.100.0/24 ==");
@@ -212,7 +212,7 @@ async fn bans_are_put_on_and_lifted_in_both_ways_of_speaking() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_machine_is_described_and_a_wrong_key_opens_nothing() {
+async fn system_info_works_and_a_wrong_key_is_refused() {
     let site = Site::start(Some(KEY)).await;
     let info = site.get("system/info").await;
     assert_eq!(info["os"], "Linux");
@@ -225,7 +225,7 @@ async fn the_machine_is_described_and_a_wrong_key_opens_nothing() {
     }
     assert_eq!(site.client().await.bans(LEVEL).await.unwrap().data.count, 0);
 
-    let shut = Site::start(None).await;
-    let ban = shut.get("ban/ip/198.51.100.1").await;
+    let without_key = Site::start(None).await;
+    let ban = without_key.get("ban/ip/198.51.100.1").await;
     assert_eq!(ban, json!({ "error": "Unauthorized access" }));
 }

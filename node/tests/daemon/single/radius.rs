@@ -1,4 +1,4 @@
-//! The FreeRADIUS dialect over the real API of a running node, and what operators see of it.
+//! The FreeRADIUS dialect on a running node, and its data in the operator API.
 
 use crate::support::site::Site;
 use api::ClientError;
@@ -22,8 +22,8 @@ async fn start() -> Site {
 
 async fn post(site: &Site, path: &str, body: Value) -> (StatusCode, Value) {
     let request = site.http.post(format!("{}/api/v1/{path}/", site.url)).bearer_auth(TOKEN);
-    let answer = request.json(&body).send().await.unwrap();
-    let (status, text) = (answer.status(), answer.text().await.unwrap());
+    let reply = request.json(&body).send().await.unwrap();
+    let (status, text) = (reply.status(), reply.text().await.unwrap());
     let body = if text.is_empty() { Value::Null } else { serde_json::from_str(&text).unwrap() };
     (status, body)
 }
@@ -38,54 +38,54 @@ async fn batch(
         "name": name, "strategy": "prefix", "prefix": "wifi", "number_of_users": count,
         "expiration_date": last_day
     });
-    let (status, made) = post(site, "batch", body).await;
-    assert_eq!(status, 201, "{made}");
-    assert_eq!(made["users"].as_array().unwrap().len(), usize::try_from(count).unwrap());
-    serde_json::from_value(made["user_credentials"].clone()).unwrap()
+    let (status, created) = post(site, "batch", body).await;
+    assert_eq!(status, 201, "{created}");
+    assert_eq!(created["users"].as_array().unwrap().len(), usize::try_from(count).unwrap());
+    serde_json::from_value(created["user_credentials"].clone()).unwrap()
 }
 
-/// What a user is told.
-async fn enter(site: &Site, (username, password): &(String, String)) -> Value {
+/// Sends an authorize request and returns the response body.
+async fn authorize(site: &Site, (username, password): &(String, String)) -> Value {
     let body = json!({ "username": username, "password": password });
-    let (status, answer) = post(site, "authorize", body).await;
-    assert_eq!(status, 200, "{answer}");
-    answer
+    let (status, reply) = post(site, "authorize", body).await;
+    assert_eq!(status, 200, "{reply}");
+    reply
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn users_of_a_batch_come_in_until_they_are_shut_out_expire_or_go() {
+async fn batch_users_can_log_in_until_disabled_expired_or_removed() {
     let site = start().await;
     let client = site.client().await;
-    let made = batch(&site, "first", 300, None).await;
+    let created = batch(&site, "first", 300, None).await;
     let accept = json!({ "control:Auth-Type": "Accept" });
-    for user in [&made[0], &made[299]] {
-        assert_eq!(enter(&site, user).await, accept);
-        assert_eq!(enter(&site, &(user.0.clone(), made[1].1.clone())).await, Value::Null);
+    for user in [&created[0], &created[299]] {
+        assert_eq!(authorize(&site, user).await, accept);
+        assert_eq!(authorize(&site, &(user.0.clone(), created[1].1.clone())).await, Value::Null);
     }
-    assert_eq!(made[299].0, "wifi300");
+    assert_eq!(created[299].0, "wifi300");
 
-    let name = made[0].0.as_str();
-    let shut = RadiusUserUpdate { is_active: false };
-    assert!(!client.update_radius_user(name, &shut).await.unwrap().data.user.is_active);
-    assert_eq!(enter(&site, &made[0]).await, Value::Null);
+    let name = created[0].0.as_str();
+    let disable = RadiusUserUpdate { is_active: false };
+    assert!(!client.update_radius_user(name, &disable).await.unwrap().data.user.is_active);
+    assert_eq!(authorize(&site, &created[0]).await, Value::Null);
     client.update_radius_user(name, &RadiusUserUpdate { is_active: true }).await.unwrap();
-    assert_eq!(enter(&site, &made[0]).await, accept);
+    assert_eq!(authorize(&site, &created[0]).await, accept);
 
     let over = batch(&site, "over", 1, Some("2020-02-29")).await;
-    assert_eq!(over[0].0, "wifi301", "numbers go on");
-    assert_eq!(enter(&site, &over[0]).await, Value::Null);
+    assert_eq!(over[0].0, "wifi301", "numbering continues");
+    assert_eq!(authorize(&site, &over[0]).await, Value::Null);
     let later = batch(&site, "later", 1, Some("2099-12-31")).await;
-    assert!(enter(&site, &later[0]).await["reply:Session-Timeout"].as_u64().unwrap() > 86_400);
+    assert!(authorize(&site, &later[0]).await["reply:Session-Timeout"].as_u64().unwrap() > 86_400);
 
     let again =
         json!({ "name": "first", "strategy": "prefix", "prefix": "x", "number_of_users": 1 });
-    let (status, answer) = post(&site, "batch", again).await;
+    let (status, reply) = post(&site, "batch", again).await;
     assert_eq!(
-        (status.as_u16(), answer["name"][0].as_str()),
+        (status.as_u16(), reply["name"][0].as_str()),
         (400, Some("radius batch with this name already exists."))
     );
     client.remove_radius_batch("first").await.unwrap();
-    assert_eq!(enter(&site, &made[299]).await, Value::Null);
+    assert_eq!(authorize(&site, &created[299]).await, Value::Null);
     let query = RadiusUserQuery::default();
     let left: Vec<_> = client.radius_users(&query).await.unwrap().data.users;
     let left: Vec<_> = left.iter().map(|user| user.user.username.as_str()).collect();
@@ -97,14 +97,14 @@ async fn users_of_a_batch_come_in_until_they_are_shut_out_expire_or_go() {
     let audit = client.audit(&AuditQuery::default()).await.unwrap();
     let recorded = |action: &str| audit.data.audit.iter().any(|entry| entry.action == action);
     assert!(recorded("radius.batch_create") && recorded("radius.batch_remove"));
-    assert!(recorded("radius.user_update") && !audit.body.contains(&made[299].1));
+    assert!(recorded("radius.user_update") && !audit.body.contains(&created[299].1));
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_interrupted_batch_lets_nobody_in_and_is_made_anew() {
+async fn an_interrupted_batch_admits_no_user_and_can_be_recreated() {
     let site = start().await;
     let client = site.client().await;
-    // As the first two entries of a batch leave it.
+    // Store what the first two log entries of an interrupted batch leave behind.
     let begun = json!({
         "strategy": "prefix", "file": null, "prefix": "wifi", "expiration_date": null, "users": 2,
         "is_complete": false
@@ -115,57 +115,57 @@ async fn an_interrupted_batch_lets_nobody_in_and_is_made_anew() {
         "batch": "b", "begun": begun
     });
     site.put_document(Collection::RadiusUser, "wifi1", &user).await;
-    assert_eq!(enter(&site, &("wifi1".into(), "secret".into())).await, Value::Null);
+    assert_eq!(authorize(&site, &("wifi1".into(), "secret".into())).await, Value::Null);
     assert!(!client.radius_batches().await.unwrap().data.batches[0].is_complete);
 
-    let made = batch(&site, "b", 2, None).await;
-    assert_eq!(made[0].0, "wifi1", "who is nobody's leaves his name");
-    assert_eq!(enter(&site, &made[0]).await["control:Auth-Type"], "Accept");
-    assert_eq!(enter(&site, &("wifi1".into(), "secret".into())).await, Value::Null);
+    let created = batch(&site, "b", 2, None).await;
+    assert_eq!(created[0].0, "wifi1", "the name of an orphaned user is reused");
+    assert_eq!(authorize(&site, &created[0]).await["control:Auth-Type"], "Accept");
+    assert_eq!(authorize(&site, &("wifi1".into(), "secret".into())).await, Value::Null);
 }
 
-fn report(id: usize, status: &str, lasted_s: u64) -> Value {
+fn report(id: usize, status: &str, session_time_s: u64) -> Value {
     json!({
         "status_type": status, "session_id": "s", "unique_id": format!("session{id}"),
         "nas_ip_address": "192.0.2.1", "username": format!("user{id}"),
-        "session_time": lasted_s, "input_octets": lasted_s * 10,
+        "session_time": session_time_s, "input_octets": session_time_s * 10,
     })
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn reports_that_come_together_share_entries_of_the_log() {
+async fn concurrent_reports_share_log_entries() {
     const SESSIONS: usize = 150;
     let site = start().await;
-    // Over connections they would come one after the other.
+    // Call the router directly: over connections the requests would arrive one by one.
     let router = server::http::routers(site.daemon.api()).own;
-    let tell = |report: Value| {
+    let send_report = |report: Value| {
         let request = Request::post("/api/v1/accounting/")
             .header("authorization", format!("Bearer {TOKEN}"))
             .header("content-type", "application/json")
             .body(Body::from(report.to_string()));
-        let answer = router.clone().oneshot(request.unwrap());
-        async { answer.await.unwrap().status().as_u16() }
+        let reply = router.clone().oneshot(request.unwrap());
+        async { reply.await.unwrap().status().as_u16() }
     };
     let store = &site.daemon.member.get().unwrap().local.store;
     let before = store.state().applied().0;
     let all = (0..SESSIONS).flat_map(|id| {
         let all = [("Start", 0), ("Stop", 120), ("Interim-Update", 60)];
-        all.map(|(status, lasted_s)| report(id, status, lasted_s))
+        all.map(|(status, session_time_s)| report(id, status, session_time_s))
     });
-    let told = join_all(all.map(tell)).await;
-    let count = |status: u16| told.iter().filter(|told| **told == status).count();
-    assert_eq!((count(201), count(200)), (SESSIONS, 2 * SESSIONS), "{told:?}");
+    let statuses = join_all(all.map(send_report)).await;
+    let count = |status: u16| statuses.iter().filter(|got| **got == status).count();
+    assert_eq!((count(201), count(200)), (SESSIONS, 2 * SESSIONS), "{statuses:?}");
     let entries = store.state().applied().0 - before;
     assert!(entries < 50, "{entries} entries for {} reports", 3 * SESSIONS);
 
-    // One that is too long does not take others with it.
+    // An oversized report does not fail the others in its batch.
     let mut long = report(1, "Interim-Update", 130);
     for (name, _) in AccountingAttributes::default().all() {
         if !name.ends_with("_address") {
             long[name] = json!("\"".repeat(253));
         }
     }
-    assert_eq!(tokio::join!(tell(long), tell(report(2, "Stop", 130))), (400, 200));
+    assert_eq!(tokio::join!(send_report(long), send_report(report(2, "Stop", 130))), (400, 200));
 
     let client = site.client().await;
     let query =

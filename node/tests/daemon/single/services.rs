@@ -1,6 +1,7 @@
-//! Services beside the daemon: their settings are in force on all data nodes, or refused with the place.
+//! Settings of the managed services (NTP, DNS resolver): valid ones are stored, and invalid ones are refused with their
+//! path.
 
-use crate::support::call::{ann, fresh};
+use crate::support::call::{admin_caller, linearizable};
 use crate::support::site::Site;
 use api::ApiError;
 use api::types::config::{
@@ -20,39 +21,45 @@ fn source(address: &str) -> TimeSourceConfig {
 }
 
 async fn sources(site: &Site) -> Vec<(String, String)> {
-    let list = time::list_time_sources(site.api(), fresh(NoQuery {})).await.unwrap().0;
+    let list = time::list_time_sources(site.api(), linearizable(NoQuery {})).await.unwrap().0;
     assert_eq!(list.count, list.sources.len());
     list.sources.into_iter().map(|source| (source.id, source.address)).collect()
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_time_service_starts_with_a_source_and_keeps_its_last_one() {
+async fn ntp_needs_a_source_to_start_and_keeps_its_last_one() {
     let site = Site::start(&[]).await;
-    let without = time::start_time(ann(), site.api()).await.err();
+    let without = time::start_time(admin_caller(), site.api()).await.err();
     let Some(ApiError::Invalid { errors }) = without else { panic!("{without:?}") };
     assert_eq!(errors[0].path, "time.sources");
 
-    let add =
-        async |address| time::create_time_source(ann(), site.api(), Body(source(address))).await;
-    let made = add("ntp.example.net").await.unwrap().1.0;
+    let add = async |address| {
+        time::create_time_source(admin_caller(), site.api(), Body(source(address))).await
+    };
+    let created = add("ntp.example.net").await.unwrap().1.0;
     let wrong = add("ntp.example.net allow").await.err();
     assert!(matches!(wrong, Some(ApiError::Invalid { .. })), "{wrong:?}");
-    time::start_time(ann(), site.api()).await.unwrap();
-    let last = time::delete_time_source(ann(), site.api(), PathArg(made.id.clone())).await.err();
+    time::start_time(admin_caller(), site.api()).await.unwrap();
+    let last = time::delete_time_source(admin_caller(), site.api(), PathArg(created.id.clone()))
+        .await
+        .err();
     assert!(matches!(last, Some(ApiError::Invalid { .. })), "{last:?}");
 
     let other = Body(source("192.0.2.1"));
-    time::update_time_source(ann(), site.api(), PathArg(made.id.clone()), other).await.unwrap();
-    assert_eq!(sources(&site).await, [(made.id.clone(), "192.0.2.1".to_owned())]);
-    time::stop_time(ann(), site.api()).await.unwrap();
-    time::delete_time_source(ann(), site.api(), PathArg(made.id)).await.unwrap();
+    time::update_time_source(admin_caller(), site.api(), PathArg(created.id.clone()), other)
+        .await
+        .unwrap();
+    assert_eq!(sources(&site).await, [(created.id.clone(), "192.0.2.1".to_owned())]);
+    time::stop_time(admin_caller(), site.api()).await.unwrap();
+    time::delete_time_source(admin_caller(), site.api(), PathArg(created.id)).await.unwrap();
     assert_eq!(sources(&site).await, []);
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_change_of_the_time_service_keeps_what_it_leaves_out() {
+async fn an_ntp_update_keeps_omitted_settings() {
     let site = Site::start(&[]).await;
-    let change = async |settings| time::set_time_config(ann(), site.api(), Body(settings)).await;
+    let change =
+        async |settings| time::set_time_config(admin_caller(), site.api(), Body(settings)).await;
     let first = TimeSettings { ntp_rate_limit: Some(4), ..TimeSettings::default() };
     change(first).await.unwrap();
     let second = TimeSettings { local_stratum: Some(10), ..TimeSettings::default() };
@@ -61,12 +68,12 @@ async fn a_change_of_the_time_service_keeps_what_it_leaves_out() {
     assert_eq!((now.ntp_rate_burst, now.enabled), (Some(32), Some(false)));
     let wrong = TimeSettings { local_stratum: Some(16), ..TimeSettings::default() };
     assert!(matches!(change(wrong).await.err(), Some(ApiError::Invalid { .. })));
-    let off = time::restart_time(ann(), site.api()).await.err();
+    let off = time::restart_time(admin_caller(), site.api()).await.err();
     assert!(matches!(off, Some(ApiError::Conflict { .. })), "{off:?}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn names_of_our_own_come_and_go() {
+async fn local_dns_records_are_created_changed_and_deleted() {
     let site = Site::start(&[]).await;
     let host = |hostname: &str| DnsHostConfig {
         hostname: hostname.to_owned(),
@@ -77,44 +84,48 @@ async fn names_of_our_own_come_and_go() {
         description: String::new(),
         enabled: true,
     };
-    let add = async |name| records::create_dns_host(ann(), site.api(), Body(host(name))).await;
-    let made = add("portal").await.unwrap().1.0;
+    let add =
+        async |name| records::create_dns_host(admin_caller(), site.api(), Body(host(name))).await;
+    let created = add("portal").await.unwrap().1.0;
     let wrong = add("portal\" A").await.err();
     assert!(matches!(wrong, Some(ApiError::Invalid { .. })), "{wrong:?}");
 
-    let id = || PathArg(made.id.clone());
-    records::update_dns_host(ann(), site.api(), id(), Body(host("www"))).await.unwrap();
-    let list = records::list_dns_hosts(site.api(), fresh(NoQuery {})).await.unwrap().0;
+    let id = || PathArg(created.id.clone());
+    records::update_dns_host(admin_caller(), site.api(), id(), Body(host("www"))).await.unwrap();
+    let list = records::list_dns_hosts(site.api(), linearizable(NoQuery {})).await.unwrap().0;
     assert_eq!((list.count, list.hosts[0].config.hostname.as_str()), (1, "www"));
-    records::delete_dns_host(ann(), site.api(), id()).await.unwrap();
-    let gone = records::delete_dns_host(ann(), site.api(), id()).await.err();
+    records::delete_dns_host(admin_caller(), site.api(), id()).await.unwrap();
+    let gone = records::delete_dns_host(admin_caller(), site.api(), id()).await.err();
     assert!(matches!(gone, Some(ApiError::NotFound { .. })), "{gone:?}");
-    let status = dns::dns_status(site.api(), fresh(NoQuery {})).await.unwrap().0;
+    let status = dns::dns_status(site.api(), linearizable(NoQuery {})).await.unwrap().0;
     assert_eq!((status.total_hosts, status.running), (0, false));
 
     let settings = DnsSettings { prefetch: Some(false), ..DnsSettings::default() };
-    let now = dns::set_dns_config(ann(), site.api(), Body(settings)).await.unwrap().1;
+    let now = dns::set_dns_config(admin_caller(), site.api(), Body(settings)).await.unwrap().1;
     assert_eq!((now.prefetch, now.dnssec), (Some(false), Some(true)));
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_domain_is_allowed_with_all_below_it() {
+async fn an_allowed_domain_includes_its_subdomains() {
     let site = Site::start(&[]).await;
     let add = async |pattern: &str| {
         let request = DnsPatternRequest { pattern: pattern.to_owned(), note: "ours".to_owned() };
-        blocklists::create_allowed_domain(ann(), site.api(), Body(request)).await
+        blocklists::create_allowed_domain(admin_caller(), site.api(), Body(request)).await
     };
     let wrong = add("no domain").await.err();
     assert!(matches!(wrong, Some(ApiError::Invalid { .. })), "{wrong:?}");
-    let made = add("*.Good.example.").await.unwrap().1.0;
-    assert_eq!((made.id.as_str(), made.note.as_str()), ("good.example", "ours"));
-    blocklists::delete_allowed_domain(ann(), site.api(), PathArg(made.id)).await.unwrap();
-    let list = blocklists::list_allowed_domains(site.api(), fresh(NoQuery {})).await.unwrap().0;
+    let created = add("*.Good.example.").await.unwrap().1.0;
+    assert_eq!((created.id.as_str(), created.note.as_str()), ("good.example", "ours"));
+    blocklists::delete_allowed_domain(admin_caller(), site.api(), PathArg(created.id))
+        .await
+        .unwrap();
+    let list =
+        blocklists::list_allowed_domains(site.api(), linearizable(NoQuery {})).await.unwrap().0;
     assert_eq!(list.count, 0);
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_block_list_that_does_not_come_keeps_its_names() {
+async fn a_failed_blocklist_download_keeps_the_previous_entries() {
     let site = Site::start(&[]).await;
     let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
     let url = format!("http://{}", listener.local_addr().unwrap());
@@ -130,16 +141,20 @@ async fn a_block_list_that_does_not_come_keeps_its_names() {
         redirect_ip: None,
         enabled: true,
     };
-    let made = blocklists::create_blocklist(ann(), site.api(), Body(list("list"))).await;
-    let made = made.unwrap().1.0;
-    let id = || PathArg(made.id.clone());
-    let came = blocklists::refresh_blocklist(site.api(), id()).await.unwrap().0;
-    assert_eq!((came.ok, came.rule_count, came.error), (true, 2, None));
+    let created =
+        blocklists::create_blocklist(admin_caller(), site.api(), Body(list("list"))).await;
+    let created = created.unwrap().1.0;
+    let id = || PathArg(created.id.clone());
+    let fetched = blocklists::refresh_blocklist(site.api(), id()).await.unwrap().0;
+    assert_eq!((fetched.ok, fetched.rule_count, fetched.error), (true, 2, None));
 
-    blocklists::update_blocklist(ann(), site.api(), id(), Body(list("gone"))).await.unwrap();
+    blocklists::update_blocklist(admin_caller(), site.api(), id(), Body(list("gone")))
+        .await
+        .unwrap();
     let failed = blocklists::refresh_blocklist(site.api(), id()).await.unwrap().0;
     assert_eq!((failed.ok, failed.rule_count), (false, 2));
-    let shown = blocklists::show_blocklist(site.api(), id(), fresh(NoQuery {})).await.unwrap().0;
-    assert_eq!((shown.rule_count, shown.last_sha256), (2, Some(came.sha256)));
+    let shown =
+        blocklists::show_blocklist(site.api(), id(), linearizable(NoQuery {})).await.unwrap().0;
+    assert_eq!((shown.rule_count, shown.last_sha256), (2, Some(fetched.sha256)));
     assert_eq!(shown.last_error.as_deref(), Some("the server answers 404 Not Found"));
 }

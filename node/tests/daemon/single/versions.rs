@@ -1,53 +1,53 @@
-//! `If-Match` on a running node: a write is done on the version that its caller has seen, or not at all.
+//! `If-Match` on a running node: a write applies only to the version that the caller has read.
 
-use crate::support::site::{Answer, Site};
+use crate::support::site::{Reply, Site};
 use futures::future::join_all;
 use serde_json::{Value, json};
 
-/// An administrator at a node.
-struct Desk {
+/// A node and an administrator's token.
+struct Admin {
     site: Site,
     token: String,
 }
 
-impl Desk {
+impl Admin {
     async fn open() -> Self {
         let site = Site::start(&[]).await;
         Self { token: site.token("admin", "tandem-dev").await, site }
     }
 
-    async fn ask(
+    async fn call(
         &self,
         method: &str,
         path: &str,
         headers: &[(&str, &str)],
         body: &Value,
-    ) -> Answer {
-        self.site.ask(&self.token, method, path, headers, body).await
+    ) -> Reply {
+        self.site.call(&self.token, method, path, headers, body).await
     }
 
     async fn get(&self, path: &str) -> Value {
-        let answer = self.ask("GET", path, &[], &Value::Null).await;
-        assert_eq!(answer.status, 200, "{path}: {}", answer.body);
-        answer.body
+        let reply = self.call("GET", path, &[], &Value::Null).await;
+        assert_eq!(reply.status, 200, "{path}: {}", reply.body);
+        reply.body
     }
 
-    /// The version of what a read shows.
+    /// Returns the `ETag` of a resource.
     async fn tag(&self, path: &str) -> String {
-        let answer = self.ask("GET", path, &[], &Value::Null).await;
-        let tag = answer.headers.get("etag").unwrap_or_else(|| panic!("{path} has no version"));
+        let reply = self.call("GET", path, &[], &Value::Null).await;
+        let tag = reply.headers.get("etag").unwrap_or_else(|| panic!("{path} has no version"));
         tag.to_str().unwrap().to_owned()
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_write_is_done_on_the_version_that_was_read_and_on_no_other() {
-    let node = Desk::open().await;
+async fn a_write_applies_only_to_the_version_that_was_read() {
+    let node = Admin::open().await;
     let sessions = node.get("subscribers?type=pppoe").await;
     let session = format!("subscribers/{}", sessions["data"]["sessions"][0]["id"]);
     let rate = format!("{session}/rate");
     let rows = [
-        // where the version stands, and a write of it
+        // the path that returns the version, then the write
         (session.as_str(), "PUT", rate.as_str(), json!({ "rate_down": 5000, "rate_up": 6000 })),
         ("auth/settings", "PUT", "auth/settings", json!({ "max_login_attempts": 9 })),
         ("system/general", "PUT", "system/general", json!({ "name": "north" })),
@@ -85,22 +85,22 @@ async fn a_write_is_done_on_the_version_that_was_read_and_on_no_other() {
     for (read, method, write, body) in rows {
         let row = format!("{method} {write}");
         let tag = node.tag(read).await;
-        let refused = node.ask(method, write, &[("if-match", "\"1\"")], &body).await;
+        let refused = node.call(method, write, &[("if-match", "\"1\"")], &body).await;
         assert_eq!(refused.status, 412, "{row}: {}", refused.body);
         let message = refused.body["message"].as_str().unwrap();
         assert!(message.contains(&format!("revision {}", tag.trim_matches('"'))), "{message}");
         assert_eq!(node.tag(read).await, tag, "{row} changed something");
 
-        let done = node.ask(method, write, &[("if-match", &tag)], &body).await;
+        let done = node.call(method, write, &[("if-match", &tag)], &body).await;
         assert!(matches!(done.status, 200 | 201), "{row}: {}", done.body);
-        let again = node.ask(method, write, &[("if-match", &tag)], &body).await;
+        let again = node.call(method, write, &[("if-match", &tag)], &body).await;
         assert!(matches!(again.status, 404 | 412), "{row} again: {}", again.body);
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn of_all_who_saw_the_same_version_one_writes() {
-    let node = Desk::open().await;
+async fn only_one_of_several_concurrent_writers_succeeds() {
+    let node = Admin::open().await;
     let sessions = node.get("subscribers?type=dhcp").await;
     let session = format!("subscribers/{}", sessions["data"]["sessions"][0]["id"]);
     for (read, method, write, field) in [
@@ -115,7 +115,7 @@ async fn of_all_who_saw_the_same_version_one_writes() {
                 "name" => json!({ "name": format!("site{n}") }),
                 _ => json!({ "path": "system.contact", "value": format!("noc{n}") }),
             };
-            node.ask(method, &write, &[("if-match", &tag)], &body).await.status
+            node.call(method, &write, &[("if-match", &tag)], &body).await.status
         };
         let mut all = join_all((0..8).map(one)).await;
         all.sort_unstable();
@@ -124,27 +124,27 @@ async fn of_all_who_saw_the_same_version_one_writes() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_repetition_is_answered_like_the_first_time_though_the_version_is_gone() {
-    let node = Desk::open().await;
+async fn a_retry_succeeds_although_the_version_has_changed() {
+    let node = Admin::open().await;
     let tag = node.tag("system/general").await;
     let headers = [("if-match", tag.as_str()), ("idempotency-key", "order-1")];
     let body = json!({ "name": "north" });
     for _ in 0..2 {
-        assert_eq!(node.ask("PUT", "system/general", &headers, &body).await.status, 200);
+        assert_eq!(node.call("PUT", "system/general", &headers, &body).await.status, 200);
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_static_subscriber_and_a_webhook_show_their_version_in_lists() {
-    let node = Desk::open().await;
+    let node = Admin::open().await;
     let path = "policy/subscribers/100.65.200.1";
     let allow = json!({ "allowed": true });
     let any = [("if-match", "*")];
-    let refused = node.ask("PUT", &format!("{path}/allowed"), &any, &allow).await;
-    assert_eq!(refused.status, 412, "nobody is there yet: {}", refused.body);
-    let made = node.ask("PUT", &format!("{path}/allowed"), &[], &allow).await.body;
+    let refused = node.call("PUT", &format!("{path}/allowed"), &any, &allow).await;
+    assert_eq!(refused.status, 412, "the subscriber does not exist yet: {}", refused.body);
+    let created = node.call("PUT", &format!("{path}/allowed"), &[], &allow).await.body;
     let hook = json!({ "url": "https://crm.example.net/x", "events": ["session.up"] });
-    let hook = node.ask("POST", "webhooks", &[], &hook).await.body;
+    let hook = node.call("POST", "webhooks", &[], &hook).await.body;
     let hook = format!("webhooks/{}", hook["data"]["id"].as_str().unwrap());
     for (list, name, path) in
         [("policy/subscribers", "subscribers", path), ("webhooks", "webhooks", hook.as_str())]
@@ -152,13 +152,13 @@ async fn a_static_subscriber_and_a_webhook_show_their_version_in_lists() {
         let listed = node.get(list).await["data"][name][0]["revision"].as_u64().unwrap();
         for (revision, status) in [(listed - 1, 412), (listed, 200), (listed, 404)] {
             let version = revision.to_string();
-            let answer = node.ask("DELETE", path, &[("if-match", &version)], &Value::Null).await;
-            assert_eq!(answer.status, status, "{path} at {revision}: {}", answer.body);
+            let reply = node.call("DELETE", path, &[("if-match", &version)], &Value::Null).await;
+            assert_eq!(reply.status, status, "{path} at {revision}: {}", reply.body);
         }
     }
-    assert!(made["data"]["revision"].as_u64().is_some_and(|revision| revision > 0), "{made}");
+    assert!(created["data"]["revision"].as_u64().is_some_and(|revision| revision > 0), "{created}");
     let ban = "policy/bans/all/198.51.100.7";
-    let refused = node.ask("PUT", ban, &any, &Value::Null).await;
+    let refused = node.call("PUT", ban, &any, &Value::Null).await;
     assert_eq!(refused.status, 400, "a ban has no version: {}", refused.body);
     assert_eq!(node.get("policy/bans").await["data"]["count"], 0);
 }

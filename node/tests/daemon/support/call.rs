@@ -1,4 +1,4 @@
-//! What the function of an operation takes, for tests that call it themselves.
+//! Handler arguments, for tests that call an operation's function directly.
 
 use api::types::CredentialKind;
 use api::{PermissionSet, ReadLevel};
@@ -6,8 +6,8 @@ use management::caller::{Caller, IfMatch};
 use model::ApiRole;
 use server::http::extract::Read;
 
-/// An administrator.
-pub(crate) fn ann() -> Caller {
+/// Returns a caller with the admin role.
+pub(crate) fn admin_caller() -> Caller {
     Caller {
         username: "ann".into(),
         role: ApiRole::admin(),
@@ -20,7 +20,7 @@ pub(crate) fn ann() -> Caller {
     }
 }
 
-/// A query whose answer has everything that was written before it.
-pub(crate) fn fresh<T>(query: T) -> Read<T> {
+/// Wraps a query as a linearizable read.
+pub(crate) fn linearizable<T>(query: T) -> Read<T> {
     Read { level: ReadLevel::Linearizable, query }
 }

@@ -2,7 +2,7 @@
 
 use serde_json::Value;
 
-/// One operation, and what the document says of it.
+/// One operation and its entry in the document.
 pub(crate) struct Operation {
     pub(crate) method: String,
     pub(crate) path: String,
@@ -14,14 +14,14 @@ impl Operation {
         format!("{} {}", self.method, self.path)
     }
 
-    /// The credentials that it takes, with the permissions that each must have.
+    /// Returns the accepted security schemes, each with its required permissions.
     pub(crate) fn credentials(&self) -> impl Iterator<Item = (&str, &Value)> {
         let all = self.document["security"].as_array().into_iter().flatten();
         all.flat_map(|one| one.as_object().unwrap()).map(|(name, needs)| (name.as_str(), needs))
     }
 }
 
-/// All of them.
+/// Returns all operations.
 pub(crate) fn operations() -> Vec<Operation> {
     let document = serde_json::to_value(server::http::openapi()).unwrap();
     let mut all = Vec::new();

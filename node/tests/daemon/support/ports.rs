@@ -1,13 +1,16 @@
-//! Ports for the nodes of a test.
+//! Port allocation for test nodes.
 
 use std::net::{SocketAddr, TcpListener, UdpSocket};
 use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
 
-/// Ports between those of two processes that start one after the other: more than a test uses, which may start dozens of nodes.
-const APART: u32 = 1009;
+/// Distance between the port ranges of consecutive process ids. It exceeds what one test needs, even with dozens of
+/// nodes.
+const PROCESS_STRIDE: u32 = 1009;
 
-/// An address that was free a moment ago, as are the ports after it, `count` of them in all. The kernel gives them to nobody by
-/// itself: a node that is down finds them again. Tests that run beside this one begin elsewhere.
+/// Returns a loopback address with `count` consecutive ports that are currently free.
+///
+/// The ports are below the kernel's ephemeral range, so a stopped node finds them free again. Tests in one process
+/// share a counter, and other processes start at other offsets.
 pub(crate) fn free(count: u16) -> SocketAddr {
     static NEXT: AtomicU32 = AtomicU32::new(0);
     let is_free = |port: u16| {
@@ -16,7 +19,7 @@ pub(crate) fn free(count: u16) -> SocketAddr {
     };
     loop {
         let at = std::process::id()
-            .wrapping_mul(APART)
+            .wrapping_mul(PROCESS_STRIDE)
             .wrapping_add(NEXT.fetch_add(count.into(), Relaxed));
         let first = 10_000 + u16::try_from(at % 20_000).unwrap_or_default();
         if (first..first + count).all(is_free) {

@@ -1,4 +1,4 @@
-//! A receiver of webhooks.
+//! A mock webhook receiver.
 
 use api::types::event::SubscriberEvent;
 use axum::Router;
@@ -10,31 +10,31 @@ use sha2::Sha256;
 use std::sync::atomic::{AtomicU16, Ordering};
 use std::sync::{Arc, Mutex};
 
-/// Key of the signatures.
+/// The webhook's signing secret.
 pub(crate) const SECRET: &str = "a secret of the receiver";
 
-/// Listens on loopback.
+/// An HTTP server on loopback that records deliveries.
 pub(crate) struct Receiver {
     pub(crate) url: String,
-    /// What it answers.
+    /// The status code to respond with.
     status: Arc<AtomicU16>,
-    taken: Arc<Mutex<Vec<(HeaderMap, Bytes)>>>,
-    /// How often it refused.
+    accepted: Arc<Mutex<Vec<(HeaderMap, Bytes)>>>,
+    /// Number of deliveries that got an error status.
     pub(crate) refused: Arc<AtomicU16>,
 }
 
 impl Receiver {
     pub(crate) async fn start() -> Self {
         let status = Arc::new(AtomicU16::new(200));
-        let taken: Arc<Mutex<Vec<(HeaderMap, Bytes)>>> = Arc::default();
+        let accepted: Arc<Mutex<Vec<(HeaderMap, Bytes)>>> = Arc::default();
         let refused = Arc::new(AtomicU16::new(0));
-        let (answer, log, no) = (status.clone(), taken.clone(), refused.clone());
+        let (answer, log, refusals) = (status.clone(), accepted.clone(), refused.clone());
         let take = async move |headers: HeaderMap, body: Bytes| {
             let status = StatusCode::from_u16(answer.load(Ordering::SeqCst)).unwrap();
             if status.is_success() {
                 log.lock().unwrap().push((headers, body));
             } else {
-                no.fetch_add(1, Ordering::SeqCst);
+                refusals.fetch_add(1, Ordering::SeqCst);
             }
             status
         };
@@ -42,17 +42,17 @@ impl Receiver {
         let url = format!("http://{}/events", listener.local_addr().unwrap());
         let router = Router::new().route("/events", post(take));
         tokio::spawn(async move { axum::serve(listener, router).await });
-        Self { url, status, taken, refused }
+        Self { url, status, accepted, refused }
     }
 
-    pub(crate) fn answers(&self, status: u16) {
+    pub(crate) fn respond_with(&self, status: u16) {
         self.status.store(status, Ordering::SeqCst);
     }
 
-    /// The events that were taken, in order, repetitions left out; checks every signature.
+    /// Returns the accepted events in order, without duplicates, and verifies every signature.
     pub(crate) fn events(&self) -> Vec<SubscriberEvent> {
         let mut events: Vec<SubscriberEvent> = Vec::new();
-        for (headers, body) in &*self.taken.lock().unwrap() {
+        for (headers, body) in &*self.accepted.lock().unwrap() {
             let mac = Hmac::<Sha256>::new_from_slice(SECRET.as_bytes()).unwrap();
             let want = hex::encode(mac.chain_update(body).finalize().into_bytes());
             assert_eq!(headers["x-tandem-signature"], format!("sha256={want}"));

@@ -1,6 +1,6 @@
-//! What every test of a single node needs.
+//! Fixture for tests of a single node.
 
-use crate::support::call::ann;
+use crate::support::call::admin_caller;
 use crate::support::ports::free;
 use api::types::config::{CommitRequest, SetRequest};
 use api::{Client, ClientConfig, TlsTrust};
@@ -17,7 +17,7 @@ use server::operations::config::{commit_config, set_config};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// A node alone that serves its API, without packets.
+/// A single node with its API listener and a simulated data plane.
 pub(crate) struct Site {
     pub(crate) daemon: Arc<Daemon>,
     pub(crate) url: String,
@@ -25,20 +25,20 @@ pub(crate) struct Site {
     _data: tempfile::TempDir,
 }
 
-/// What came back.
-pub(crate) struct Answer {
+/// An HTTP response.
+pub(crate) struct Reply {
     pub(crate) status: u16,
     pub(crate) headers: HeaderMap,
-    /// `Null` when it is no JSON.
+    /// `Null` if the body is not JSON.
     pub(crate) body: Value,
 }
 
 impl Site {
-    /// With these settings of the configuration.
+    /// Starts a node and commits these configuration values.
     pub(crate) async fn start(settings: &[(&str, Value)]) -> Self {
         let data = tempfile::tempdir().unwrap();
         let args = args(4);
-        // Whoever comes first installs it.
+        // Fails harmlessly if another test has installed the provider.
         let _ = rustls::crypto::ring::default_provider().install_default();
         let daemon = dev::start(&args, data.path().join("node")).await.unwrap();
         let http = reqwest::Client::builder().danger_accept_invalid_certs(true).build().unwrap();
@@ -49,7 +49,7 @@ impl Site {
         this
     }
 
-    /// Writes a document into the log, past the API; returns its revision.
+    /// Writes a document to the Raft log, bypassing the API, and returns its revision.
     pub(crate) async fn put_document(
         &self,
         collection: Collection,
@@ -65,22 +65,22 @@ impl Site {
         done.await.unwrap().accepted().unwrap().revision
     }
 
-    /// What the operations of the node work on.
+    /// Returns the state argument of the API handlers.
     pub(crate) fn api(&self) -> State<Arc<Api>> {
         State(self.daemon.api())
     }
 
-    /// Changes the configuration.
+    /// Sets and commits configuration values.
     pub(crate) async fn set(&self, settings: &[(&str, Value)]) {
         for (path, value) in settings {
             let set = SetRequest { path: (*path).to_owned(), value: value.clone() };
-            set_config(ann(), self.api(), Body(set)).await.unwrap();
+            set_config(admin_caller(), self.api(), Body(set)).await.unwrap();
         }
         let commit = OptionalBody(CommitRequest::default());
-        commit_config(ann(), self.api(), commit).await.unwrap();
+        commit_config(admin_caller(), self.api(), commit).await.unwrap();
     }
 
-    /// A client of the API, logged in as administrator.
+    /// Returns a typed client logged in as administrator.
     pub(crate) async fn client(&self) -> Client {
         let config = ClientConfig {
             urls: vec![self.url.clone()],
@@ -91,22 +91,22 @@ impl Site {
         Client::new(config).unwrap()
     }
 
-    /// The access token of a login.
+    /// Logs in and returns the access token.
     pub(crate) async fn token(&self, username: &str, password: &str) -> String {
         let login = json!({ "username": username, "password": password });
-        let answer = self.ask("", "POST", "auth/login", &[], &login).await;
-        answer.body["access_token"].as_str().unwrap().to_owned()
+        let reply = self.call("", "POST", "auth/login", &[], &login).await;
+        reply.body["access_token"].as_str().unwrap().to_owned()
     }
 
-    /// Asks with a token, or without one when it is empty, below `/api/v1`.
-    pub(crate) async fn ask(
+    /// Sends a request below `/api/v1`, unauthenticated if `token` is empty.
+    pub(crate) async fn call(
         &self,
         token: &str,
         method: &str,
         path: &str,
         headers: &[(&str, &str)],
         body: &Value,
-    ) -> Answer {
+    ) -> Reply {
         let url = format!("{}/api/v1/{path}", self.url);
         let mut request = self.http.request(method.parse().unwrap(), url);
         if !token.is_empty() {
@@ -118,19 +118,19 @@ impl Site {
         if !body.is_null() {
             request = request.json(body);
         }
-        answer(request).await
+        send_request(request).await
     }
 }
 
-/// What comes back.
-pub(crate) async fn answer(request: reqwest::RequestBuilder) -> Answer {
+/// Sends a request and reads the response.
+pub(crate) async fn send_request(request: reqwest::RequestBuilder) -> Reply {
     let response = request.send().await.unwrap();
     let (status, headers) = (response.status().as_u16(), response.headers().clone());
-    let octets = response.bytes().await.unwrap();
-    Answer { status, headers, body: serde_json::from_slice(&octets).unwrap_or_default() }
+    let bytes = response.bytes().await.unwrap();
+    Reply { status, headers, body: serde_json::from_slice(&bytes).unwrap_or_default() }
 }
 
-/// A node with that many simulated sessions, on free ports.
+/// Returns the arguments for a node with this many simulated sessions, on free ports.
 pub(crate) fn args(sessions: u32) -> DevArgs {
     DevArgs { listen: free(3), data_dir: None, sessions, password: "tandem-dev".into() }
 }

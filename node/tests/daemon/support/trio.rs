@@ -1,4 +1,4 @@
-//! Two data nodes and a witness in one process, on loopback and without a kernel.
+//! Cluster fixture: two data nodes and a witness in one process, on loopback, with simulated data planes.
 
 use crate::support::ports::free;
 use api::types::{AdminInit, GroupInit, InitRequest, JoinTokenRequest, LoginRequest, PoolInit};
@@ -17,17 +17,17 @@ use tokio::runtime::Runtime;
 use tokio::task::JoinHandle;
 
 const GROUP: &str = "g1";
-/// A condition that does not hold by then fails the test.
-pub(crate) const PATIENCE: Duration = Duration::from_secs(60);
+/// Timeout for a condition to become true.
+pub(crate) const TIMEOUT: Duration = Duration::from_secs(60);
 
-/// Waits until `check` gives something; bounded, and for a condition only.
+/// Polls until `check` returns a value, and panics on timeout.
 pub(crate) async fn eventually<T>(what: &str, mut check: impl FnMut() -> Option<T>) -> T {
-    let give_up = clock::now() + PATIENCE;
+    let deadline = clock::now() + TIMEOUT;
     loop {
         if let Some(value) = check() {
             return value;
         }
-        assert!(clock::now() < give_up, "not in time: {what}");
+        assert!(clock::now() < deadline, "timed out: {what}");
         clock::until(Some(clock::now() + Duration::from_millis(10))).await;
     }
 }
@@ -57,7 +57,7 @@ pub(crate) fn config(name: &str, role: NodeRole, dir: &std::path::Path) -> Confi
         storage_engine: raft_store::Engine::default(),
         raft_addr: free(1),
         lease_addr: free(1),
-        // Patient, since the machine that runs this may have other work.
+        // Use long timers, since the test machine may be busy.
         profile: Profile::Wan,
         disk_slow: Duration::from_secs(60),
         api_listen: api,
@@ -98,7 +98,7 @@ pub(crate) fn init_request() -> InitRequest {
     }
 }
 
-/// A node on a runtime of its own: what it started ends with the runtime, as with a machine that loses its power.
+/// A node on its own Tokio runtime. Shutting the runtime down stops all its tasks at once, like a power failure.
 pub(crate) struct Machine {
     pub(crate) daemon: Arc<Daemon>,
     runtime: Option<Runtime>,
@@ -121,7 +121,7 @@ impl Machine {
         Self { daemon, runtime: Some(runtime), ended }
     }
 
-    /// Does something where the node runs, so that what it starts belongs to the node.
+    /// Runs `work` on the node's runtime, so that the tasks it spawns stop with the node.
     pub(crate) async fn run<T: Send + 'static>(
         &self,
         work: impl Future<Output = T> + Send + 'static,
@@ -129,12 +129,12 @@ impl Machine {
         self.runtime.as_ref().unwrap().spawn(work).await.unwrap()
     }
 
-    /// How the daemon ended by itself.
+    /// Waits for the daemon to exit and returns its result.
     pub(crate) async fn ended(&mut self) -> Result<(), DaemonError> {
-        tokio::time::timeout(PATIENCE, &mut self.ended).await.expect("the daemon ends").unwrap()
+        tokio::time::timeout(TIMEOUT, &mut self.ended).await.expect("the daemon ends").unwrap()
     }
 
-    /// Ends it at once; its disk and addresses can be used again afterwards.
+    /// Stops the node abruptly, waits until its ports are free, and returns its configuration for a restart.
     pub(crate) async fn crash(mut self) -> Config {
         let config = self.daemon.config.clone();
         self.runtime.take().unwrap().shutdown_background();
@@ -151,30 +151,30 @@ impl Machine {
 
 impl Drop for Machine {
     fn drop(&mut self) {
-        // Dropping a runtime waits for it, which a task must not.
+        // Dropping a runtime blocks, which is not allowed in an async task.
         self.runtime.take().into_iter().for_each(Runtime::shutdown_background);
     }
 }
 
-/// The members, by id.
+/// A three-node cluster.
 pub(crate) struct Trio {
     pub(crate) daemons: Vec<Arc<Daemon>>,
     machines: Vec<Machine>,
     token: Secret,
 }
 
-/// A client of one node.
+/// Returns a client for one node.
 pub(crate) fn client(daemon: &Daemon, token: Option<Secret>) -> api::Client {
     api::Client::new(api::ClientConfig {
         urls: vec![format!("https://{}", daemon.config.api_addr)],
         token,
         trust: api::TlsTrust::Insecure,
-        timeout: PATIENCE,
+        timeout: TIMEOUT,
     })
     .unwrap()
 }
 
-/// Lets a node that belongs to no cluster join.
+/// Joins a new node to the cluster.
 pub(crate) async fn join(client: &api::Client, machine: &Machine) {
     let role = Some(machine.daemon.config.role);
     let request = JoinTokenRequest { role, ..JoinTokenRequest::default() };
@@ -217,15 +217,15 @@ impl Trio {
         .await;
     }
 
-    /// Ends a node at once.
+    /// Stops a node abruptly.
     pub(crate) async fn crash(&mut self, index: usize) -> Config {
-        // Nobody else may hold on to what it has open.
+        // Drop this reference too, so that the node's files and sockets are closed.
         self.daemons.remove(index);
         self.machines.remove(index).crash().await
     }
 
-    /// Starts a node that was ended, or a new one, as the last.
-    pub(crate) async fn start_again(&mut self, config: Config) {
+    /// Starts a stopped or new node and appends it to the list.
+    pub(crate) async fn restart(&mut self, config: Config) {
         let machine = Machine::start(config).await;
         self.daemons.push(machine.daemon.clone());
         self.machines.push(machine);
@@ -247,21 +247,21 @@ impl Trio {
         self.members().find(|m| m.local.me == id).unwrap()
     }
 
-    /// A client of one node, logged in as administrator.
+    /// Returns a client for one node, logged in as administrator.
     pub(crate) fn client(&self, index: usize) -> api::Client {
         client(&self.daemons[index], Some(self.token.clone()))
     }
 
-    /// The same for all nodes, of which `first` is asked first.
+    /// Returns a client for all nodes, which tries node `first` first.
     pub(crate) fn client_of_all(&self, first: usize) -> api::Client {
         let mut urls: Vec<_> =
             self.daemons.iter().map(|d| format!("https://{}", d.config.api_addr)).collect();
         urls.rotate_left(first);
         let (token, trust) = (Some(self.token.clone()), api::TlsTrust::Insecure);
-        api::Client::new(api::ClientConfig { urls, token, trust, timeout: PATIENCE }).unwrap()
+        api::Client::new(api::ClientConfig { urls, token, trust, timeout: TIMEOUT }).unwrap()
     }
 
-    /// What the operations of one node work on.
+    /// Returns the state argument of one node's API handlers.
     pub(crate) fn api(&self, index: usize) -> State<Arc<Api>> {
         State(self.daemons[index].api())
     }
@@ -270,33 +270,37 @@ impl Trio {
         self.any().local.store.state().groups().next().unwrap().id
     }
 
-    /// The owner, once its fence is open at the epoch that the log says.
+    /// Returns the active node once its fence is open at the group's current epoch.
     pub(crate) fn serving(&self) -> Option<NodeId> {
         let state = self.any().local.store.state();
         let group = state.groups().next()?;
         let owner = group.owner?;
-        // One that has crashed serves nobody.
+        // A crashed node is not in the list.
         let member = self.members().find(|member| member.local.me == owner)?;
         let open = member.local.lease.status().borrow().open.get(&group.id).copied();
         (open == Some(group.epoch)).then_some(owner)
     }
 
-    pub(crate) async fn served_by(&self, what: &str, good: impl Fn(NodeId) -> bool) -> NodeId {
+    pub(crate) async fn wait_for_active(
+        &self,
+        what: &str,
+        good: impl Fn(NodeId) -> bool,
+    ) -> NodeId {
         eventually(what, || self.serving().filter(|owner| good(*owner))).await
     }
 
     pub(crate) fn leader(&self) -> Option<NodeId> {
         let status = |m: &Arc<Member>| m.local.store.status().borrow().clone();
-        self.members().map(status).find(|s| s.leads_within(PATIENCE)).map(|s| s.node)
+        self.members().map(status).find(|s| s.leads_within(TIMEOUT)).map(|s| s.node)
     }
 
-    /// The other data node.
+    /// Returns the other data node.
     pub(crate) fn standby_of(&self, owner: NodeId) -> NodeId {
         let data = self.members().filter(|m| m.local.programmed.is_some());
         data.map(|m| m.local.me).find(|n| *n != owner).unwrap()
     }
 
-    pub(crate) fn set(&self, node: NodeId, fault: Fault, words: Option<&str>) {
-        self.member(node).local.fitness.set(fault, words.map(str::to_owned));
+    pub(crate) fn set(&self, node: NodeId, fault: Fault, reason: Option<&str>) {
+        self.member(node).local.fitness.set(fault, reason.map(str::to_owned));
     }
 }

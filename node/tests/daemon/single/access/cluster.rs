@@ -1,3 +1,5 @@
+//! Tokens, tickets and logouts across the nodes of a cluster.
+
 use super::*;
 use api::{ApiError, JoinTicket};
 use gateway::config::{Config, Profile};
@@ -6,13 +8,13 @@ use model::NodeRole;
 use server::operations::auth::credentials;
 use std::time::Duration;
 
-/// How long a node may take to join and catch up on a busy machine.
-const PATIENCE: Duration = Duration::from_secs(60);
+/// Timeout for a node to join and catch up on a busy machine.
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 async fn join(first: &Node, name: &str) -> Node {
     let body = json!({ "name": name, "role": "witness" });
     let auth = first.admin().await;
-    let token = first.ask("POST", "cluster/join-tokens", &auth, body).await.is(200);
+    let token = first.call("POST", "cluster/join-tokens", &auth, body).await.is(200);
     let ticket = JoinTicket::decode(token["data"]["token"].as_str().unwrap()).unwrap();
     let dir = tempfile::tempdir().unwrap();
     let api = free(3);
@@ -39,7 +41,7 @@ async fn join(first: &Node, name: &str) -> Node {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_one_node_gives_is_good_on_all_and_what_it_takes_is_gone_on_all() {
+async fn credentials_are_valid_and_revoked_on_all_nodes() {
     let (first, serving) = Node::serving().await;
     let (second, third) = (join(&first, "two").await, join(&first, "three").await);
     let login = first.login_as("admin", PASSWORD).await.is(200);
@@ -50,23 +52,23 @@ async fn what_one_node_gives_is_good_on_all_and_what_it_takes_is_gone_on_all() {
                 tokio::time::sleep(Duration::from_millis(10)).await;
             }
         };
-        tokio::time::timeout(PATIENCE, caught_up).await.expect("the node catches up");
+        tokio::time::timeout(TIMEOUT, caught_up).await.expect("the node catches up");
         let me = node.get("auth/me", &bearer(&login)).await.is(200);
         assert_eq!(me["data"]["username"], "admin");
     }
-    // A write through one that does not lead, seen by a third.
+    // Write through a follower and read from another node.
     let auth = bearer(&login);
     let body = json!({ "username": "eve", "password": "password", "role": "operator" });
-    second.ask("POST", "auth/users", &auth, body).await.is(201);
+    second.call("POST", "auth/users", &auth, body).await.is(201);
     third.get("auth/users/eve", &auth).await.is(200);
 
     let body = json!({ "refresh_token": login["refresh_token"] });
-    let next = second.ask("POST", "auth/refresh", "", body.clone()).await.is(200);
-    let again = third.ask("POST", "auth/refresh", "", body).await.is(200);
+    let next = second.call("POST", "auth/refresh", "", body.clone()).await.is(200);
+    let again = third.call("POST", "auth/refresh", "", body).await.is(200);
     assert_eq!(next["refresh_token"], again["refresh_token"]);
 
-    let made = second.ask("POST", "auth/ws-ticket", &auth, Value::Null).await.is(200);
-    let ticket = made["ticket"].as_str().unwrap();
+    let created = second.call("POST", "auth/ws-ticket", &auth, Value::Null).await.is(200);
+    let ticket = created["ticket"].as_str().unwrap();
     let spent = tokio::join!(
         credentials::spend_ticket(&first.api, ticket),
         credentials::spend_ticket(&second.api, ticket),
@@ -76,12 +78,12 @@ async fn what_one_node_gives_is_good_on_all_and_what_it_takes_is_gone_on_all() {
     assert_eq!(spent.iter().filter(|r| r.is_ok()).count(), 1, "{spent:?}");
     assert_eq!(spent.iter().filter(|r| **r == Err(ApiError::Unauthorized)).count(), 2);
 
-    second.ask("POST", "auth/logout", &auth, Value::Null).await.is(200);
+    second.call("POST", "auth/logout", &auth, Value::Null).await.is(200);
     let gone = async {
         while third.get("auth/me", &auth).await.status != 401 {
             tokio::time::sleep(Duration::from_millis(10)).await;
         }
     };
-    tokio::time::timeout(PATIENCE, gone).await.expect("the logout reaches every node");
+    tokio::time::timeout(TIMEOUT, gone).await.expect("the logout reaches every node");
     serving.abort();
 }

@@ -1,12 +1,14 @@
+//! Random requests with random credentials must never cause a server error.
+
 use super::*;
 use crate::support::operations::{Operation, operations};
 use rand::{Rng as _, SeedableRng as _};
 use rand_pcg::Pcg64;
 
-/// Requests of one run.
+/// Number of requests per run.
 const REQUESTS: usize = 600;
 
-/// Values that fit somewhere, and values that fit nowhere.
+/// Returns a random value, which may or may not be valid for some field.
 fn value(random: &mut Pcg64) -> Value {
     let text = [
         "admin",
@@ -35,16 +37,16 @@ fn value(random: &mut Pcg64) -> Value {
     }
 }
 
-/// All operations of the document, but those that end the node's work, and those of FreeRADIUS, whose errors have
-/// their own form.
-fn tried() -> Vec<Operation> {
-    // Taking the only node out, and making another cluster, is tried elsewhere. A stream has no end.
-    let spared = ["/oauth/", "/failover", "/events/", "/stream", "/v1/ws"];
+/// Returns the operations to test: all except those that would stop the node, and those of FreeRADIUS, which have their
+/// own error format.
+fn operations_under_test() -> Vec<Operation> {
+    // Removing the only node and creating another cluster are tested elsewhere. Streams never end.
+    let skipped = ["/oauth/", "/failover", "/events/", "/stream", "/v1/ws"];
     let mut all = operations();
     all.retain(|operation| {
         let mut credentials = operation.credentials();
         !credentials.any(|(name, _)| name == "freeradius_token")
-            && !spared.iter().any(|part| operation.path.contains(part))
+            && !skipped.iter().any(|part| operation.path.contains(part))
     });
     all
 }
@@ -104,7 +106,7 @@ async fn no_sequence_of_requests_makes_a_node_fail() {
     println!("TANDEM_SEED={seed}");
     let mut random = Pcg64::seed_from_u64(seed);
     let node = Node::new(2).await;
-    let operations = tried();
+    let operations = operations_under_test();
     let (admin, other) = (node.admin().await, {
         node.add_user("eve", "engineer").await;
         node.auth("eve", "password").await
@@ -143,18 +145,18 @@ async fn no_sequence_of_requests_makes_a_node_fail() {
             headers.remove(0);
         }
         let body = body(&mut random);
-        let answer = node.send(method, &path, &headers, body.clone()).await;
-        let status = answer.status.as_u16();
-        let row = || format!("request {n}: {method} {path} {body:.200}: {status} {}", answer.json);
-        // 501 is what this product declines, 503 what has no quorum.
+        let reply = node.send(method, &path, &headers, body.clone()).await;
+        let status = reply.status.as_u16();
+        let row = || format!("request {n}: {method} {path} {body:.200}: {status} {}", reply.json);
+        // 501 is an operation that is not provided; 503 means no quorum.
         assert!(status < 500 || matches!(status, 501 | 503), "{}", row());
         if status >= 400 {
-            let json = &answer.json;
+            let json = &reply.json;
             assert_eq!(json["status"], "error", "{}", row());
             assert!(json["code"].is_string() && json["message"] == json["detail"], "{}", row());
         }
     }
-    // Whoever administers it can still do so.
+    // An enabled administrator must remain.
     let state = node.state();
     let admins = state.api_users().filter(|u| u.role.is_admin() && u.enabled).count();
     assert!(admins > 0);

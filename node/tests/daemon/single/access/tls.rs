@@ -1,3 +1,5 @@
+//! Certificate reload on a running node.
+
 use super::*;
 use api::types::LoginRequest;
 use api::{Client, ClientConfig, ClientError, TlsTrust};
@@ -5,15 +7,15 @@ use model::Secret;
 use std::path::Path;
 use std::time::Duration;
 
-/// How long the daemon may take to see that its files changed, on a busy machine.
-const PATIENCE: Duration = Duration::from_secs(60);
+/// Timeout for the daemon to notice changed files, on a busy machine.
+const TIMEOUT: Duration = Duration::from_secs(60);
 
-/// Puts a new certificate where the daemon looks, and says by what to know it.
+/// Writes a new certificate and key, and returns the fingerprint.
 fn put_certificate(chain: &Path, key: &Path) -> String {
-    let made = rcgen::generate_simple_self_signed(vec!["localhost".to_owned()]).unwrap();
-    std::fs::write(chain, made.cert.pem()).unwrap();
-    std::fs::write(key, made.signing_key.serialize_pem()).unwrap();
-    raft_store::fingerprint(&made.cert.pem())
+    let created = rcgen::generate_simple_self_signed(vec!["localhost".to_owned()]).unwrap();
+    std::fs::write(chain, created.cert.pem()).unwrap();
+    std::fs::write(key, created.signing_key.serialize_pem()).unwrap();
+    raft_store::fingerprint(&created.cert.pem())
 }
 
 fn client(url: &str, sha256: &str) -> Client {
@@ -23,7 +25,7 @@ fn client(url: &str, sha256: &str) -> Client {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_node_shows_a_changed_certificate_to_new_connections_and_keeps_the_old_ones() {
+async fn a_changed_certificate_is_served_to_new_connections_and_old_ones_stay_open() {
     let _first = rustls::crypto::ring::default_provider().install_default();
     let dir = tempfile::tempdir().unwrap();
     let (chain, key) = (dir.path().join("api.pem"), dir.path().join("api.key"));
@@ -59,8 +61,8 @@ async fn a_node_shows_a_changed_certificate_to_new_connections_and_keeps_the_old
             tokio::time::sleep(Duration::from_millis(100)).await;
         }
     };
-    tokio::time::timeout(PATIENCE, reloaded).await.expect("the new certificate is shown");
-    // It would refuse the new certificate: its connection is the one from before.
+    tokio::time::timeout(TIMEOUT, reloaded).await.expect("the new certificate is served");
+    // This client would reject the new certificate, so it must still be on its old connection.
     first.version().await.unwrap();
     assert!(client(&url, &old).with_token(token).version().await.is_err());
     serving.abort();

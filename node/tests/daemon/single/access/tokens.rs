@@ -1,3 +1,5 @@
+//! Access tokens, refresh tokens, 2FA, API keys and stream tickets.
+
 use super::*;
 use crate::support::totp::code_at;
 use api::ApiError;
@@ -5,17 +7,17 @@ use gateway::clock;
 use model::Collection;
 use server::operations::auth::credentials;
 
-async fn refresh(node: &Node, token: &Value) -> Answer {
-    node.ask("POST", "auth/refresh", "", json!({ "refresh_token": token })).await
+async fn refresh(node: &Node, token: &Value) -> Reply {
+    node.call("POST", "auth/refresh", "", json!({ "refresh_token": token })).await
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_refresh_token_is_good_once_and_a_second_use_ends_the_login() {
+async fn a_refresh_token_is_single_use_and_reuse_ends_the_login() {
     let node = Node::new(0).await;
     let first = node.login_as("admin", PASSWORD).await.is(200);
     let second = refresh(&node, &first["refresh_token"]).await.is(200);
     assert_ne!(second["refresh_token"], first["refresh_token"]);
-    // The answer was lost and the client asks again: it gets the same token, not a verdict.
+    // A client that retries after a lost response gets the same token, and is not treated as reusing one.
     let again = refresh(&node, &first["refresh_token"]).await.is(200);
     assert_eq!(again["refresh_token"], second["refresh_token"]);
     let third = refresh(&node, &second["refresh_token"]).await.is(200);
@@ -35,7 +37,7 @@ async fn a_refresh_token_is_good_once_and_a_second_use_ends_the_login() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_refresh_that_two_send_at_once_gives_both_the_same() {
+async fn concurrent_refreshes_return_the_same_token() {
     let node = Node::new(0).await;
     let login = node.login_as("admin", PASSWORD).await.is(200);
     let token = &login["refresh_token"];
@@ -52,56 +54,56 @@ async fn a_logout_ends_the_access_token_and_its_refresh_tokens() {
     let node = Node::new(0).await;
     let login = node.login_as("admin", PASSWORD).await.is(200);
     let auth = bearer(&login);
-    node.ask("POST", "auth/logout", &auth, Value::Null).await.is(200);
+    node.call("POST", "auth/logout", &auth, Value::Null).await.is(200);
     node.get("auth/me", &auth).await.is(401);
     refresh(&node, &login["refresh_token"]).await.is(401);
     let junk = json!({ "refresh_token": "x" });
-    node.ask("POST", "auth/logout", &node.admin().await, junk).await.is(422);
+    node.call("POST", "auth/logout", &node.admin().await, junk).await.is(422);
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_a_user_has_ends_with_its_password_its_account_or_its_role() {
+async fn tokens_follow_changes_of_password_account_and_role() {
     let node = Node::new(0).await;
     let admin = node.admin().await;
     node.add_user("eve", "operator").await;
     let login = node.login_as("eve", "password").await.is(200);
     let auth = bearer(&login);
     node.get("auth/users", &auth).await.is(200);
-    node.ask("PUT", "auth/users/eve", &admin, json!({ "role": "viewer" })).await.is(200);
+    node.call("PUT", "auth/users/eve", &admin, json!({ "role": "viewer" })).await.is(200);
     node.get("auth/users", &auth).await.is(403);
     node.get("subscribers", &auth).await.is(200);
-    node.ask("PUT", "auth/users/eve", &admin, json!({ "password": "password2" })).await.is(200);
+    node.call("PUT", "auth/users/eve", &admin, json!({ "password": "password2" })).await.is(200);
     node.get("subscribers", &auth).await.is(401);
     refresh(&node, &login["refresh_token"]).await.is(401);
     node.login_as("eve", "password").await.is(401);
     let auth = node.auth("eve", "password2").await;
-    node.ask("PUT", "auth/users/eve", &admin, json!({ "enabled": false })).await.is(200);
+    node.call("PUT", "auth/users/eve", &admin, json!({ "enabled": false })).await.is(200);
     node.get("subscribers", &auth).await.is(401);
     node.login_as("eve", "password2").await.is(401);
-    node.ask("PUT", "auth/users/eve", &admin, json!({ "enabled": true })).await.is(200);
+    node.call("PUT", "auth/users/eve", &admin, json!({ "enabled": true })).await.is(200);
     node.get("subscribers", &auth).await.is(401);
     let auth = node.auth("eve", "password2").await;
-    node.ask("DELETE", "auth/users/eve", &admin, Value::Null).await.is(200);
+    node.call("DELETE", "auth/users/eve", &admin, Value::Null).await.is(200);
     node.get("subscribers", &auth).await.is(401);
     assert_eq!(families(&node, "eve"), 0);
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_second_factor_from_its_setup_to_its_end() {
+async fn two_factor_login_from_setup_to_removal() {
     let node = Node::new(0).await;
     let admin = node.admin().await;
     let strict = json!({ "require_totp": true });
-    node.ask("PUT", "auth/settings", &admin, strict.clone()).await.is(422);
-    let setup = node.ask("POST", "auth/totp/setup", &admin, Value::Null).await.is(200);
+    node.call("PUT", "auth/settings", &admin, strict.clone()).await.is(422);
+    let setup = node.call("POST", "auth/totp/setup", &admin, Value::Null).await.is(200);
     let secret = setup["data"]["secret"].as_str().unwrap().to_owned();
     let recovery: Vec<String> =
         serde_json::from_value(setup["data"]["recovery_codes"].clone()).unwrap();
     let code = |ahead_s| code_at(&secret, clock::wall().plus_secs(ahead_s));
-    // Not asked for before a first code.
+    // 2FA is not required until the first code has been verified.
     node.login_as("admin", PASSWORD).await.is(200);
-    node.ask("POST", "auth/totp/verify", &admin, json!({ "code": "1234567" })).await.is(401);
-    node.ask("POST", "auth/totp/verify", &admin, json!({ "code": code(0) })).await.is(200);
-    node.ask("POST", "auth/totp/setup", &admin, Value::Null).await.is(409);
+    node.call("POST", "auth/totp/verify", &admin, json!({ "code": "1234567" })).await.is(401);
+    node.call("POST", "auth/totp/verify", &admin, json!({ "code": code(0) })).await.is(200);
+    node.call("POST", "auth/totp/setup", &admin, Value::Null).await.is(409);
     let me = node.get("auth/me", &admin).await.is(200);
     assert_eq!(me["data"]["totp_enabled"], true);
 
@@ -109,23 +111,23 @@ async fn a_second_factor_from_its_setup_to_its_end() {
     assert_eq!((&first["totp_required"], &first["tokens"]), (&json!(true), &Value::Null));
     let step = |code: String| json!({ "challenge": first["challenge"], "code": code });
     let next = code(30);
-    let login = node.ask("POST", "auth/totp/login", "", step(next.clone())).await.is(200);
+    let login = node.call("POST", "auth/totp/login", "", step(next.clone())).await.is(200);
     node.get("auth/me", &bearer(&login)).await.is(200);
-    node.ask("POST", "auth/totp/login", "", step(next)).await.is(401);
-    node.ask("POST", "auth/totp/login", "", step(recovery[0].clone())).await.is(200);
-    node.ask("POST", "auth/totp/login", "", step(recovery[0].clone())).await.is(401);
+    node.call("POST", "auth/totp/login", "", step(next)).await.is(401);
+    node.call("POST", "auth/totp/login", "", step(recovery[0].clone())).await.is(200);
+    node.call("POST", "auth/totp/login", "", step(recovery[0].clone())).await.is(401);
 
-    // With the setting, users without one get a token for nothing but setting it up.
-    node.ask("PUT", "auth/settings", &admin, strict).await.is(200);
+    // With `require_totp`, a user without 2FA gets a token that allows only the setup.
+    node.call("PUT", "auth/settings", &admin, strict).await.is(200);
     let body = json!({ "username": "eve", "password": "password", "role": "operator" });
-    node.ask("POST", "auth/users", &admin, body).await.is(201);
+    node.call("POST", "auth/users", &admin, body).await.is(201);
     let eve = node.login_as("eve", "password").await.is(200);
     assert_eq!(eve["totp_setup_required"], true);
     node.get("subscribers", &bearer(&eve)).await.is(403);
-    node.ask("POST", "auth/totp/setup", &bearer(&eve), Value::Null).await.is(200);
+    node.call("POST", "auth/totp/setup", &bearer(&eve), Value::Null).await.is(200);
 
     let body = json!({ "code": recovery[1] });
-    node.ask("POST", "auth/totp/disable", &admin, body).await.is(200);
+    node.call("POST", "auth/totp/disable", &admin, body).await.is(200);
     let login = node.login_as("admin", PASSWORD).await.is(200);
     assert_eq!(login["totp_setup_required"], true);
 }
@@ -139,10 +141,10 @@ async fn an_api_key_is_kept_as_a_digest_and_never_allows_more_than_its_owner() {
     let body = json!({ "name": "prom", "permissions": ["cluster:read", "dns:read"] });
     let path = "/api/v1/auth/api-keys";
     let headers = [("authorization", eve.as_str()), ("idempotency-key", "k-1")];
-    let made = node.send("POST", path, &headers, body.to_string()).await.is(201);
+    let created = node.send("POST", path, &headers, body.to_string()).await.is(201);
     let again = node.send("POST", path, &headers, body.to_string()).await.is(201);
-    assert_eq!(made["data"], again["data"], "a repetition shows the same key");
-    let text = made["data"]["key"].as_str().unwrap();
+    assert_eq!(created["data"], again["data"], "a retry returns the same key");
+    let text = created["data"]["key"].as_str().unwrap();
     let key = format!("ApiKey {text}");
     node.get("groups", &key).await.is(200);
     node.get("subscribers", &key).await.is(403);
@@ -160,26 +162,27 @@ async fn an_api_key_is_kept_as_a_digest_and_never_allows_more_than_its_owner() {
     assert!(!list.to_string().contains(text));
 
     let wide = json!({ "name": "x", "permissions": ["settings:write"] });
-    node.ask("POST", "auth/api-keys", &eve, wide).await.is(403);
+    node.call("POST", "auth/api-keys", &eve, wide).await.is(403);
     let late = json!({ "name": "x", "expires_at": 1000 });
-    node.ask("POST", "auth/api-keys", &eve, late).await.is(422);
-    // The owner's role shrinks, and the key with it.
+    node.call("POST", "auth/api-keys", &eve, late).await.is(422);
+    // Reducing the owner's role also reduces the key.
     let body = json!({ "permissions": ["users:read", "dns:read"] });
-    node.ask("PUT", "auth/roles/ops", &node.admin().await, body).await.is(200);
+    node.call("PUT", "auth/roles/ops", &node.admin().await, body).await.is(200);
     node.get("groups", &key).await.is(403);
-    let id = made["data"]["id"].as_str().unwrap();
+    let id = created["data"]["id"].as_str().unwrap();
     let admin = node.admin().await;
-    node.ask("DELETE", &format!("auth/api-keys/{id}"), &admin, Value::Null).await.is(200);
+    node.call("DELETE", &format!("auth/api-keys/{id}"), &admin, Value::Null).await.is(200);
     node.get("groups", &key).await.is(401);
-    node.ask("DELETE", &format!("auth/api-keys/{id}"), &admin, Value::Null).await.is(404);
+    node.call("DELETE", &format!("auth/api-keys/{id}"), &admin, Value::Null).await.is(404);
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_ticket_is_good_once() {
+async fn a_ticket_is_single_use() {
     let node = Node::new(0).await;
-    let made = node.ask("POST", "auth/ws-ticket", &node.admin().await, Value::Null).await.is(200);
-    let ticket = made["ticket"].as_str().unwrap();
-    assert_eq!((ticket.len(), &made["expires_in_seconds"]), (64, &json!(30)));
+    let created =
+        node.call("POST", "auth/ws-ticket", &node.admin().await, Value::Null).await.is(200);
+    let ticket = created["ticket"].as_str().unwrap();
+    assert_eq!((ticket.len(), &created["expires_in_seconds"]), (64, &json!(30)));
     let (a, b) = tokio::join!(
         credentials::spend_ticket(&node.api, ticket),
         credentials::spend_ticket(&node.api, ticket)
@@ -191,42 +194,42 @@ async fn a_ticket_is_good_once() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_a_login_opened_lasts_as_long_as_the_login_and_no_longer() {
+async fn a_stream_lasts_exactly_as_long_as_its_login() {
     let node = Node::new(0).await;
     let login = node.login_as("admin", PASSWORD).await.is(200);
     let opened = async |auth: &str| {
-        let made = node.ask("POST", "auth/ws-ticket", auth, Value::Null).await.is(200);
-        credentials::spend_ticket(&node.api, made["ticket"].as_str().unwrap()).await.unwrap().1
+        let created = node.call("POST", "auth/ws-ticket", auth, Value::Null).await.is(200);
+        credentials::spend_ticket(&node.api, created["ticket"].as_str().unwrap()).await.unwrap().1
     };
     let hold = opened(&bearer(&login)).await;
     assert_eq!(credentials::stream_permissions(&node.api, &hold), Ok(api::PermissionSet::all()));
-    // The access token is another one by now, and the stream is still that of this login.
+    // The stream belongs to the login, so it survives a token refresh.
     let body = json!({ "refresh_token": login["refresh_token"] });
-    let next = node.ask("POST", "auth/refresh", "", body).await.is(200);
+    let next = node.call("POST", "auth/refresh", "", body).await.is(200);
     assert!(credentials::stream_permissions(&node.api, &hold).is_ok());
-    node.ask("POST", "auth/logout", &bearer(&next), Value::Null).await.is(200);
+    node.call("POST", "auth/logout", &bearer(&next), Value::Null).await.is(200);
     assert_eq!(credentials::stream_permissions(&node.api, &hold), Err(ApiError::Unauthorized));
 
     let admin = node.admin().await;
     let body = json!({ "name": "noc", "permissions": ["dashboard:view"] });
-    let made = node.ask("POST", "auth/api-keys", &admin, body).await.is(201);
-    let hold = opened(&format!("ApiKey {}", made["data"]["key"].as_str().unwrap())).await;
+    let created = node.call("POST", "auth/api-keys", &admin, body).await.is(201);
+    let hold = opened(&format!("ApiKey {}", created["data"]["key"].as_str().unwrap())).await;
     assert_eq!(
         credentials::stream_permissions(&node.api, &hold).unwrap().names(),
         ["dashboard:view"]
     );
-    let id = made["data"]["id"].as_str().unwrap();
-    node.ask("DELETE", &format!("auth/api-keys/{id}"), &admin, Value::Null).await.is(200);
+    let id = created["data"]["id"].as_str().unwrap();
+    node.call("DELETE", &format!("auth/api-keys/{id}"), &admin, Value::Null).await.is(200);
     assert_eq!(credentials::stream_permissions(&node.api, &hold), Err(ApiError::Unauthorized));
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_old_hash_becomes_a_new_one_at_the_next_login() {
+async fn a_bcrypt_hash_is_upgraded_at_the_next_login() {
     let node = Node::new(0).await;
     let admin = node.admin().await;
     let hash = bcrypt::hash("from elsewhere", 4).unwrap();
     let body = json!({ "username": "old", "password_hash": hash });
-    node.ask("POST", "auth/users", &admin, body).await.is(201);
+    node.call("POST", "auth/users", &admin, body).await.is(201);
     node.login_as("old", "wrong").await.is(401);
     let hash = |node: &Node| {
         let state = node.state();
@@ -238,15 +241,15 @@ async fn an_old_hash_becomes_a_new_one_at_the_next_login() {
     node.get("subscribers", &auth).await.is(200);
     node.login_as("old", "from elsewhere").await.is(200);
     let both = json!({ "username": "x", "password": "12345678", "password_hash": "$2b$" });
-    node.ask("POST", "auth/users", &admin, both).await.is(422);
+    node.call("POST", "auth/users", &admin, both).await.is(422);
     let none = json!({ "username": "x" });
-    node.ask("POST", "auth/users", &admin, none).await.is(422);
+    node.call("POST", "auth/users", &admin, none).await.is(422);
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn logins_of_one_user_are_bounded() {
     let node = Node::new(0).await;
-    let max = 64; // families of one user
+    let max = 64; // limit of token families per user
     let first = node.login_as("admin", PASSWORD).await.is(200);
     for _ in 0..max {
         node.login_as("admin", PASSWORD).await.is(200);

@@ -1,15 +1,17 @@
+//! Users, roles and their audit records.
+
 use super::*;
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_user_is_changed_by_version_and_recorded_in_the_same_entry() {
+async fn a_user_update_checks_the_version_and_is_audited_in_the_same_entry() {
     let node = Node::new(0).await;
     let admin = node.admin().await;
     let body = json!({ "username": "eve", "password": "password", "role": "operator" });
-    let made = node.ask("POST", "auth/users", &admin, body.clone()).await;
-    let revision = made.revision();
-    let user = made.is(201);
+    let created = node.call("POST", "auth/users", &admin, body.clone()).await;
+    let revision = created.revision();
+    let user = created.is(201);
     assert_eq!(user["data"]["revision"], revision);
-    assert_eq!(node.ask("POST", "auth/users", &admin, body).await.is(409)["code"], "conflict");
+    assert_eq!(node.call("POST", "auth/users", &admin, body).await.is(409)["code"], "conflict");
 
     let put = async |version: &str, body: Value| {
         let headers = [("authorization", admin.as_str()), ("if-match", version)];
@@ -39,7 +41,7 @@ async fn a_user_is_changed_by_version_and_recorded_in_the_same_entry() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn nobody_gives_or_takes_more_than_it_has() {
+async fn a_user_cannot_grant_or_revoke_permissions_beyond_their_own() {
     let node = Node::new(0).await;
     node.add_role("staff", &["users:read", "users:write", "dns:read"]).await;
     node.add_role("wide", &["dns:write"]).await;
@@ -61,16 +63,16 @@ async fn nobody_gives_or_takes_more_than_it_has() {
     ];
     let before = node.state().applied();
     for (method, path, body) in rows {
-        let answer = node.ask(method, path, &eve, body.clone()).await;
-        let answer = answer.is(403);
-        assert_eq!(answer["code"], "denied", "{method} {path} {body}");
+        let reply = node.call(method, path, &eve, body.clone()).await;
+        let reply = reply.is(403);
+        assert_eq!(reply["code"], "denied", "{method} {path} {body}");
     }
     assert_eq!(node.state().applied(), before, "nothing was written");
-    node.ask("POST", "auth/users", &eve, user("staff")).await.is(201);
+    node.call("POST", "auth/users", &eve, user("staff")).await.is(201);
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn roles_have_their_rules() {
+async fn invalid_role_and_user_changes_are_refused() {
     let node = Node::new(0).await;
     let admin = node.admin().await;
     node.add_role("noc", &["subscribers:read"]).await;
@@ -96,19 +98,19 @@ async fn roles_have_their_rules() {
         ("POST", "auth/register", json!({ "username": "x", "password": "password" }), 403),
     ];
     for (method, path, body, status) in rows {
-        let answer = node.ask(method, path, &admin, body.clone()).await;
-        assert_eq!(answer.status.as_u16(), *status, "{method} {path} {body}: {}", answer.json);
+        let reply = node.call(method, path, &admin, body.clone()).await;
+        assert_eq!(reply.status.as_u16(), *status, "{method} {path} {body}: {}", reply.json);
     }
-    node.ask("PUT", "auth/users/eve", &admin, json!({ "role": "viewer" })).await.is(200);
-    node.ask("DELETE", "auth/roles/noc", &admin, Value::Null).await.is(200);
-    node.ask("PUT", "auth/settings", &admin, json!({ "allow_registration": true })).await.is(200);
+    node.call("PUT", "auth/users/eve", &admin, json!({ "role": "viewer" })).await.is(200);
+    node.call("DELETE", "auth/roles/noc", &admin, Value::Null).await.is(200);
+    node.call("PUT", "auth/settings", &admin, json!({ "allow_registration": true })).await.is(200);
     let body = json!({ "username": "guest", "password": "password" });
-    let guest = node.ask("POST", "auth/register", "", body).await.is(201);
+    let guest = node.call("POST", "auth/register", "", body).await.is(201);
     assert_eq!(guest["data"]["role"], "viewer");
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_repeated_key_does_a_write_once() {
+async fn a_write_with_a_repeated_idempotency_key_is_applied_once() {
     let node = Node::new(0).await;
     let admin = node.admin().await;
     let send = async |method: &str, path: &str, key: &str, body: Value| {
@@ -134,8 +136,8 @@ async fn a_commit_is_recorded_with_what_it_changed() {
     let node = Node::new(0).await;
     let admin = node.admin().await;
     let body = json!({ "path": "pppoe.lcp_echo_interval", "value": 10 });
-    node.ask("POST", "system/config/set", &admin, body).await.is(200);
-    let done = node.ask("POST", "system/config/commit", &admin, json!({ "comment": "why" })).await;
+    node.call("POST", "system/config/set", &admin, body).await.is(200);
+    let done = node.call("POST", "system/config/commit", &admin, json!({ "comment": "why" })).await;
     let revision = done.revision();
     assert_eq!(done.is(200)["data"]["version"], revision);
     let audit = node.audit(2).await;
@@ -148,13 +150,13 @@ async fn a_commit_is_recorded_with_what_it_changed() {
         (&json!("pppoe.lcp_echo_interval"), &json!(10))
     );
     assert_eq!(audit[1]["action"], "config.set");
-    // Whoever may read only changes nothing.
+    // A read-only user cannot change anything.
     node.add_user("oli", "operator").await;
     let operator = node.auth("oli", "password").await;
     node.get("system/config", &operator).await.is(200);
     let before = node.state().applied();
     for action in ["set", "delete", "load", "commit", "rollback", "discard"] {
-        node.ask("POST", &format!("system/config/{action}"), &operator, json!({})).await.is(403);
+        node.call("POST", &format!("system/config/{action}"), &operator, json!({})).await.is(403);
     }
     assert_eq!(node.state().applied(), before);
 }
@@ -167,14 +169,14 @@ async fn writes_to_sessions_and_cluster_are_recorded_too() {
     let id = list["data"]["sessions"][0]["id"].as_u64().unwrap();
     let rate = json!({ "rate_down": 5_000_000, "rate_up": 1_000_000 });
     let path = format!("subscribers/{id}/rate");
-    let changed = node.ask("PUT", &path, &admin, rate.clone()).await;
+    let changed = node.call("PUT", &path, &admin, rate.clone()).await;
     let revision = changed.revision();
     changed.is(200);
-    node.ask("DELETE", &format!("subscribers/{id}"), &admin, Value::Null).await.is(200);
-    node.ask("PUT", &path, &admin, rate).await.is(404);
-    node.ask("POST", "cluster/join-tokens", &admin, Value::Null).await.is(200);
-    node.ask("POST", "groups/dev/failover", &admin, Value::Null).await.is(409);
-    node.ask("DELETE", "cluster/members/1", &admin, Value::Null).await.is(409);
+    node.call("DELETE", &format!("subscribers/{id}"), &admin, Value::Null).await.is(200);
+    node.call("PUT", &path, &admin, rate).await.is(404);
+    node.call("POST", "cluster/join-tokens", &admin, Value::Null).await.is(200);
+    node.call("POST", "groups/dev/failover", &admin, Value::Null).await.is(409);
+    node.call("DELETE", "cluster/members/1", &admin, Value::Null).await.is(409);
     let audit = node.audit(6).await;
     let row = |r: &Value| {
         let text = |key: &str| r[key].as_str().unwrap().split(':').next().unwrap().to_owned();
@@ -197,11 +199,11 @@ async fn writes_to_sessions_and_cluster_are_recorded_too() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn programs_that_log_in_side_by_side_are_no_strangers_who_guess() {
+async fn concurrent_valid_logins_do_not_cause_a_lockout() {
     let node = Node::new(0).await;
     let logins = (0..32).map(|_| node.login_as("admin", PASSWORD));
-    for answer in futures::future::join_all(logins).await {
-        answer.is(200);
+    for reply in futures::future::join_all(logins).await {
+        reply.is(200);
     }
     let long = "x".repeat(60_000);
     let guesses = (0..32).map(|_| node.login_as(&long, "guess"));
@@ -209,5 +211,5 @@ async fn programs_that_log_in_side_by_side_are_no_strangers_who_guess() {
         futures::future::join_all(guesses).await.into_iter().map(|a| a.status.as_u16()).collect();
     refused.sort_unstable();
     refused.dedup();
-    assert_eq!(refused, [401, 429], "whoever guesses is locked");
+    assert_eq!(refused, [401, 429], "repeated failures cause a lockout");
 }

@@ -1,4 +1,4 @@
-//! Requests from the OpenAPI document: valid ones, and valid ones that something was done to.
+//! Generates valid and mutated requests from the OpenAPI document.
 
 use super::http::Request;
 use crate::support::operations::{Operation, operations};
@@ -8,13 +8,13 @@ use rand_pcg::Pcg64;
 use serde_json::{Map, Value, json};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-/// Values that are remembered of one field.
+/// Number of values remembered per field.
 const KNOWN_MAX: usize = 24;
-/// Schemas in schemas.
+/// Maximum nesting of schemas.
 const DEPTH_MAX: usize = 6;
 
-/// What no request says: it would end the test's own access, or send something to other machines.
-const TABOO: &[&str] = &["admin", "http://", "https://"];
+/// Strings that no request may contain: they could lock the test out, or make the node contact other hosts.
+const FORBIDDEN: &[&str] = &["admin", "http://", "https://"];
 
 const TEXTS: &[&str] = &[
     "",
@@ -53,7 +53,7 @@ const TEXTS: &[&str] = &[
     "%s%n",
 ];
 
-/// What fields of such a name may hold, since the document often says no more than "a string".
+/// Plausible values by field name, since the schema often says only "string".
 const PLAUSIBLE: &[(&str, &str)] = &[
     ("address", "100.65.0.200"),
     ("code", "123456"),
@@ -69,19 +69,19 @@ const PLAUSIBLE: &[(&str, &str)] = &[
     ("role", "viewer"),
     ("scope", "icmp"),
     ("username", "uma"),
-    // Nobody listens there.
+    // Nothing listens at this URL.
     ("url", "https://127.0.0.1:1/x"),
 ];
 
-/// The document, and what the node has told so far: ids and names that exist.
+/// The OpenAPI document, and the ids and names learned from responses.
 pub(crate) struct Generator {
     document: Value,
     operations: Vec<Operation>,
-    /// By the path that told them, or none, and the last word of their field.
+    /// Values seen, keyed by request path (empty for any) and the last word of the field name.
     known: BTreeMap<(String, String), VecDeque<Value>>,
 }
 
-/// The rest of `name`, such as `address` of `ip_address`.
+/// Returns the last word of a field name, such as `address` for `ip_address`.
 fn last_word(name: &str) -> &str {
     name.rsplit('_').next().unwrap_or(name)
 }
@@ -92,13 +92,13 @@ impl Generator {
         Self { document, operations: operations(), known: BTreeMap::new() }
     }
 
-    /// All operations that no request has been accepted for.
-    pub(crate) fn beyond(&self, accepted: &BTreeSet<String>) -> Vec<String> {
+    /// Returns the operations that have accepted no request.
+    pub(crate) fn never_accepted(&self, accepted: &BTreeSet<String>) -> Vec<String> {
         let all = self.operations.iter().map(Operation::name);
         all.filter(|operation| !accepted.contains(operation)).collect()
     }
 
-    /// Lists and other reads that need no id: what they tell makes later requests be about things that are there.
+    /// Returns the reads that need no id. Their responses supply existing ids for later requests.
     pub(crate) fn readable(&self) -> Vec<String> {
         let operations = self.operations.iter();
         let plain = operations.filter(|operation| {
@@ -109,7 +109,7 @@ impl Generator {
         plain.map(|operation| operation.path.clone()).collect()
     }
 
-    /// Remembers what an answer to `target` says.
+    /// Remembers the values in the response to `target`.
     pub(crate) fn learn(&mut self, target: &str, body: &Value) {
         let path = target.split('?').next().unwrap_or_default();
         self.learn_field(path, "", body);
@@ -123,10 +123,11 @@ impl Generator {
             Value::Array(items) => {
                 items.iter().take(8).for_each(|value| self.learn_field(path, name, value));
             }
-            Value::String(text) if text.len() > 300 || TABOO.iter().any(|t| text.contains(t)) => {}
+            Value::String(text)
+                if text.len() > 300 || FORBIDDEN.iter().any(|t| text.contains(t)) => {}
             Value::String(_) | Value::Number(_) => {
-                for place in [path, ""] {
-                    let key = (place.to_owned(), last_word(name).to_owned());
+                for pointer in [path, ""] {
+                    let key = (pointer.to_owned(), last_word(name).to_owned());
                     let known = self.known.entry(key).or_default();
                     if !known.contains(value) {
                         known.push_back(value.clone());
@@ -140,14 +141,14 @@ impl Generator {
         }
     }
 
-    /// What was told under this name: by the list at `path`, else by any answer.
+    /// Returns a value seen under this field name, preferably in the list at `path`.
     fn recall(&self, path: &str, name: &str, rng: &mut Pcg64) -> Option<Value> {
         let of = |path: &str| self.known.get(&(path.to_owned(), last_word(name).to_owned()));
         let known = of(path).or_else(|| of(""))?;
         known.get(rng.random_range(0..known.len())).cloned()
     }
 
-    /// The request that `rng` chooses; without a credential.
+    /// Generates a random request without a credential.
     pub(crate) fn request(&self, rng: &mut Pcg64) -> Request {
         let chosen = self.operations.choose(rng).unwrap();
         let Operation { method, path: template, document: operation } = chosen;
@@ -161,7 +162,7 @@ impl Generator {
         let mut query = Vec::new();
         for parameter in operation["parameters"].as_array().into_iter().flatten() {
             let name = parameter["name"].as_str().unwrap();
-            // `/things/{id}` is about what `/things` lists.
+            // `/things/{id}` takes the ids that `/things` lists.
             let list = template.split("/{").next().unwrap_or_default();
             let listed = self.recall(list, name, rng).filter(|_| rng.random_ratio(3, 4));
             let value = listed.unwrap_or_else(|| self.value(name, &parameter["schema"], rng, 0));
@@ -186,7 +187,8 @@ impl Generator {
         let schema = &operation["requestBody"]["content"]["application/json"]["schema"];
         if !schema.is_null() {
             let body = self.value("", schema, rng, 0);
-            request.body = if rng.random_ratio(1, 2) { spoilt(body, rng) } else { octets(&body) };
+            request.body =
+                if rng.random_ratio(1, 2) { mutated(body, rng) } else { to_bytes(&body) };
             let kind = if rng.random_ratio(1, 30) { "text/plain" } else { "application/json" };
             request.headers.push(("content-type", kind.to_owned()));
         }
@@ -200,7 +202,7 @@ impl Generator {
         }
     }
 
-    /// Something that the schema allows, or nearly.
+    /// Generates a value that matches the schema, or narrowly misses it.
     fn value(&self, name: &str, schema: &Value, rng: &mut Pcg64, depth: usize) -> Value {
         let schema = self.resolved(schema);
         if let Some(values) = schema["enum"].as_array() {
@@ -278,10 +280,10 @@ impl Generator {
 
 fn allowed(value: &Value) -> bool {
     let text = value.to_string();
-    !TABOO.iter().any(|taboo| text.contains(taboo))
+    !FORBIDDEN.iter().any(|forbidden| text.contains(forbidden))
 }
 
-fn octets(value: &Value) -> Vec<u8> {
+fn to_bytes(value: &Value) -> Vec<u8> {
     value.to_string().into_bytes()
 }
 
@@ -306,8 +308,8 @@ fn encode(text: &str) -> String {
     text.bytes().map(octet).collect()
 }
 
-/// The body with something done to it.
-fn spoilt(mut body: Value, rng: &mut Pcg64) -> Vec<u8> {
+/// Serialises the body with a random mutation.
+fn mutated(mut body: Value, rng: &mut Pcg64) -> Vec<u8> {
     let nested = |n: usize| format!("{}1{}", "[".repeat(n), "]".repeat(n));
     let wrong =
         [json!(null), json!(-1), json!(u64::MAX), json!([]), json!({}), json!("x"), json!(1.5)];
@@ -317,11 +319,11 @@ fn spoilt(mut body: Value, rng: &mut Pcg64) -> Vec<u8> {
         2 => return vec![0xff; 40],
         3 => return format!("\"{}\"", "x".repeat(70_000)).into_bytes(),
         4 => {
-            let mut cut = octets(&body);
+            let mut cut = to_bytes(&body);
             cut.truncate(cut.len() / 2);
             return cut;
         }
-        5 => return octets(wrong.choose(rng).unwrap()),
+        5 => return to_bytes(wrong.choose(rng).unwrap()),
         _ => {}
     }
     if let Some(fields) = body.as_object_mut() {
@@ -335,5 +337,5 @@ fn spoilt(mut body: Value, rng: &mut Pcg64) -> Vec<u8> {
             _ => drop(fields.insert(name, wrong.choose(rng).cloned().unwrap_or_default())),
         }
     }
-    octets(&body)
+    to_bytes(&body)
 }

@@ -1,4 +1,4 @@
-//! A client that sends what it is told, at the pace that it is told.
+//! A minimal HTTP/1.1 client that sends requests unvalidated, and optionally slowly.
 
 use raft_store::{Identity, node_name};
 use rustls::pki_types::ServerName;
@@ -9,21 +9,21 @@ use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
 
-/// An answer that takes longer is no answer.
-const PATIENCE: Duration = Duration::from_secs(60);
-/// Pause of a slow client between two parts of a request.
+/// Response timeout.
+const TIMEOUT: Duration = Duration::from_secs(60);
+/// Pause between the parts of a slow request.
 const PART_EVERY: Duration = Duration::from_millis(15);
 
 /// One request, not necessarily a valid one.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Request {
-    /// Which operation of the document it is meant for.
+    /// The OpenAPI operation that it targets.
     pub(crate) operation: String,
     pub(crate) method: String,
     pub(crate) target: String,
     pub(crate) headers: Vec<(&'static str, String)>,
     pub(crate) body: Vec<u8>,
-    /// Sent in parts.
+    /// Whether to send it in several parts.
     pub(crate) slow: bool,
 }
 
@@ -61,7 +61,7 @@ impl Reply {
     }
 }
 
-/// A connection that is made anew when the last answer did not leave it usable.
+/// An HTTPS connection that reconnects if the last response left it unusable.
 pub(crate) struct Http {
     address: SocketAddr,
     name: ServerName<'static>,
@@ -80,32 +80,32 @@ impl Http {
         }
     }
 
-    /// Sends a request and reads its answer; of a stream only the head.
-    pub(crate) async fn ask(&mut self, request: &Request) -> std::io::Result<Reply> {
+    /// Sends a request and reads the response; for a stream, only the headers.
+    pub(crate) async fn call(&mut self, request: &Request) -> std::io::Result<Reply> {
         if let Some(connection) = self.connection.take()
-            && let Ok(reply) = self.ask_on(connection, request).await
+            && let Ok(reply) = self.call_on(connection, request).await
         {
             return Ok(reply);
         }
-        // A node closes a connection whose last request it did not read to the end: then there is no answer.
+        // The node closes a connection whose last request it did not read completely, so retry on a new one.
         let socket = TcpStream::connect(self.address).await?;
         socket.set_nodelay(true)?;
         let connection = BufStream::new(self.tls.connect(self.name.clone(), socket).await?);
-        self.ask_on(connection, request).await
+        self.call_on(connection, request).await
     }
 
-    async fn ask_on(
+    async fn call_on(
         &mut self,
         mut connection: BufStream<TlsStream<TcpStream>>,
         request: &Request,
     ) -> std::io::Result<Reply> {
-        let talk = async {
-            // A node may answer before it has read everything, and then close.
+        let exchange = async {
+            // The node may respond and close before it has read the whole request.
             let sent = send(&mut connection, request).await;
             let (reply, reusable) = receive(&mut connection, request.method == "HEAD").await?;
             Ok::<_, std::io::Error>((reply, reusable && sent.is_ok()))
         };
-        let (reply, reusable) = tokio::time::timeout(PATIENCE, talk).await??;
+        let (reply, reusable) = tokio::time::timeout(TIMEOUT, exchange).await??;
         if reusable {
             self.connection = Some(connection);
         }
@@ -114,26 +114,26 @@ impl Http {
 }
 
 async fn send(to: &mut BufStream<TlsStream<TcpStream>>, request: &Request) -> std::io::Result<()> {
-    let mut octets = request.head().into_bytes();
-    octets.extend(&request.body);
+    let mut bytes = request.head().into_bytes();
+    bytes.extend(&request.body);
     if request.slow {
-        let part = octets.len().div_ceil(4).max(1);
-        for part in octets.chunks(part) {
+        let part = bytes.len().div_ceil(4).max(1);
+        for part in bytes.chunks(part) {
             to.write_all(part).await?;
             to.flush().await?;
             tokio::time::sleep(PART_EVERY).await;
         }
         return Ok(());
     }
-    to.write_all(&octets).await?;
+    to.write_all(&bytes).await?;
     to.flush().await
 }
 
-fn wrong(what: impl Into<String>) -> std::io::Error {
+fn protocol_error(what: impl Into<String>) -> std::io::Error {
     std::io::Error::other(what.into())
 }
 
-/// The answer, and whether the connection can be used again.
+/// Reads the response, and returns whether the connection is reusable.
 async fn receive(
     from: &mut BufStream<TlsStream<TcpStream>>,
     head_only: bool,
@@ -141,7 +141,7 @@ async fn receive(
     let mut line = String::new();
     from.read_line(&mut line).await?;
     let status = line.split(' ').nth(1).and_then(|status| status.parse().ok());
-    let status = status.ok_or_else(|| wrong(format!("no answer but {line:?}")))?;
+    let status = status.ok_or_else(|| protocol_error(format!("bad status line {line:?}")))?;
     let mut headers = Vec::new();
     loop {
         line.clear();
@@ -160,7 +160,7 @@ async fn receive(
             reply.body = String::from_utf8_lossy(&body).into_owned();
             Ok((reply, !closes))
         }
-        // A stream, or a page of the documentation in chunks.
+        // An event stream, or a chunked documentation page.
         None => Ok((reply, false)),
     }
 }

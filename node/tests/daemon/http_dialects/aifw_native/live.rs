@@ -1,14 +1,14 @@
-//! The socket behind the dashboard, and the stream behind the banner.
+//! The dashboard's WebSocket and the pending-changes stream.
 
-use super::{Firewall, PATIENCE, assert_fields, wait_for};
+use super::{Firewall, TIMEOUT, assert_fields, wait_for};
 use futures::StreamExt as _;
 use serde_json::{Value, json};
 use tokio::net::TcpStream;
 use tokio_tungstenite::{WebSocketStream, client_async};
 
-/// With a ticket, as a browser connects.
+/// Connects with a ticket, as a browser does.
 async fn connect(firewall: &Firewall, path: &str) -> WebSocketStream<TcpStream> {
-    let ticket = firewall.done("POST", "auth/ws-ticket", &Value::Null).await;
+    let ticket = firewall.expect_ok("POST", "auth/ws-ticket", &Value::Null).await;
     let host = firewall.url.trim_start_matches("http://");
     let url = format!("ws://{host}/api/v1/{path}?ticket={}", ticket["ticket"].as_str().unwrap());
     let stream = TcpStream::connect(host).await.unwrap();
@@ -16,7 +16,7 @@ async fn connect(firewall: &Firewall, path: &str) -> WebSocketStream<TcpStream> 
 }
 
 async fn frame(socket: &mut WebSocketStream<TcpStream>) -> Value {
-    let message = tokio::time::timeout(PATIENCE, socket.next()).await.expect("a frame in time");
+    let message = tokio::time::timeout(TIMEOUT, socket.next()).await.expect("a frame in time");
     serde_json::from_str(message.unwrap().unwrap().to_text().unwrap()).unwrap()
 }
 
@@ -57,19 +57,19 @@ async fn the_dashboard_gets_earlier_updates_and_one_every_second() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_banner_hears_that_nothing_waits() {
+async fn the_pending_stream_reports_no_changes() {
     let firewall = Firewall::start().await;
-    let ticket = firewall.done("POST", "auth/ws-ticket", &Value::Null).await;
+    let ticket = firewall.expect_ok("POST", "auth/ws-ticket", &Value::Null).await;
     let ticket = ticket["ticket"].as_str().unwrap();
     let url = format!("{}/api/v1/pending/stream?ticket={ticket}", firewall.url);
     let mut answer = firewall.site.http.get(url).send().await.unwrap();
-    let first = tokio::time::timeout(PATIENCE, answer.chunk()).await.expect("an event in time");
+    let first = tokio::time::timeout(TIMEOUT, answer.chunk()).await.expect("an event in time");
     let want = "data: {\"firewall\":false,\"nat\":false,\"dns\":false}\n\n";
     assert_eq!(first.unwrap().unwrap(), want);
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_page_of_the_name_service_gets_its_counts() {
+async fn the_dns_page_gets_its_statistics() {
     let firewall = Firewall::start().await;
     let counts = frame(&mut connect(&firewall, "dns/stream").await).await;
     assert_eq!(counts["type"], "stats");

@@ -1,12 +1,12 @@
-//! Status, versions, series, connections, log, and the settings of the machine.
+//! Status, versions, time series, connections, logs and host settings.
 
 use super::{Firewall, assert_fields};
 use serde_json::{Value, json};
 
 #[tokio::test(flavor = "multi_thread")]
-async fn every_read_has_the_fields_that_the_pages_look_for() {
+async fn every_response_has_the_fields_that_the_pages_read() {
     let firewall = Firewall::start().await;
-    for (path, place, words) in [
+    for (path, pointer, field_names) in [
         (
             "status",
             "",
@@ -42,11 +42,11 @@ async fn every_read_has_the_fields_that_the_pages_look_for() {
         ),
     ] {
         let answer = firewall.get(path).await;
-        assert_fields(answer.pointer(place).unwrap_or_else(|| panic!("{path}: {answer}")), words);
+        assert_fields(answer.pointer(pointer).unwrap_or_else(|| panic!("{path}: {answer}")), field_names);
     }
     assert!(firewall.get("connections").await["data"].is_array());
     assert!(firewall.get("system/timezones").await.as_array().unwrap().contains(&json!("UTC")));
-    assert_fields(&firewall.done("POST", "reload", &Value::Null).await, "message");
+    assert_fields(&firewall.expect_ok("POST", "reload", &Value::Null).await, "message");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -54,14 +54,14 @@ async fn the_settings_page_saves_what_it_has_read() {
     let firewall = Firewall::start().await;
     let report = "ok requires_reboot requires_service_restart warning";
     let general = firewall.get("system/general").await;
-    assert_fields(&firewall.done("PUT", "system/general", &general).await, report);
+    assert_fields(&firewall.expect_ok("PUT", "system/general", &general).await, report);
     let mut banner = firewall.get("system/banner").await;
     banner["login_banner"] = json!("For staff only");
-    assert_fields(&firewall.done("PUT", "system/banner", &banner).await, report);
+    assert_fields(&firewall.expect_ok("PUT", "system/banner", &banner).await, report);
     assert_eq!(firewall.get("system/banner").await, banner);
     let mut elsewhere = general;
     elsewhere["domain"] = json!("elsewhere.example");
-    let refused = firewall.ask("PUT", "system/general", &elsewhere).await;
+    let refused = firewall.call("PUT", "system/general", &elsewhere).await;
     assert_eq!(refused.status, 400);
     assert!(refused.body.as_str().unwrap().contains("/etc/hosts"), "{refused:?}");
 }

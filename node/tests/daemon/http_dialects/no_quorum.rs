@@ -1,4 +1,4 @@
-//! What a node says that is left alone, without a quorum.
+//! Responses of the dialects on a node without a quorum.
 
 use crate::support::trio::{Machine, client, config, eventually, init_request, join};
 use api::types::LoginRequest;
@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 const KEY: &str = "165f9a790787fc38e5cc12c1640db230";
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_cluster_without_a_quorum_refuses_nobody() {
+async fn without_a_quorum_requests_fail_as_retryable_and_no_user_is_rejected() {
     let dir = tempfile::tempdir().unwrap();
     let alone = Machine::start(config("n1", NodeRole::Data, dir.path())).await;
     let other = Machine::start(config("n2", NodeRole::Data, dir.path())).await;
@@ -32,7 +32,7 @@ async fn a_cluster_without_a_quorum_refuses_nobody() {
     other.crash().await;
 
     let http = reqwest::Client::builder().danger_accept_invalid_certs(true).build().unwrap();
-    let ask = async |method: &str, path: &str, token: &str, body: &Value| {
+    let call = async |method: &str, path: &str, token: &str, body: &Value| {
         let url = format!("https://{}/api/{path}", alone.daemon.config.api_addr);
         let request = http.request(method.parse().unwrap(), url).bearer_auth(token).json(body);
         let response = request.send().await.unwrap();
@@ -51,37 +51,37 @@ async fn a_cluster_without_a_quorum_refuses_nobody() {
     let tokens = [KEY, "nobody-knows-whether-it-is-right"];
     let radius = tokens.iter().flat_map(|token| radius.map(|row| (row, token)));
     let radius = radius.map(async |((method, path, body), token)| {
-        let (status, answer) = ask(method, path, token, body).await;
-        let answer = (status, answer["code"].as_str().unwrap());
-        // What was proposed may be done later, and is known by its id when it is told again.
+        let (status, reply) = call(method, path, token, body).await;
+        let reply = (status, reply["code"].as_str().unwrap());
+        // A proposal that timed out may still commit; a retry is recognised by its id.
         assert!(
-            matches!(answer, (503, "no_leader") | (504, "timeout")),
-            "{path} {token}: {answer:?}"
+            matches!(reply, (503, "no_leader") | (504, "timeout")),
+            "{path} {token}: {reply:?}"
         );
     });
     let purenas = ["subscriber/getall", "ban/ip/198.51.100.1", "subscriber/allow/100.64.0.9"];
     let purenas = purenas.map(async |path| {
-        let answer = ask("GET", &format!("{path}?key={KEY}"), "", &Value::Null).await;
-        assert_eq!(answer, (200, json!({ "error": "No leader, try again in 1 s" })), "{path}");
+        let reply = call("GET", &format!("{path}?key={KEY}"), "", &Value::Null).await;
+        assert_eq!(reply, (200, json!({ "error": "No leader, try again in 1 s" })), "{path}");
     });
     let reload = async {
-        let partly = ask("POST", "v1/reload", token.expose(), &Value::Null).await;
+        let partly = call("POST", "v1/reload", token.expose(), &Value::Null).await;
         let message = partly.1["message"].as_str().unwrap();
         assert!(partly.0 == 200 && message.starts_with("Partial reload: n2: "), "{partly:?}");
     };
-    // A simulated node refuses another name for its machine by 409: the configuration is looked at first.
+    // A simulated node would refuse the hostname change with 409, but the configuration is checked first.
     let machine = async {
         let names = json!({ "hostname": "rack8", "name": "x" });
-        let refused = ask("PUT", "v1/system/general", token.expose(), &names).await;
+        let refused = call("PUT", "v1/system/general", token.expose(), &names).await;
         assert_eq!((refused.0, &refused.1["code"]), (503, &json!("no_leader")), "{refused:?}");
     };
     tokio::join!(join_all(radius), join_all(purenas), reload, machine);
-    eventually("nobody leads", || (!store.has_leader()).then_some(())).await;
-    let (_, health) = ask("GET", "v1/health", "", &Value::Null).await;
+    eventually("there is no leader", || (!store.has_leader()).then_some(())).await;
+    let (_, health) = call("GET", "v1/health", "", &Value::Null).await;
     assert_eq!(
         (&health["data"]["status"], &health["data"]["has_leader"]),
         (&json!("degraded"), &json!(false))
     );
-    let failover = ask("POST", "v1/groups/g1/failover", token.expose(), &Value::Null).await;
+    let failover = call("POST", "v1/groups/g1/failover", token.expose(), &Value::Null).await;
     assert_eq!((failover.0, &failover.1["code"]), (503, &json!("no_leader")));
 }

@@ -1,4 +1,4 @@
-//! The address itself: what opens and closes it, and who may ask there.
+//! The listener itself: binding, authentication, error format and CORS.
 
 use super::{Firewall, wait_for};
 use crate::http_dialects::aifw::{ROWS, filled};
@@ -8,11 +8,11 @@ use serde_json::{Value, json};
 use tokio::net::{TcpListener, TcpStream};
 
 #[tokio::test(flavor = "multi_thread")]
-async fn it_moves_and_closes_with_the_configuration_and_says_when_it_cannot_open() {
+async fn the_listener_follows_the_configuration_and_reports_a_bind_failure() {
     let firewall = Firewall::start().await;
     let old = firewall.url.trim_start_matches("http://").to_owned();
     let warnings = async || {
-        let health = firewall.site.ask("", "GET", "health", &[], &Value::Null).await;
+        let health = firewall.site.call("", "GET", "health", &[], &Value::Null).await;
         health.body["data"]["warnings"].to_string()
     };
     assert_eq!(warnings().await, "null");
@@ -26,12 +26,12 @@ async fn it_moves_and_closes_with_the_configuration_and_says_when_it_cannot_open
     assert!(TcpStream::connect(&address).await.is_ok());
 
     firewall.site.set(&[("api.aifw.tls", json!(true))]).await;
-    let ask = async |scheme: &str| {
+    let call = async |scheme: &str| {
         let url = format!("{scheme}://{address}/api/v1/status");
         firewall.site.http.get(url).bearer_auth(&firewall.token).send().await
     };
-    wait_for("it speaks TLS", async || ask("https").await.is_ok()).await;
-    assert!(ask("http").await.is_err());
+    wait_for("it speaks TLS", async || call("https").await.is_ok()).await;
+    assert!(call("http").await.is_err());
     firewall.site.set(&[("api.aifw", json!({}))]).await;
     wait_for("it closes", async || TcpStream::connect(&address).await.is_err()).await;
 }
@@ -39,31 +39,31 @@ async fn it_moves_and_closes_with_the_configuration_and_says_when_it_cannot_open
 #[tokio::test(flavor = "multi_thread")]
 async fn users_permissions_and_lockout_are_those_of_the_api() {
     let firewall = Firewall::start().await;
-    let (nobody, none) = ("", Value::Null);
-    for (token, want) in [(nobody, 401), ("nonsense", 401), (&firewall.token, 200)] {
-        let told = firewall.ask_as(token, "GET", "auth/users", &none).await;
-        assert_eq!(told.status, want, "{told:?}");
+    let (no_token, none) = ("", Value::Null);
+    for (token, want) in [(no_token, 401), ("nonsense", 401), (&firewall.token, 200)] {
+        let reply = firewall.call_as(token, "GET", "auth/users", &none).await;
+        assert_eq!(reply.status, want, "{reply:?}");
     }
     let viewer = json!({ "username": "vera", "password": "Correct1horse", "role": "viewer" });
-    firewall.done("POST", "auth/users", &viewer).await;
+    firewall.expect_ok("POST", "auth/users", &viewer).await;
     let vera = firewall.log_in("vera", "Correct1horse").await;
     let rule = json!({ "action": "block", "direction": "in", "protocol": "tcp" });
-    assert_eq!(firewall.ask_as(&vera, "POST", "rules", &rule).await.status, 403);
-    // A token of one address is good at the other.
-    let own = firewall.site.ask(&vera, "GET", "auth/me", &[], &none).await;
+    assert_eq!(firewall.call_as(&vera, "POST", "rules", &rule).await.status, 403);
+    // A token from one listener is valid on the other.
+    let own = firewall.site.call(&vera, "GET", "auth/me", &[], &none).await;
     assert_eq!(own.body["data"]["username"], "vera");
     let wrong = json!({ "username": "vera", "password": "Wrong1horse" });
     for _ in 0..5 {
-        assert_eq!(firewall.ask_as(nobody, "POST", "auth/login", &wrong).await.status, 401);
+        assert_eq!(firewall.call_as(no_token, "POST", "auth/login", &wrong).await.status, 401);
     }
-    let locked = firewall.site.ask(nobody, "POST", "auth/login", &[], &wrong).await;
+    let locked = firewall.site.call(no_token, "POST", "auth/login", &[], &wrong).await;
     assert_eq!(locked.status, 429, "{}", locked.body);
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_refusal_is_a_plain_sentence_and_pages_from_elsewhere_may_read_it() {
+async fn errors_are_plain_text_and_readable_cross_origin() {
     let firewall = Firewall::start().await;
-    let declined = firewall.ask("GET", "ids/stats", &Value::Null).await;
+    let declined = firewall.call("GET", "ids/stats", &Value::Null).await;
     assert_eq!(
         (declined.status, declined.body),
         (501, json!("Intrusion detection is not provided"))
@@ -74,9 +74,9 @@ async fn a_refusal_is_a_plain_sentence_and_pages_from_elsewhere_may_read_it() {
         ("DELETE", "status", 405),
         ("GET", "config/version?version=x", 400),
     ] {
-        let told = firewall.ask(method, path, &Value::Null).await;
-        assert_eq!(told.status, want, "{method} {path}: {told:?}");
-        assert!(told.body.is_string(), "{method} {path}: {told:?}");
+        let reply = firewall.call(method, path, &Value::Null).await;
+        assert_eq!(reply.status, want, "{method} {path}: {reply:?}");
+        assert!(reply.body.is_string(), "{method} {path}: {reply:?}");
     }
     let url = format!("{}/api/v1/rules/x", firewall.url);
     let preflight = firewall.site.http.request("OPTIONS".parse().unwrap(), url);
@@ -88,16 +88,16 @@ async fn a_refusal_is_a_plain_sentence_and_pages_from_elsewhere_may_read_it() {
     assert_eq!(allowed.status(), 200);
     assert_eq!(allowed.headers()["access-control-allow-origin"], "*");
     assert_eq!(allowed.headers()["access-control-allow-headers"], "authorization,content-type");
-    let refused = firewall.ask_as("", "GET", "status", &Value::Null).await;
+    let refused = firewall.call_as("", "GET", "status", &Value::Null).await;
     assert_eq!(
         (refused.status, &refused.headers["access-control-allow-origin"]),
         (401, &"*".parse().unwrap())
     );
 }
 
-/// The words after the status code, which most pages of the interface show.
+/// Most pages of AiFw's web interface show the HTTP reason phrase as the error.
 #[tokio::test(flavor = "multi_thread")]
-async fn the_sentence_stands_in_the_status_line_too() {
+async fn the_error_text_is_also_the_reason_phrase() {
     use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
     let firewall = Firewall::start().await;
     let address = firewall.url.trim_start_matches("http://");
@@ -112,8 +112,8 @@ async fn the_sentence_stands_in_the_status_line_too() {
     assert!(answer.starts_with("HTTP/1.1 501 Intrusion detection is not provided\r\n"), "{answer}");
 }
 
-/// What stands in AiFw's reference and neither in its server nor in its interface.
-const IN_WORDS_ONLY: [&str; 8] = [
+/// Operations in AiFw's reference that neither its server nor its web interface has.
+const DOCUMENTED_ONLY: [&str; 8] = [
     "POST /api/v1/config/restore-preview",
     "GET /api/v1/dns/blocklists/enabled",
     "PUT /api/v1/dns/resolver/acls/{id}",
@@ -134,15 +134,15 @@ async fn every_row_of_the_reference_is_served_or_declined() {
         let request = request.bearer_auth(&firewall.token).json("no object");
         let response = request.send().await.unwrap();
         let status = response.status().as_u16();
-        // Some of the others are streams.
-        let said = if status < 400 { String::new() } else { response.text().await.unwrap() };
-        let lost = status == 405 || said == "No such path" || status == 401 || status == 403;
-        lost.then(|| (*row).to_owned())
+        // Read only error bodies, since some successful responses are endless streams.
+        let text = if status < 400 { String::new() } else { response.text().await.unwrap() };
+        let missing = status == 405 || text == "No such path" || status == 401 || status == 403;
+        missing.then(|| (*row).to_owned())
     };
-    let mut lost = Vec::new();
-    for together in ROWS.lines().collect::<Vec<_>>().chunks(16) {
-        lost.extend(join_all(together.iter().map(check)).await.into_iter().flatten());
+    let mut missing = Vec::new();
+    for batch in ROWS.lines().collect::<Vec<_>>().chunks(16) {
+        missing.extend(join_all(batch.iter().map(check)).await.into_iter().flatten());
     }
-    lost.sort_by_key(|row| row.split_once(' ').map(|(_, path)| path.to_owned()));
-    assert_eq!(lost, IN_WORDS_ONLY);
+    missing.sort_by_key(|row| row.split_once(' ').map(|(_, path)| path.to_owned()));
+    assert_eq!(missing, DOCUMENTED_ONLY);
 }

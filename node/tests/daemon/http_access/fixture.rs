@@ -1,8 +1,8 @@
-//! A node, and what each of its operations is asked with so that it finds what it is about.
+//! A node with test data, and a valid path and body for each of its operations.
 
 use crate::support::operations::{Operation, operations};
-use crate::support::site::{Answer, Site};
-use crate::support::standing::Standing;
+use crate::support::site::{Reply, Site};
+use crate::support::snapshot::StateSnapshot;
 use api::Permission;
 use model::Collection;
 use reqwest::header::CONTENT_TYPE;
@@ -10,13 +10,13 @@ use serde_json::{Value, json};
 use std::collections::BTreeMap;
 
 const TOKEN: &str = "165f9a790787fc38";
-/// Nobody listens there.
+/// A URL at which nothing listens.
 pub(crate) const NOWHERE: &str = "https://127.0.0.1:1/x";
 const BACKUP_KEY: &str =
     "tandem-backup-key-1:00112233445566778899aabbccddeeff00112233445566778899aabbccddeeff";
 
 impl Operation {
-    /// The permission that a caller must have.
+    /// Returns the permission that a caller needs.
     pub(crate) fn needs(&self) -> Option<Permission> {
         let (_, scopes) = self.credentials().find(|(name, _)| *name == "jwt")?;
         let scopes = scopes.as_array().unwrap();
@@ -24,26 +24,26 @@ impl Operation {
         scopes.first().map(|scope| scope.as_str().unwrap().parse().unwrap())
     }
 
-    /// Not provided: answers 501 to those who may.
+    /// Whether the operation is not provided, and returns 501 to authorised callers.
     pub(crate) fn is_declined(&self) -> bool {
         self.document["tags"][0] == "declined"
     }
 
-    /// Needs root on a machine, which a simulated node has none of.
-    pub(crate) fn is_for_the_machine(&self) -> bool {
+    /// Whether the operation needs root on the host, which a simulated node lacks.
+    pub(crate) fn needs_root(&self) -> bool {
         let (method, path) = (self.method.as_str(), self.path.trim_start_matches("/api/v1/"));
         matches!((method, path), (_, "system/ssh") | ("PUT", "system/console" | "dns"))
             || (method == "POST" && path.starts_with("updates/"))
     }
 
-    /// Takes a version in `If-Match`.
+    /// Whether the operation accepts `If-Match`.
     pub(crate) fn is_versioned(&self) -> bool {
         self.document["responses"].get("412").is_some()
     }
 }
 
-/// Those that a user or key may be allowed, in an order in which all find what they are about: things are made, changed, looked at, used, and
-/// removed.
+/// Returns the operations that need a permission, ordered so that each finds its object: create, update, read, use,
+/// delete.
 pub(crate) fn in_order() -> Vec<Operation> {
     let mut all = operations();
     let lists = all.iter().filter_map(|Operation { path, .. }| {
@@ -61,28 +61,28 @@ pub(crate) fn in_order() -> Vec<Operation> {
         _ => 4,
     };
     all.sort_by_key(stage);
-    // A thing goes after its parts.
+    // Delete children before their parents.
     let removals = all.iter().position(|operation| stage(operation) == 4).unwrap();
     all[removals..].reverse();
     all.sort_by_key(|operation| (stage(operation), operation.needs()));
     all
 }
 
-pub(crate) struct Stock {
+pub(crate) struct Fixture {
     pub(crate) site: Site,
-    /// The authorization of an administrator.
+    /// `Authorization` header of an administrator.
     pub(crate) admin: String,
     session: String,
     lease: String,
     radius_user: String,
-    /// One that the archive still has.
+    /// A configuration version that is still in the archive.
     version: String,
-    /// Ids of things, by the path at which they were made.
-    made: BTreeMap<String, String>,
+    /// Ids of created objects, by the path that created them.
+    created: BTreeMap<String, String>,
 }
 
-impl Stock {
-    /// With sessions, and what only programs, logins and time make.
+impl Fixture {
+    /// Starts a node with sessions, and with the objects that the operations under test cannot create themselves.
     pub(crate) async fn start() -> Self {
         let zone = json!({ "dns_server": "127.0.0.1:1", "tsig_key": "k", "tsig_secret": "c2VjcmV0", "forward_zone": "example" });
         let countries =
@@ -102,35 +102,35 @@ impl Stock {
         site.put_document(Collection::WebhookDeadLetter, "7-1", &letter).await;
         let users =
             json!({ "name": "wifi", "strategy": "prefix", "prefix": "wifi", "number_of_users": 1 });
-        let users = site.ask(TOKEN, "POST", "batch", &[], &users).await.body;
+        let users = site.call(TOKEN, "POST", "batch", &[], &users).await.body;
         let radius_user = users["user_credentials"][0][0].as_str().unwrap().to_owned();
         let first = async |service: &str| {
             let path = format!("subscribers?type={service}");
-            let mut list = site.ask(&token, "GET", &path, &[], &Value::Null).await.body;
+            let mut list = site.call(&token, "GET", &path, &[], &Value::Null).await.body;
             list["data"]["sessions"][0].take()
         };
         let session = first("pppoe").await["id"].to_string();
         let lease = first("dhcp").await["ip_address"].as_str().unwrap().to_owned();
         let spare = json!({ "name": "spare" });
-        let spare = site.ask(&token, "POST", "auth/api-keys", &[], &spare).await.body;
+        let spare = site.call(&token, "POST", "auth/api-keys", &[], &spare).await.body;
         let spare = spare["data"]["id"].as_str().unwrap().to_owned();
-        let made = BTreeMap::from([("/api/v1/auth/api-keys".to_owned(), spare)]);
+        let created = BTreeMap::from([("/api/v1/auth/api-keys".to_owned(), spare)]);
         let (admin, version) = (format!("Bearer {token}"), "0".to_owned());
-        Self { site, admin, session, lease, radius_user, version, made }
+        Self { site, admin, session, lease, radius_user, version, created }
     }
 
-    pub(crate) fn standing(&self) -> Standing {
-        Standing::of(&self.site.daemon)
+    pub(crate) fn snapshot(&self) -> StateSnapshot {
+        StateSnapshot::of(&self.site.daemon)
     }
 
-    /// Fails unless the state is as it was.
+    /// Asserts that the replicated state is unchanged.
     #[track_caller]
-    pub(crate) fn is_as_before(&self, before: &Standing) {
-        let now = self.standing();
+    pub(crate) fn assert_unchanged(&self, before: &StateSnapshot) {
+        let now = self.snapshot();
         assert!(*before == now, "changed: {}", before.difference(&now));
     }
 
-    /// The path of an operation on something that is there.
+    /// Returns the operation's path with the ids of existing objects filled in.
     pub(crate) fn path(&self, operation: &Operation) -> String {
         let path = operation.path.as_str();
         match path {
@@ -152,51 +152,51 @@ impl Stock {
             "/api/v1/pools" => "dhcp",
             "/api/v1/webhooks/dead-letters" => "7-1",
             "/api/v1/system/config/archive" => &self.version,
-            _ => self.made.get(list).map_or("1", String::as_str),
+            _ => self.created.get(list).map_or("1", String::as_str),
         };
-        let known = [
+        let substitutions = [
             ("{address}", "100.65.200.1"),
             ("{network}", "198.51.100.7"),
-            ("{peer}", self.made.get("/api/v1/vpn/wg/{id}/peers").map_or("1", String::as_str)),
+            ("{peer}", self.created.get("/api/v1/vpn/wg/{id}/peers").map_or("1", String::as_str)),
             ("{scope}", "all"),
             ("{gateway}", "spare"),
             ("{interface}", "eth9"),
             ("{username}", if list.ends_with("radius/users") { of_list } else { "alice" }),
         ];
-        let path = known.iter().fold(path.to_owned(), |path, (name, id)| path.replace(name, id));
+        let path =
+            substitutions.iter().fold(path.to_owned(), |path, (name, id)| path.replace(name, id));
         let parts = path.split('/').map(|part| if part.starts_with('{') { of_list } else { part });
         parts.collect::<Vec<_>>().join("/")
     }
 
-    /// Does something under an authorization, and remembers what that made.
+    /// Performs an operation with the given `Authorization`, and records the id of any object that it creates.
     pub(crate) async fn perform(
         &mut self,
         operation: &Operation,
         authorization: &str,
         headers: &[(&str, &str)],
-    ) -> Answer {
+    ) -> Reply {
         if operation.path.contains("/config/") && operation.method == "GET" {
             self.version = self.running().await["version"].to_string();
         }
         let body = self.body(operation).await;
         let headers = [&[("authorization", authorization)][..], headers].concat();
         let path = self.path(operation);
-        let answer = self.send(&operation.method, &path, &headers, &body).await;
-        if let Some(id) = answer.body["data"]["id"].as_str().filter(|_| operation.method == "POST")
-        {
-            self.made.insert(operation.path.clone(), id.to_owned());
+        let reply = self.send(&operation.method, &path, &headers, &body).await;
+        if let Some(id) = reply.body["data"]["id"].as_str().filter(|_| operation.method == "POST") {
+            self.created.insert(operation.path.clone(), id.to_owned());
         }
-        answer
+        reply
     }
 
-    /// Asks for any path; of a stream only the head is read.
+    /// Sends a request to any path. For an event stream only the headers are read.
     pub(crate) async fn send(
         &self,
         method: &str,
         path: &str,
         headers: &[(&str, &str)],
         body: &Value,
-    ) -> Answer {
+    ) -> Reply {
         let url = format!("{}{path}", self.site.url);
         let mut request = self.site.http.request(method.parse().unwrap(), url);
         for (name, value) in headers.iter().filter(|(_, value)| !value.is_empty()) {
@@ -213,7 +213,7 @@ impl Stock {
         let (status, headers) = (response.status().as_u16(), response.headers().clone());
         let is_stream = headers.get(CONTENT_TYPE).is_some_and(|kind| kind == "text/event-stream");
         let octets = if is_stream { vec![] } else { response.bytes().await.unwrap().to_vec() };
-        Answer { status, headers, body: serde_json::from_slice(&octets).unwrap_or_default() }
+        Reply { status, headers, body: serde_json::from_slice(&octets).unwrap_or_default() }
     }
 
     async fn running(&self) -> Value {
@@ -221,12 +221,12 @@ impl Stock {
         self.send("GET", "/api/v1/config/version", &headers, &Value::Null).await.body["data"].take()
     }
 
-    /// A body that the operation accepts.
+    /// Returns a body that the operation accepts.
     #[expect(clippy::too_many_lines, reason = "a table")]
     async fn body(&self, operation: &Operation) -> Value {
         let name = operation.name();
         let (method, path) = name.split_once(" /api/v1/").unwrap_or_default();
-        let made = |list: &str| self.made.get(&format!("/api/v1/{list}"));
+        let created = |list: &str| self.created.get(&format!("/api/v1/{list}"));
         match (method, path) {
             ("PUT", "subscribers/{id}/rate" | "policy/subscribers/{address}/rate") => {
                 json!({ "rate_down": 5_000_000, "rate_up": 6_000_000 })
@@ -276,11 +276,11 @@ impl Stock {
             ("POST", "cluster/backup") => json!({ "key": BACKUP_KEY }),
             ("POST", "rules") => json!({ "action": "block", "protocol": "tcp", "dst_port": "25" }),
             ("PUT", "rules/{id}") => json!({ "log": true }),
-            ("PUT", "rules/reorder") => json!({ "rule_ids": [made("rules"), made("geoip")] }),
+            ("PUT", "rules/reorder") => json!({ "rule_ids": [created("rules"), created("geoip")] }),
             ("PUT", "rules/block-logging") => json!({ "enabled": true }),
             ("POST", "nat") => json!({ "nat_type": "masquerade" }),
             ("PUT", "nat/{id}") => json!({ "label": "x" }),
-            ("PUT", "nat/reorder") => json!({ "order": [made("nat")] }),
+            ("PUT", "nat/reorder") => json!({ "order": [created("nat")] }),
             ("POST", "aliases") => json!({ "name": "office", "alias_type": "host" }),
             ("PUT", "aliases/{id}") => json!({ "entries": ["192.0.2.7"] }),
             ("POST", "schedules") => json!({ "time_ranges": "22:00-06:00" }),
@@ -294,7 +294,7 @@ impl Stock {
             (_, "dns/resolver/acls" | "dns/resolver/acls/{id}") => {
                 json!({ "network": "198.51.100.0/24", "action": "allow" })
             }
-            // One that is used would be fetched, and written, at any time.
+            // An enabled blocklist could be fetched, and so change the state, at any time.
             (_, "dns/blocklists" | "dns/blocklists/{id}") => {
                 json!({ "name": "ads", "url": NOWHERE, "enabled": false })
             }
@@ -306,7 +306,7 @@ impl Stock {
             ("PUT", "settings/pf-tuning") => json!({ "max_states": 100_000 }),
             ("PUT", "dhcp/ddns") => json!({ "ttl": 60 }),
             ("PUT", "ddns/config") => json!({ "poll_interval_secs": 60 }),
-            // What becomes of one that is on would be written at any time.
+            // The update result of an enabled record could change the state at any time.
             (_, "ddns/records" | "ddns/records/{id}") => {
                 json!({ "hostname": "gw.example", "enabled": false })
             }
@@ -330,7 +330,7 @@ impl Stock {
             ("POST", "multiwan/groups/{id}/members") => json!({ "gateway_id": "spare", "tier": 2 }),
             (_, "multiwan/policies" | "multiwan/policies/{id}") => json!({ "target_id": "spare" }),
             ("PUT", "multiwan/policies/reorder") => {
-                json!({ "policy_ids": [made("multiwan/policies")] })
+                json!({ "policy_ids": [created("multiwan/policies")] })
             }
             ("PUT", "multiwan/policies/{id}/toggle" | "updates/schedule") => {
                 json!({ "enabled": false })
@@ -351,12 +351,12 @@ impl Stock {
     }
 }
 
-/// Status, code and words of a refusal, whose shape is checked.
+/// Checks the format of an error response, and returns its status, code and message.
 #[track_caller]
-pub(crate) fn refusal(answer: &Answer) -> (u16, &str, &str) {
-    let body = &answer.body;
-    assert_eq!(body["status"], "error", "{}: {body}", answer.status);
+pub(crate) fn refusal(reply: &Reply) -> (u16, &str, &str) {
+    let body = &reply.body;
+    assert_eq!(body["status"], "error", "{}: {body}", reply.status);
     assert!(body["message"] == body["error"] && body["message"] == body["detail"], "{body}");
     let text = |key: &str| body[key].as_str().unwrap_or_else(|| panic!("{body}"));
-    (answer.status, text("code"), text("message"))
+    (reply.status, text("code"), text("message"))
 }

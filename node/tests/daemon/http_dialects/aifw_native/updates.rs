@@ -1,10 +1,10 @@
-//! The page about updates, and the settings of the machine, at a node that has no machine of its own.
+//! The updates page and host settings, on a simulated node that does not manage its host.
 
 use super::{Firewall, assert_fields};
 use serde_json::{Value, json};
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_page_loads_and_saves_and_a_machine_that_is_not_the_nodes_is_left_alone() {
+async fn the_updates_page_works_but_a_simulated_node_refuses_host_changes() {
     let firewall = Firewall::start().await;
     let status = firewall.get("updates/status").await;
     assert_fields(
@@ -23,7 +23,7 @@ async fn the_page_loads_and_saves_and_a_machine_that_is_not_the_nodes_is_left_al
         "enabled day_of_week time auto_install auto_reboot auto_check auto_update_aifw",
     );
     (schedule["enabled"], schedule["time"]) = (json!(true), json!("04:30"));
-    firewall.done("PUT", "updates/schedule", &schedule).await;
+    firewall.expect_ok("PUT", "updates/schedule", &schedule).await;
     assert_eq!(firewall.get("updates/schedule").await, schedule);
     for (name, value) in [("time", json!("24:00")), ("auto_update_aifw", json!(true))] {
         let mut wrong = schedule.clone();
@@ -34,7 +34,7 @@ async fn the_page_loads_and_saves_and_a_machine_that_is_not_the_nodes_is_left_al
     assert_fields(&console, "kind baud");
     let ssh =
         json!({ "enabled": true, "port": 22, "password_auth": false, "permit_root_login": false });
-    let orders = [
+    let commands = [
         "check",
         "install",
         "reboot",
@@ -45,19 +45,19 @@ async fn the_page_loads_and_saves_and_a_machine_that_is_not_the_nodes_is_left_al
         "aifw/restart",
         "aifw/reboot",
     ];
-    let orders = orders.map(|order| ("POST", format!("updates/{order}"), Value::Null));
+    let commands = commands.map(|command| ("POST", format!("updates/{command}"), Value::Null));
     let settings = [
         ("system/ssh", ssh),
         ("system/console", console),
         ("dns", json!({ "servers": ["192.0.2.53"] })),
     ];
     let settings = settings.map(|(path, body)| ("PUT", path.to_owned(), body));
-    let look = ("GET", "system/ssh".to_owned(), Value::Null);
-    for (method, path, body) in orders.into_iter().chain(settings).chain([look]) {
-        let told = firewall.ask(method, &path, &body).await;
+    let read = ("GET", "system/ssh".to_owned(), Value::Null);
+    for (method, path, body) in commands.into_iter().chain(settings).chain([read]) {
+        let reply = firewall.call(method, &path, &body).await;
         assert!(
-            told.status == 409 && told.body.to_string().contains("not its own"),
-            "{path}: {told:?}"
+            reply.status == 409 && reply.body.to_string().contains("not its own"),
+            "{path}: {reply:?}"
         );
     }
 }

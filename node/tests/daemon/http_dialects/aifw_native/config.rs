@@ -1,4 +1,4 @@
-//! The backup page: versions, differences, file, and windows that must be confirmed.
+//! The backup page: versions, diffs, export and import, and commit-confirm.
 
 use super::{Firewall, assert_fields};
 use serde_json::{Value, json};
@@ -6,20 +6,20 @@ use serde_json::{Value, json};
 const PREVIEW: &str =
     "interfaces_found interfaces_missing interfaces_present suggestions drop_summary_if_unmapped";
 
-/// A rule as the interface adds it, on an interface that no machine here has.
+/// Adds a rule as the web interface does, on a network interface that does not exist.
 async fn add_rule(firewall: &Firewall) {
     let rule = json!({
         "action": "block", "direction": "in", "protocol": "tcp", "interface": "em7",
         "src_addr": "any", "dst_addr": "any", "dst_port_start": 25, "dst_port_end": 25,
         "src_invert": false, "dst_invert": false, "gateway": null, "status": "active",
     });
-    firewall.done("POST", "rules", &rule).await;
+    firewall.expect_ok("POST", "rules", &rule).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_version_is_kept_compared_and_brought_back() {
+async fn a_version_is_saved_compared_and_restored() {
     let firewall = Firewall::start().await;
-    let saved = firewall.done("POST", "config/save", &json!({ "comment": null })).await;
+    let saved = firewall.expect_ok("POST", "config/save", &json!({ "comment": null })).await;
     assert_fields(&saved, "message");
     let history = firewall.get("config/history?limit=10000").await;
     let version = &history["data"][0];
@@ -52,23 +52,23 @@ async fn a_version_is_kept_compared_and_brought_back() {
         (json!({}), Some("em7")),
     ] {
         let body = json!({ "version": v2, "interface_map": map });
-        assert_fields(&firewall.done("POST", "config/restore", &body).await, "message");
+        assert_fields(&firewall.expect_ok("POST", "config/restore", &body).await, "message");
         let rules = firewall.get("rules").await;
         assert_eq!(rules["data"][0]["interface"].as_str(), want, "{body}: {rules}");
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_file_is_taken_back_with_other_interfaces() {
+async fn an_export_is_imported_with_an_interface_mapping() {
     let firewall = Firewall::start().await;
     add_rule(&firewall).await;
     let mut file = firewall.get("config/export").await;
     assert_fields(&file, "version exported_at config static_routes");
-    assert_fields(&firewall.done("POST", "config/import-preview", &file).await, PREVIEW);
+    assert_fields(&firewall.expect_ok("POST", "config/import-preview", &file).await, PREVIEW);
     file["interface_map"] = json!({ "em7": "lo" });
-    assert_fields(&firewall.done("POST", "config/import", &file).await, "message");
+    assert_fields(&firewall.expect_ok("POST", "config/import", &file).await, "message");
     assert_eq!(firewall.get("rules").await["data"][0]["interface"], "lo");
-    let refused = firewall.ask("POST", "config/import", &json!({ "rules": [] })).await;
+    let refused = firewall.call("POST", "config/import", &json!({ "rules": [] })).await;
     assert_eq!(refused.status, 400, "{refused:?}");
 }
 
@@ -79,17 +79,17 @@ async fn a_window_is_opened_shown_and_confirmed() {
         json!({ "active": false, "expires_at": "", "seconds_remaining": 0, "description": "" });
     assert_eq!(firewall.get("config/commit-confirm/status").await, closed);
     let body = json!({ "timeout_secs": 300, "description": "new uplink" });
-    assert_fields(&firewall.done("POST", "config/commit-confirm", &body).await, "message");
-    assert_eq!(firewall.ask("POST", "config/commit-confirm", &body).await.status, 409);
+    assert_fields(&firewall.expect_ok("POST", "config/commit-confirm", &body).await, "message");
+    assert_eq!(firewall.call("POST", "config/commit-confirm", &body).await.status, 409);
     let open = firewall.get("config/commit-confirm/status").await;
     assert_eq!((&open["active"], &open["description"]), (&json!(true), &json!("new uplink")));
-    let confirmed = firewall.done("POST", "config/commit-confirm/confirm", &Value::Null).await;
+    let confirmed = firewall.expect_ok("POST", "config/commit-confirm/confirm", &Value::Null).await;
     assert_fields(&confirmed, "message");
     assert_eq!(firewall.get("config/commit-confirm/status").await, closed);
 
-    let kept = firewall.done("PUT", "config/retention", &json!({ "max_versions": 20 })).await;
+    let kept = firewall.expect_ok("PUT", "config/retention", &json!({ "max_versions": 20 })).await;
     assert_fields(&kept, "max_versions current_count");
     assert_eq!(firewall.get("config/retention").await["max_versions"], 20);
-    let refused = firewall.ask("PUT", "config/retention", &json!({ "max_versions": 900 })).await;
+    let refused = firewall.call("PUT", "config/retention", &json!({ "max_versions": 900 })).await;
     assert_eq!((refused.status, refused.body.is_string()), (400, true));
 }

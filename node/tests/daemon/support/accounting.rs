@@ -1,4 +1,4 @@
-//! An accounting server, and sessions that it is told of.
+//! A mock RADIUS accounting server, and sessions with accounting enabled.
 
 use gateway::clock;
 use gateway::member::Member;
@@ -14,32 +14,32 @@ use std::time::Duration;
 use tokio::net::UdpSocket;
 
 pub(crate) const SECRET: &str = "shared with the test";
-/// A condition that does not hold by then fails the test.
-const PATIENCE: Duration = Duration::from_secs(30);
+/// Timeout for a condition to become true.
+const TIMEOUT: Duration = Duration::from_secs(30);
 
-/// An accounting server that remembers what it was told.
-pub(crate) struct Accountant {
+/// An accounting server that stores the records it receives.
+pub(crate) struct AccountingServer {
     pub(crate) address: SocketAddr,
-    pub(crate) told: Arc<Mutex<Vec<Attributes>>>,
-    pub(crate) is_there: Arc<AtomicBool>,
-    /// Records that it gave no answer to.
+    pub(crate) records: Arc<Mutex<Vec<Attributes>>>,
+    pub(crate) is_up: Arc<AtomicBool>,
+    /// Number of requests ignored while the server was down.
     pub(crate) missed: Arc<AtomicU32>,
 }
 
-impl Accountant {
+impl AccountingServer {
     pub(crate) async fn start() -> Self {
         let socket = UdpSocket::bind("127.0.0.1:0").await.unwrap();
         let address = socket.local_addr().unwrap();
-        let (told, is_there, missed) = (Arc::default(), Arc::default(), Arc::default());
-        let this = Self { address, told, is_there, missed };
-        let (told, is_there, missed) =
-            (this.told.clone(), this.is_there.clone(), this.missed.clone());
+        let (records, is_up, missed) = (Arc::default(), Arc::default(), Arc::default());
+        let this = Self { address, records, is_up, missed };
+        let (records, is_up, missed) =
+            (this.records.clone(), this.is_up.clone(), this.missed.clone());
         tokio::spawn(async move {
-            let (secret, mut octets) = (Secret::new(SECRET), vec![0; 4096]);
-            while let Ok((len, from)) = socket.recv_from(&mut octets).await {
-                let request = Received::open(&octets[..len], &secret).unwrap();
-                if is_there.load(Ordering::Acquire) {
-                    told.lock().unwrap().push(request.packet.attributes.clone());
+            let (secret, mut buffer) = (Secret::new(SECRET), vec![0; 4096]);
+            while let Ok((len, from)) = socket.recv_from(&mut buffer).await {
+                let request = Received::open(&buffer[..len], &secret).unwrap();
+                if is_up.load(Ordering::Acquire) {
+                    records.lock().unwrap().push(request.packet.attributes.clone());
                     let code = Code::AccountingResponse;
                     let answer = request.answer(code, &Attributes::default(), &secret).unwrap();
                     socket.send_to(&answer, from).await.unwrap();
@@ -51,34 +51,34 @@ impl Accountant {
         this
     }
 
-    /// Waits for the record number `n` from 0.
+    /// Waits for record `n`, counted from 0.
     pub(crate) async fn record(&self, n: usize) -> Attributes {
-        eventually("a record is told", || self.told.lock().unwrap().get(n).cloned()).await
+        eventually("a record arrives", || self.records.lock().unwrap().get(n).cloned()).await
     }
 }
 
 pub(crate) async fn eventually<T>(what: &str, check: impl FnMut() -> Option<T>) -> T {
-    after_at_most(Duration::ZERO, what, check).await
+    eventually_after(Duration::ZERO, what, check).await
 }
 
-/// The same for what may wait so long by design.
-pub(crate) async fn after_at_most<T>(
+/// Like [`eventually`], for a condition that by design may take up to `wait` longer.
+pub(crate) async fn eventually_after<T>(
     wait: Duration,
     what: &str,
     mut check: impl FnMut() -> Option<T>,
 ) -> T {
-    let give_up = clock::now() + wait + PATIENCE;
+    let deadline = clock::now() + wait + TIMEOUT;
     loop {
         if let Some(value) = check() {
             return value;
         }
-        assert!(clock::now() < give_up, "not in time: {what}");
+        assert!(clock::now() < deadline, "timed out: {what}");
         clock::until(Some(clock::now() + Duration::from_millis(10))).await;
     }
 }
 
-/// A session as a RADIUS server has let it in.
-pub(crate) async fn dial(member: &Member, n: u8) -> Arc<Session> {
+/// Creates a session as if RADIUS had authorised it.
+pub(crate) async fn connect_pppoe(member: &Member, n: u8) -> Arc<Session> {
     let store = member.local.store.clone();
     let group = store.state().groups().next().unwrap().clone();
     let proposer = Proposer::start(store, member.local.me, group.id);

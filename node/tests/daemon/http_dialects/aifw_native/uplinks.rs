@@ -1,26 +1,28 @@
-//! The pages about several uplinks.
+//! The multi-WAN pages.
 
 use super::{Firewall, assert_fields};
 use serde_json::{Value, json};
 
 impl Firewall {
     async fn uplink(&self, method: &str, path: &str, body: &Value) -> Value {
-        self.done(method, &format!("multiwan/{path}"), body).await["data"].take()
+        self.expect_ok(method, &format!("multiwan/{path}"), body).await["data"].take()
     }
 
-    /// Makes an item, and sends its record back; returns that.
-    async fn made(&self, kind: &str, form: &Value, fields: &str) -> Value {
-        let made = self.uplink("POST", kind, form).await;
-        assert_fields(&made, &format!("id name created_at updated_at {fields}"));
-        let path = format!("{kind}/{}", made["id"].as_str().unwrap());
-        assert_eq!(self.uplink("PUT", &path, &made).await, made);
-        assert_eq!(self.uplink("GET", &path, &Value::Null).await, made);
-        assert!(self.uplink("GET", kind, &Value::Null).await.as_array().unwrap().contains(&made));
-        made
+    /// Creates an item, checks that it round-trips, and returns it.
+    async fn create_item(&self, kind: &str, form: &Value, fields: &str) -> Value {
+        let created = self.uplink("POST", kind, form).await;
+        assert_fields(&created, &format!("id name created_at updated_at {fields}"));
+        let path = format!("{kind}/{}", created["id"].as_str().unwrap());
+        assert_eq!(self.uplink("PUT", &path, &created).await, created);
+        assert_eq!(self.uplink("GET", &path, &Value::Null).await, created);
+        assert!(
+            self.uplink("GET", kind, &Value::Null).await.as_array().unwrap().contains(&created)
+        );
+        created
     }
 
-    /// Another gateway takes the export, also with AiFw's own id for the default instance.
-    async fn is_copied(&self) {
+    /// Checks that another node imports the export, even with AiFw's own id for the default instance.
+    async fn assert_importable(&self) {
         let all = self.uplink("GET", "config.yaml", &Value::Null).await;
         let (other, theirs) = (
             Self::start().await,
@@ -30,8 +32,8 @@ impl Firewall {
         assert_eq!(other.uplink("GET", "config.yaml", &Value::Null).await, all);
     }
 
-    /// A copy of `policy`, which is switched on and put before and behind it; returns its id.
-    async fn duplicated(&self, policy: &str) -> String {
+    /// Duplicates `policy`, enables the copy and reorders it both ways. Returns the copy's id.
+    async fn duplicate(&self, policy: &str) -> String {
         let copy = self.uplink("POST", &format!("policies/{policy}/duplicate"), &Value::Null).await;
         assert_eq!((&copy["name"], &copy["status"]), (&json!("web (copy)"), &json!("disabled")));
         let copy = copy["id"].as_str().unwrap();
@@ -52,11 +54,15 @@ impl Firewall {
         copy.to_owned()
     }
 
-    /// An instance, a gateway in it, a group and a policy for that.
-    async fn all_made(&self) -> [String; 4] {
+    /// Creates an instance, a gateway in it, a group and a policy for the group. Returns their ids.
+    async fn create_all(&self) -> [String; 4] {
         let form = json!({ "name": "wan2", "fib_number": 1, "description": null });
         let instance = self
-            .made("instances", &form, "fib_number description mgmt_reachable status interfaces")
+            .create_item(
+                "instances",
+                &form,
+                "fib_number description mgmt_reachable status interfaces",
+            )
             .await;
         let form = json!({
             "name": "isp2", "instance_id": instance["id"], "interface": "core", "next_hop": "192.0.2.1", "monitor_kind": "icmp",
@@ -65,10 +71,10 @@ impl Firewall {
         let fields = "instance_id interface next_hop ip_version monitor_kind monitor_target monitor_port monitor_expect interval_ms timeout_ms
             loss_pct_down loss_pct_up latency_ms_down latency_ms_up consec_fail_down consec_ok_up weight dampening_secs dscp_tag enabled
             state last_rtt_ms last_jitter_ms last_loss_pct last_mos last_probe_ts";
-        let gateway = self.made("gateways", &form, fields).await;
+        let gateway = self.create_item("gateways", &form, fields).await;
         let form = json!({ "name": "out", "policy": "weighted_lb", "preempt": true, "sticky": "none", "kill_states_on_failover": true });
         let group = self
-            .made(
+            .create_item(
                 "groups",
                 &form,
                 "policy preempt sticky hysteresis_ms kill_states_on_failover members",
@@ -80,22 +86,22 @@ impl Firewall {
         });
         let fields = "priority status ip_version iface_in src_addr dst_addr src_port dst_port protocol dscp_in geoip_country schedule_id
             action_kind target_id sticky fallback_target_id description";
-        let policy = self.made("policies", &form, fields).await;
+        let policy = self.create_item("policies", &form, fields).await;
         assert_eq!(
             (&policy["action_kind"], &policy["ip_version"]),
             (&form["action_kind"], &form["ip_version"])
         );
-        [instance, gateway, group, policy].map(|made| made["id"].as_str().unwrap().to_owned())
+        [instance, gateway, group, policy].map(|created| created["id"].as_str().unwrap().to_owned())
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn items_are_made_and_changed_and_go_only_when_nothing_names_them() {
+async fn items_are_created_and_changed_and_deleted_only_when_unreferenced() {
     let (firewall, none) = (Firewall::start().await, Value::Null);
-    let [instance, gateway, group, policy] = firewall.all_made().await;
+    let [instance, gateway, group, policy] = firewall.create_all().await;
     let form = json!({ "name": "office", "src_instance_id": instance, "dst_instance_id": "default", "prefix": "192.0.2.0/24", "ports": null });
     let leak = firewall
-        .made(
+        .create_item(
             "leaks",
             &form,
             "src_instance_id dst_instance_id prefix protocol ports direction enabled",
@@ -120,11 +126,11 @@ async fn items_are_made_and_changed_and_go_only_when_nothing_names_them() {
         assert_eq!(
             firewall.uplink("GET", &path, &none).await,
             json!([want]),
-            "what is absent stays"
+            "omitted fields are kept"
         );
     }
-    let copy = firewall.duplicated(&policy).await;
-    firewall.is_copied().await;
+    let copy = firewall.duplicate(&policy).await;
+    firewall.assert_importable().await;
     for path in [
         format!("gateways/{gateway}"),
         format!("groups/{group}"),
@@ -132,7 +138,7 @@ async fn items_are_made_and_changed_and_go_only_when_nothing_names_them() {
         "instances/default".into(),
     ] {
         assert_eq!(
-            firewall.ask("DELETE", &format!("multiwan/{path}"), &none).await.status,
+            firewall.call("DELETE", &format!("multiwan/{path}"), &none).await.status,
             409,
             "{path}"
         );
@@ -145,7 +151,7 @@ async fn items_are_made_and_changed_and_go_only_when_nothing_names_them() {
     for path in paths.split_whitespace() {
         firewall.uplink("DELETE", path, &none).await;
         assert_eq!(
-            firewall.ask("DELETE", &format!("multiwan/{path}"), &none).await.status,
+            firewall.call("DELETE", &format!("multiwan/{path}"), &none).await.status,
             404,
             "{path}"
         );
@@ -153,10 +159,10 @@ async fn items_are_made_and_changed_and_go_only_when_nothing_names_them() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn probes_flows_and_previews_are_told_in_the_words_of_the_pages() {
+async fn probes_flows_and_previews_use_the_format_of_the_pages() {
     let (firewall, none) = (Firewall::start().await, Value::Null);
-    let [_, gateway, group, _] = firewall.all_made().await;
-    // This node has no kernel, so it sends no probe: the result that the button brings is none.
+    let [_, gateway, group, _] = firewall.create_all().await;
+    // A simulated node sends no probes, and it ignores the result that the button submits.
     let probed = firewall
         .uplink(
             "POST",
@@ -182,14 +188,14 @@ async fn probes_flows_and_previews_are_told_in_the_words_of_the_pages() {
         false
     );
     let policies = |target: &str| json!({ "policies": [{ "priority": 1, "name": "all", "action_kind": "set_gateway", "target_id": target }] });
-    let told = firewall.uplink("POST", "preview", &policies(&gateway)).await;
-    assert_fields(&told, "affected_flows would_strand_mgmt new_rules removed_rules validation");
+    let reply = firewall.uplink("POST", "preview", &policies(&gateway)).await;
+    assert_fields(&reply, "affected_flows would_strand_mgmt new_rules removed_rules validation");
     assert_eq!(
-        told["new_rules"],
+        reply["new_rules"],
         json!([format!("1: any on access from any to any by {gateway}")])
     );
     assert_eq!(
-        told["removed_rules"],
+        reply["removed_rules"],
         json!([format!("10: tcp on access from any to any port 80:443 by {group}")])
     );
     assert_eq!(

@@ -1,4 +1,4 @@
-//! The pages about DHCP.
+//! The DHCP pages.
 
 use super::{Firewall, assert_fields};
 use serde_json::{Value, json};
@@ -12,9 +12,9 @@ const SUBNET: &str = "id network pool_start pool_end gateway dns_servers domain_
 async fn the_overview_saves_what_it_has_read() {
     let firewall = Firewall::start().await;
     let status = firewall.get("dhcp/status").await;
-    let words =
+    let field_names =
         "running version uptime total_subnets total_reservations active_leases ha pool_stats";
-    assert_fields(&status, words);
+    assert_fields(&status, field_names);
     assert_fields(&status["pool_stats"][0], USAGE);
     assert_eq!(firewall.get("dhcp/ha/status").await, status["ha"]);
     assert_fields(&status["ha"], "mode role peer_state healthy");
@@ -30,21 +30,21 @@ async fn the_overview_saves_what_it_has_read() {
     let mut config = firewall.get("dhcp/v4/config").await;
     let version = async || firewall.get("config/history?limit=10000").await["data"][0].clone();
     let before = version().await;
-    firewall.done("PUT", "dhcp/v4/config", &config).await;
+    firewall.expect_ok("PUT", "dhcp/v4/config", &config).await;
     assert_eq!(version().await, before, "nothing was changed");
     config["default_lease_time"] = json!(900);
     config["domain_name"] = json!("home.example");
-    assert_fields(&firewall.done("PUT", "dhcp/v4/config", &config).await, "message");
+    assert_fields(&firewall.expect_ok("PUT", "dhcp/v4/config", &config).await, "message");
     config["max_lease_time"] = json!(900);
     assert_eq!(firewall.get("dhcp/v4/config").await, config);
     let refused = json!({ "log_level": "trace" });
     config.as_object_mut().unwrap().extend(refused.as_object().unwrap().clone());
-    assert_eq!(firewall.ask("PUT", "dhcp/v4/config", &config).await.status, 400);
-    assert_fields(&firewall.done("POST", "dhcp/v4/apply", &Value::Null).await, "message");
+    assert_eq!(firewall.call("PUT", "dhcp/v4/config", &config).await.status, 400);
+    assert_fields(&firewall.expect_ok("POST", "dhcp/v4/apply", &Value::Null).await, "message");
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_subnet_follows_all_pools_where_its_form_says_nothing() {
+async fn a_subnet_uses_the_global_settings_for_omitted_fields() {
     let firewall = Firewall::start().await;
     let mut form = json!({
         "network": "100.70.0.0/24", "pool_start": "100.70.0.20", "pool_end": "100.70.0.220",
@@ -52,25 +52,31 @@ async fn a_subnet_follows_all_pools_where_its_form_says_nothing() {
         "options": [{ "code": 150, "value_type": "ip", "value": "192.0.2.9" }],
         "ntp_servers": ["192.0.2.1"], "domain_name": "home.example", "description": "flats"
     });
-    let told = firewall.ask("POST", "dhcp/v4/subnets", &form).await;
-    let made = &told.body["data"];
-    assert_eq!(told.status, 201, "{told:?}");
-    assert_fields(made, SUBNET);
-    assert_eq!((&made["ntp_servers"], &made["lease_time"]), (&json!("192.0.2.1"), &json!(86_400)));
-    assert_eq!((&made["renewal_time"], &made["max_lease_time"]), (&Value::Null, &Value::Null));
+    let reply = firewall.call("POST", "dhcp/v4/subnets", &form).await;
+    let created = &reply.body["data"];
+    assert_eq!(reply.status, 201, "{reply:?}");
+    assert_fields(created, SUBNET);
+    assert_eq!(
+        (&created["ntp_servers"], &created["lease_time"]),
+        (&json!("192.0.2.1"), &json!(86_400))
+    );
+    assert_eq!(
+        (&created["renewal_time"], &created["max_lease_time"]),
+        (&Value::Null, &Value::Null)
+    );
 
-    let path = format!("dhcp/v4/subnets/{}", made["id"].as_str().unwrap());
+    let path = format!("dhcp/v4/subnets/{}", created["id"].as_str().unwrap());
     for field in ["ntp_servers", "domain_name", "description"] {
         form.as_object_mut().unwrap().remove(field);
     }
     form["lease_time"] = json!(3600);
-    let now = &firewall.done("PUT", &path, &form).await["data"];
+    let now = &firewall.expect_ok("PUT", &path, &form).await["data"];
     for field in ["ntp_servers", "domain_name", "description", "renewal_time"] {
         assert_eq!(now[field], Value::Null, "{now}");
     }
     let all = firewall.get("dhcp/v4/subnets").await;
     assert!(all["data"].as_array().unwrap().contains(now), "{all}");
-    assert_fields(&firewall.done("DELETE", &path, &Value::Null).await, "message");
+    assert_fields(&firewall.expect_ok("DELETE", &path, &Value::Null).await, "message");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -78,8 +84,9 @@ async fn a_lease_is_reserved_and_released() {
     let firewall = Firewall::start().await;
     let leases = firewall.get("dhcp/v4/leases").await;
     let lease = &leases["data"][0];
-    let words = "ip_address mac_address hostname client_id state lease_time starts expires subnet";
-    assert_fields(lease, words);
+    let field_names =
+        "ip_address mac_address hostname client_id state lease_time starts expires subnet";
+    assert_fields(lease, field_names);
     assert_eq!(
         (&lease["state"], lease["subnet"].as_str().unwrap().contains('/')),
         (&json!("bound"), true)
@@ -87,20 +94,21 @@ async fn a_lease_is_reserved_and_released() {
     let address = lease["ip_address"].as_str().unwrap();
     let mut form =
         json!({ "ip_address": address, "mac_address": "02:00:00:00:00:01", "hostname": "nas" });
-    let told = firewall.ask("POST", "dhcp/v4/reservations", &form).await;
-    assert_eq!(told.status, 201, "{told:?}");
-    let words = "id subnet_id mac_address ip_address hostname client_id description created_at";
-    assert_fields(&told.body["data"], words);
+    let reply = firewall.call("POST", "dhcp/v4/reservations", &form).await;
+    assert_eq!(reply.status, 201, "{reply:?}");
+    let field_names =
+        "id subnet_id mac_address ip_address hostname client_id description created_at";
+    assert_fields(&reply.body["data"], field_names);
     form = json!({ "ip_address": address, "mac_address": "02-00-00-00-00-07" });
     let path = format!("dhcp/v4/reservations/{address}");
-    let now = firewall.done("PUT", &path, &form).await;
+    let now = firewall.expect_ok("PUT", &path, &form).await;
     assert_eq!(
         (&now["data"]["hostname"], &now["data"]["mac_address"]),
         (&Value::Null, &json!("02:00:00:00:00:07"))
     );
     assert_eq!(firewall.get("dhcp/v4/reservations").await["data"], json!([now["data"]]));
-    assert_fields(&firewall.done("DELETE", &path, &Value::Null).await, "message");
+    assert_fields(&firewall.expect_ok("DELETE", &path, &Value::Null).await, "message");
     let lease = format!("dhcp/v4/leases/{address}");
-    assert_fields(&firewall.done("DELETE", &lease, &Value::Null).await, "message");
-    assert_eq!(firewall.ask("DELETE", &lease, &Value::Null).await.status, 404);
+    assert_fields(&firewall.expect_ok("DELETE", &lease, &Value::Null).await, "message");
+    assert_eq!(firewall.call("DELETE", &lease, &Value::Null).await.status, 404);
 }

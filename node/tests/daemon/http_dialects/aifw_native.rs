@@ -1,11 +1,11 @@
-//! What AiFw's own web interface and scripts send to the address that speaks its words, and what they read.
+//! The separate AiFw listener, tested with the requests that AiFw's own web interface and scripts send.
 
 mod access;
-mod address;
 mod config;
 mod ddns;
 mod dhcp;
 mod geoip;
+mod listener;
 mod live;
 mod network;
 mod rules;
@@ -24,29 +24,29 @@ use serde_json::{Value, json};
 use std::time::Duration;
 use tokio::net::TcpStream;
 
-/// A condition that does not hold by then fails the test.
-const PATIENCE: Duration = Duration::from_secs(30);
+/// Timeout for a condition to become true.
+const TIMEOUT: Duration = Duration::from_secs(30);
 
-/// Waits until `holds`, which only asking the node shows.
+/// Polls until `holds` returns true.
 async fn wait_for(what: &str, holds: impl AsyncFn() -> bool) {
     let passes = async {
         while !holds().await {
             clock::until(Some(clock::now() + Duration::from_millis(20))).await;
         }
     };
-    tokio::time::timeout(PATIENCE, passes).await.expect(what);
+    tokio::time::timeout(TIMEOUT, passes).await.expect(what);
 }
 
-/// A node whose second address is open, and the administrator's token of a login there.
+/// A node with the AiFw listener enabled, and an administrator's token from that listener.
 pub(crate) struct Firewall {
     pub(crate) site: Site,
     pub(crate) url: String,
     pub(crate) token: String,
 }
 
-/// What came back. The body is text when it is no JSON, and `null` when there is none.
+/// A response. A body that is not JSON becomes a string, and an empty one `null`.
 #[derive(Debug)]
-pub(crate) struct Told {
+pub(crate) struct Reply {
     pub(crate) status: u16,
     pub(crate) headers: HeaderMap,
     pub(crate) body: Value,
@@ -57,26 +57,32 @@ impl Firewall {
         let address = free(1);
         let site = Site::start(&[("api.aifw.address", json!(address.to_string()))]).await;
         let opens = async || TcpStream::connect(address).await.is_ok();
-        wait_for("the second address opens", opens).await;
+        wait_for("the AiFw listener opens", opens).await;
         let mut this = Self { site, url: format!("http://{address}"), token: String::new() };
         this.token = this.log_in("admin", "tandem-dev").await;
         this
     }
 
-    /// The token that the interface keeps after a login.
+    /// Logs in and returns the access token.
     pub(crate) async fn log_in(&self, username: &str, password: &str) -> String {
         let login = json!({ "username": username, "password": password });
-        let told = self.ask_as("", "POST", "auth/login", &login).await;
-        told.body["tokens"]["access_token"].as_str().unwrap().to_owned()
+        let reply = self.call_as("", "POST", "auth/login", &login).await;
+        reply.body["tokens"]["access_token"].as_str().unwrap().to_owned()
     }
 
-    /// Asks as administrator below `/api/v1`.
-    pub(crate) async fn ask(&self, method: &str, path: &str, body: &Value) -> Told {
-        self.ask_as(&self.token, method, path, body).await
+    /// Sends a request below `/api/v1` as administrator.
+    pub(crate) async fn call(&self, method: &str, path: &str, body: &Value) -> Reply {
+        self.call_as(&self.token, method, path, body).await
     }
 
-    /// With this token, or without one when it is empty.
-    pub(crate) async fn ask_as(&self, token: &str, method: &str, path: &str, body: &Value) -> Told {
+    /// Sends a request with this token, or unauthenticated if it is empty.
+    pub(crate) async fn call_as(
+        &self,
+        token: &str,
+        method: &str,
+        path: &str,
+        body: &Value,
+    ) -> Reply {
         let url = format!("{}/api/v1/{path}", self.url);
         let mut request = self.site.http.request(method.parse().unwrap(), url);
         if !token.is_empty() {
@@ -93,33 +99,33 @@ impl Firewall {
             Err(_) if text.is_empty() => Value::Null,
             Err(_) => Value::String(text),
         };
-        Told { status, headers, body }
+        Reply { status, headers, body }
     }
 
-    /// What a read gives that succeeds.
+    /// Sends a GET request that must succeed, and returns the body.
     pub(crate) async fn get(&self, path: &str) -> Value {
-        self.done("GET", path, &Value::Null).await
+        self.expect_ok("GET", path, &Value::Null).await
     }
 
-    /// What comes back from something that succeeds.
-    pub(crate) async fn done(&self, method: &str, path: &str, body: &Value) -> Value {
-        let told = self.ask(method, path, body).await;
-        assert!((200..300).contains(&told.status), "{method} {path} {body}: {told:?}");
-        told.body
+    /// Sends a request that must succeed, and returns the body.
+    pub(crate) async fn expect_ok(&self, method: &str, path: &str, body: &Value) -> Value {
+        let reply = self.call(method, path, body).await;
+        assert!((200..300).contains(&reply.status), "{method} {path} {body}: {reply:?}");
+        reply.body
     }
 }
 
-/// The names of an object's fields, in order of the alphabet.
+/// Returns the sorted field names of an object.
 pub(crate) fn fields(value: &Value) -> Vec<&str> {
     let mut names: Vec<_> = value.as_object().unwrap().keys().map(String::as_str).collect();
     names.sort_unstable();
     names
 }
 
-/// Compares the fields with a list of words.
+/// Asserts that an object has exactly the fields in the space-separated list.
 #[track_caller]
-pub(crate) fn assert_fields(value: &Value, words: &str) {
-    let mut want: Vec<_> = words.split_whitespace().collect();
+pub(crate) fn assert_fields(value: &Value, field_names: &str) {
+    let mut want: Vec<_> = field_names.split_whitespace().collect();
     want.sort_unstable();
     assert_eq!(fields(value), want, "{value}");
 }
