@@ -97,7 +97,7 @@ async fn scenario(checks: &mut Checks, args: &ConsoleArgs) -> Result<()> {
 /// Starts a cluster with subscribers, with the injection payload in every field that users or their devices control.
 async fn start_lab(quiet: bool) -> Result<Lab> {
     let plan = Plan { suffix: MARKUP, ..Plan::new(DHCP_FIRST, DHCP) };
-    let settings = Settings { append_markup, ..Settings::plain(PPPOE, 3600, "policer")? };
+    let settings = Settings { adjust: append_markup, ..Settings::plain(PPPOE, 3600, "policer")? };
     let lab = Lab::start(plan, settings, quiet).await?;
     lab.dial_in(PPPOE, DHCP, quiet).await?;
     // This scenario measures no outages, and the browser needs the CPU.

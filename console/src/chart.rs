@@ -8,6 +8,19 @@ use std::fmt::Write as _;
 pub(crate) const WIDTH: u32 = 300;
 pub(crate) const HEIGHT: u32 = 48;
 
+/// The time axis of a chart, in Unix seconds.
+#[derive(Clone, Copy)]
+pub(crate) struct TimeSpan {
+    pub(crate) from: u64,
+    pub(crate) to: u64,
+}
+
+impl TimeSpan {
+    pub(crate) fn ending_at(to: u64, length_s: u64) -> Self {
+        Self { from: to.saturating_sub(length_s), to }
+    }
+}
+
 /// A chart with its caption values.
 pub(crate) struct Curve {
     pub(crate) name: &'static str,
@@ -17,18 +30,18 @@ pub(crate) struct Curve {
     pub(crate) line: String,
 }
 
-/// Builds the SVG path for the points between `from` and `to` (Unix seconds). Gaps in the data stay gaps. If several
+/// Builds the SVG path for the points within `span`. Gaps in the data stay gaps. If several
 /// points share an x coordinate, the highest is drawn.
-pub(crate) fn line(points: &[Point], (from, to): (u64, u64), step_s: u64) -> String {
-    let points = points.iter().filter(|point| (from..=to).contains(&point.t));
+pub(crate) fn line(points: &[Point], span: TimeSpan, step_s: u64) -> String {
+    let points = points.iter().filter(|point| (span.from..=span.to).contains(&point.t));
     let mut columns: BTreeMap<u64, f64> = BTreeMap::new();
     for point in points {
-        let highest = columns.entry(x_of(point.t, (from, to))).or_default();
+        let highest = columns.entry(x_of(point.t, span)).or_default();
         *highest = highest.max(point.v);
     }
     let top = columns.values().copied().fold(0.0, f64::max);
     let scale = if top > 0.0 { f64::from(HEIGHT - 2) / top } else { 0.0 };
-    let gap = 2 + 2 * x_of(from + step_s, (from, to));
+    let gap = 2 + 2 * x_of(span.from + step_s, span);
     let mut path = String::new();
     let mut last = None;
     for (x, v) in columns {
@@ -42,8 +55,8 @@ pub(crate) fn line(points: &[Point], (from, to): (u64, u64), step_s: u64) -> Str
 }
 
 /// Returns the x coordinate of a time.
-pub(crate) fn x_of(at: u64, (from, to): (u64, u64)) -> u64 {
-    at.saturating_sub(from) * u64::from(WIDTH) / to.saturating_sub(from).max(1)
+pub(crate) fn x_of(at: u64, span: TimeSpan) -> u64 {
+    at.saturating_sub(span.from) * u64::from(WIDTH) / span.to.saturating_sub(span.from).max(1)
 }
 
 #[cfg(test)]
@@ -54,8 +67,12 @@ mod tests {
     fn a_curve_is_scaled_to_the_view_box_and_breaks_at_gaps() {
         let point = |t, v| Point { t, v, min: v, max: v };
         let points = [point(0, 0.0), point(10, 10.0), point(11, 4.0), point(900, 10.0)];
-        assert_eq!(line(&points, (0, 1000), 10), "M0 47L3 1M270 1");
-        assert_eq!(line(&[], (0, 1000), 10), "");
-        assert_eq!(line(&[point(10, 0.0)], (0, 1000), 10), "M3 47", "no division by zero");
+        assert_eq!(line(&points, TimeSpan { from: 0, to: 1000 }, 10), "M0 47L3 1M270 1");
+        assert_eq!(line(&[], TimeSpan { from: 0, to: 1000 }, 10), "");
+        assert_eq!(
+            line(&[point(10, 0.0)], TimeSpan { from: 0, to: 1000 }, 10),
+            "M3 47",
+            "no division by zero"
+        );
     }
 }

@@ -106,7 +106,7 @@ struct Page {
     denied: Option<String>,
 }
 
-/// Hashes the pending changes. A commit must present this hash, so that nobody commits another user's changes unseen.
+/// Hashes the pending changes. A commit must present this hash, so that no one commits another user's changes unseen.
 fn fingerprint(diff: &CompareResponse) -> String {
     let mut hasher = DefaultHasher::new();
     diff.text.hash(&mut hasher);
@@ -203,12 +203,13 @@ fn link(at: &str) -> String {
 async fn finish<T>(
     user: &User,
     params: Params,
-    form: (&'static str, FormData),
+    name: &'static str,
+    form: FormData,
     done: Result<T, RequestError>,
     next: &str,
 ) -> Result<Response, RequestError> {
     let same = async |forms| page(user, &params, &Pagination::default(), forms).await;
-    redirect_or_render(done, redirect(next), form, same).await
+    redirect_or_render(done, redirect(next), name, form, same).await
 }
 
 /// Sets one value of the candidate, or replaces the whole candidate if the form has no path.
@@ -227,7 +228,7 @@ async fn set(user: User, Form(form): Form<FormData>) -> Result<Response, Request
     let next = link(&if is_section { at.clone() } else { tree::parent(&at) });
     let done = change(&user, &form).await;
     let params = Params { at: Some(at), text: is_section.then_some(1), ..Params::default() };
-    finish(&user, params, ("set", form), done, &next).await
+    finish(&user, params, "set", form, done, &next).await
 }
 
 async fn delete(user: User, Form(form): Form<FormData>) -> Result<Response, RequestError> {
@@ -237,7 +238,7 @@ async fn delete(user: User, Form(form): Form<FormData>) -> Result<Response, Requ
     let sent =
         user.send::<EditResponse>(Method::POST, "/api/v1/system/config/delete", Some(&request));
     let params = Params { at: Some(path), ..Params::default() };
-    finish(&user, params, ("set", FormData::default()), sent.await, &next).await
+    finish(&user, params, "set", FormData::default(), sent.await, &next).await
 }
 
 fn commit_request(form: &FormData) -> Result<CommitRequest, RequestError> {
@@ -264,13 +265,13 @@ async fn commit_if_unchanged(user: &User, form: &FormData) -> Result<CommitRespo
 
 async fn commit(user: User, Form(form): Form<FormData>) -> Result<Response, RequestError> {
     let done = commit_if_unchanged(&user, &form).await;
-    finish(&user, Params::default(), ("commit", form), done, "/configuration").await
+    finish(&user, Params::default(), "commit", form, done, "/configuration").await
 }
 
 async fn confirm(user: User) -> Result<Response, RequestError> {
     let path = "/api/v1/config/commit-confirm/confirm";
     let done = user.send::<Value>(Method::POST, path, None::<&()>).await;
-    finish(&user, Params::default(), ("trial", FormData::default()), done, "/configuration").await
+    finish(&user, Params::default(), "trial", FormData::default(), done, "/configuration").await
 }
 
 fn version(form: &FormData) -> Result<u64, RequestError> {
@@ -286,13 +287,13 @@ async fn restore_previous(user: &User, form: &FormData) -> Result<Value, Request
 
 async fn roll_back_now(user: User, Form(form): Form<FormData>) -> Result<Response, RequestError> {
     let done = restore_previous(&user, &form).await;
-    finish(&user, Params::default(), ("trial", FormData::default()), done, "/configuration").await
+    finish(&user, Params::default(), "trial", FormData::default(), done, "/configuration").await
 }
 
 async fn discard(user: User) -> Result<Response, RequestError> {
     let path = "/api/v1/system/config/discard";
     let done = user.send::<DiscardResponse>(Method::POST, path, None::<&()>).await;
-    finish(&user, Params::default(), ("commit", FormData::default()), done, "/configuration").await
+    finish(&user, Params::default(), "commit", FormData::default(), done, "/configuration").await
 }
 
 /// Loads an earlier version as the candidate.
@@ -303,7 +304,7 @@ async fn load(user: &User, form: &FormData) -> Result<EditResponse, RequestError
 
 async fn roll_back(user: User, Form(form): Form<FormData>) -> Result<Response, RequestError> {
     let done = load(&user, &form).await;
-    finish(&user, Params::default(), ("commit", FormData::default()), done, "/configuration").await
+    finish(&user, Params::default(), "commit", FormData::default(), done, "/configuration").await
 }
 
 pub(crate) fn routes() -> Router<Console> {

@@ -170,12 +170,13 @@ async fn show(user: User, Query(pagination): Query<Pagination>) -> Result<Respon
 /// Redirects on success; otherwise renders the page with the error next to the named form.
 async fn finish<T>(
     user: &User,
-    form: (&'static str, FormData),
+    name: &'static str,
+    form: FormData,
     done: Result<T, RequestError>,
 ) -> Result<Response, RequestError> {
-    let next = redirect_back(user, "/access", form.0);
+    let next = redirect_back(user, "/access", name);
     let same = async |forms| page(user, &Pagination::default(), forms).await;
-    redirect_or_render(done, next, form, same).await
+    redirect_or_render(done, next, name, form, same).await
 }
 
 fn address(form: &FormData) -> Result<Ipv4Addr, RequestError> {
@@ -216,12 +217,12 @@ async fn allow_and_bind(user: &User, form: &FormData) -> Result<(), RequestError
 
 async fn add(user: User, Form(form): Form<FormData>) -> Result<Response, RequestError> {
     let done = allow_and_bind(&user, &form).await;
-    finish(&user, ("subscribers", form), done).await
+    finish(&user, "subscribers", form, done).await
 }
 
 async fn allow(user: User, Form(form): Form<FormData>) -> Result<Response, RequestError> {
     let done = set_allowed(&user, address(&form)?, form.has("allowed", "true")).await;
-    finish(&user, ("subscribers", FormData::default()), done).await
+    finish(&user, "subscribers", FormData::default(), done).await
 }
 
 /// Removes a static subscriber, or only its MAC or interface binding.
@@ -233,7 +234,7 @@ async fn remove(user: User, Form(form): Form<FormData>) -> Result<Response, Requ
     };
     let path = subscriber_path(address(&form)?, what);
     let done = user.send::<Value>(Method::DELETE, &path, None::<&()>).await.map(drop);
-    finish(&user, ("subscribers", FormData::default()), done).await
+    finish(&user, "subscribers", FormData::default(), done).await
 }
 
 async fn change_ban(user: &User, method: Method, form: &FormData) -> Result<(), RequestError> {
@@ -246,12 +247,12 @@ async fn change_ban(user: &User, method: Method, form: &FormData) -> Result<(), 
 
 async fn put_ban(user: User, Form(form): Form<FormData>) -> Result<Response, RequestError> {
     let done = change_ban(&user, Method::PUT, &form).await;
-    finish(&user, ("bans", form), done).await
+    finish(&user, "bans", form, done).await
 }
 
 async fn lift_ban(user: User, Form(form): Form<FormData>) -> Result<Response, RequestError> {
     let done = change_ban(&user, Method::DELETE, &form).await;
-    finish(&user, ("bans", FormData::default()), done).await
+    finish(&user, "bans", FormData::default(), done).await
 }
 
 pub(crate) fn routes() -> Router<Console> {

@@ -135,7 +135,8 @@ impl Forms {
 pub(crate) async fn redirect_or_render<T, P: Template>(
     done: Result<T, RequestError>,
     next: Response,
-    (name, form): (&'static str, FormData),
+    name: &'static str,
+    form: FormData,
     render_page: impl AsyncFnOnce(Forms) -> Result<P, RequestError>,
 ) -> Result<Response, RequestError> {
     let Err(refused) = done else { return Ok(next) };
@@ -202,9 +203,9 @@ mod tests {
         assert_eq!(sent.error("events"), Some("is no event"));
         assert_eq!(sent.rest(), ["pools.home.range: is taken"]);
         assert_eq!((sent.text("src_addr"), sent.given("label")), ("x", None));
-        let conflict = ApiError::conflict("somebody was faster");
+        let conflict = ApiError::conflict("concurrent change");
         let refused = RequestError { body: Box::new(conflict.body()), ..refused };
-        assert_eq!(FormData::default().refused(&refused).rest(), ["somebody was faster"]);
+        assert_eq!(FormData::default().refused(&refused).rest(), ["concurrent change"]);
     }
 
     #[test]

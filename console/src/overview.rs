@@ -6,7 +6,7 @@ mod charts;
 mod websocket;
 
 use crate::capacity::{almost_full, growth};
-use crate::chart::{self, Curve};
+use crate::chart::{self, Curve, TimeSpan};
 use crate::client::{Console, RequestError, User};
 use crate::clock::Clock;
 use crate::cluster::takeovers::{last, takeovers};
@@ -130,7 +130,7 @@ async fn show(user: User) -> Result<Response, RequestError> {
     let layout = Layout::of(&user, "/", &*live.verdict.summary).await;
     let to = layout.clock.now.as_secs();
     let (span_s, name) = SPANS.into_iter().find(|(s, _)| *s >= layout.up_s).unwrap_or(SPANS[3]);
-    let span = (to.saturating_sub(span_s), to);
+    let span = TimeSpan::ending_at(to, span_s);
     let (curves, commits, takeovers) = tokio::join!(
         curves(&user, span),
         user.get::<HistoryList>("/api/v1/config/history?limit=50&consistency=local"),

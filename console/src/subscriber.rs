@@ -11,7 +11,7 @@ mod history;
 pub(crate) mod snapshot;
 mod websocket;
 
-use crate::chart::Curve;
+use crate::chart::{Curve, TimeSpan};
 use crate::client::{Console, RequestError, User};
 use crate::form::{FormData, Forms};
 use crate::layout::{Layout, html};
@@ -33,7 +33,7 @@ use history::{Timeline, timeline};
 use model::SessionId;
 use serde::Deserialize;
 use snapshot::Snapshot;
-use websocket::live;
+use websocket::render_live;
 
 /// Number of refused logins shown.
 const REFUSED: usize = 10;
@@ -106,11 +106,11 @@ async fn page(
     let snapshot = snapshot?;
     let now_s = layout.clock.now.as_secs();
     let (curves, days, audit) = tokio::join!(
-        charts::load(user, snapshot.account(), (now_s.saturating_sub(history::DAY_S), now_s)),
+        charts::load(user, snapshot.account(), TimeSpan::ending_at(now_s, history::DAY_S)),
         days(user, snapshot.account()),
         user.get::<AuditList>("/api/v1/auth/audit?limit=1000"),
     );
-    let live = live(&snapshot, None, true, layout.clock.clone())?;
+    let live = render_live(&snapshot, None, true, layout.clock.clone())?;
     let ticket = ticket(&snapshot, &live.verdict, &layout.clock);
     layout.title.clone_from(&live.verdict.summary);
     layout.done = params.success_message().map(str::to_owned);

@@ -174,12 +174,13 @@ async fn show(user: User, Query(pagination): Query<Pagination>) -> Result<Respon
 /// Redirects on success; otherwise renders the page with the error.
 async fn finish<T>(
     user: &User,
-    form: (&'static str, FormData),
+    name: &'static str,
+    form: FormData,
     done: Result<T, RequestError>,
 ) -> Result<Response, RequestError> {
-    let next = redirect_back(user, "/people", form.0);
+    let next = redirect_back(user, "/people", name);
     let same = async |forms| page(user, &Pagination::default(), forms).await;
-    redirect_or_render(done, next, form, same).await
+    redirect_or_render(done, next, name, form, same).await
 }
 
 pub(crate) fn routes() -> Router<Console> {

@@ -384,7 +384,7 @@ async fn remove(
 ) -> Result<Response, RequestError> {
     let path = format!("{}/{}", kind.api(), url_encode(form.text("id")));
     let done = user.send::<Value>(Method::DELETE, &path, None::<&()>).await;
-    finish(&user, (kind.path(), FormData::default()), done).await
+    finish(&user, kind.path(), FormData::default(), done).await
 }
 
 async fn switch(
@@ -395,7 +395,7 @@ async fn switch(
     let path = format!("{}/{}", kind.api(), url_encode(form.text("id")));
     let request = json!({ "status": form.text("status") });
     let done = user.send::<Value>(Method::PUT, &path, Some(&request)).await;
-    finish(&user, (kind.path(), FormData::default()), done).await
+    finish(&user, kind.path(), FormData::default(), done).await
 }
 
 /// Moves `id` to the 1-based position `position`.
@@ -421,7 +421,7 @@ async fn order(
     Form(form): Form<FormData>,
 ) -> Result<Response, RequestError> {
     let done = reorder(&user, kind, &form).await;
-    finish(&user, (kind.path(), FormData::default()), done).await
+    finish(&user, kind.path(), FormData::default(), done).await
 }
 
 pub(super) fn routes() -> Router<Console> {

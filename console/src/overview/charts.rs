@@ -1,7 +1,7 @@
 //! Session and traffic charts of the overview, with markers for commits and failovers.
 
 use super::activity::describe_takeover;
-use crate::chart::{self, Curve};
+use crate::chart::{self, Curve, TimeSpan};
 use crate::client::User;
 use crate::clock::Clock;
 use crate::text;
@@ -37,7 +37,7 @@ fn to_integer(value: f64) -> u64 {
 /// Formats a sample.
 type Format = fn(u64) -> String;
 
-pub(super) async fn curves(user: &User, span: (u64, u64)) -> Vec<Curve> {
+pub(super) async fn curves(user: &User, span: TimeSpan) -> Vec<Curve> {
     let shown: [(&str, &str, Format); 3] = [
         ("sessions", "sessions.total", text::count),
         ("download", "traffic.bps_out", text::rate),
@@ -45,7 +45,8 @@ pub(super) async fn curves(user: &User, span: (u64, u64)) -> Vec<Curve> {
     ];
     let mut curves = Vec::new();
     for (name, series, format_value) in shown {
-        let path = format!("/api/v1/metrics/series?name={series}&range_secs={}", span.1 - span.0);
+        let path =
+            format!("/api/v1/metrics/series?name={series}&range_secs={}", span.to - span.from);
         let Ok(series) = user.get::<Series>(&path).await else { continue };
         let line = chart::line(&series.points, span, u64::from(series.interval_secs));
         let (now, peak) =
@@ -59,7 +60,7 @@ pub(super) async fn curves(user: &User, span: (u64, u64)) -> Vec<Curve> {
 pub(super) fn marks(
     commits: Vec<HistoryEntry>,
     takeovers: &[Takeover],
-    span: (u64, u64),
+    span: TimeSpan,
     clock: &Clock,
 ) -> Vec<Mark> {
     let mark = |at_s, class, sign, what: String| {
@@ -73,7 +74,7 @@ pub(super) fn marks(
     let takeovers = takeovers
         .iter()
         .map(|one| mark(one.at, "takeover", "┃", format!("{} {}", one.to, describe_takeover(one))));
-    let mut marks: Vec<_> = commits.chain(takeovers).filter(|mark| mark.at_s > span.0).collect();
+    let mut marks: Vec<_> = commits.chain(takeovers).filter(|mark| mark.at_s > span.from).collect();
     marks.sort_by_key(|mark| Reverse(mark.at_s));
     marks
 }

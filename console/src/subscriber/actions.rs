@@ -57,7 +57,7 @@ async fn finish(
     let session_param = session.map(|id| format!("&session={id}")).unwrap_or_default();
     let next = redirect(&format!("/customer/{}?done={action}{session_param}", url_encode(name)));
     let same = async |forms| page(user, name, &Params { session, done: None }, forms).await;
-    redirect_or_render(done, next, (action, sent), same).await
+    redirect_or_render(done, next, action, sent, same).await
 }
 
 /// Parses the form's session id.

@@ -1,6 +1,6 @@
 //! Charts of a subscriber's last 24 hours: traffic, LCP echo round-trip time and echo loss.
 
-use crate::chart::{self, Curve};
+use crate::chart::{self, Curve, TimeSpan};
 use crate::client::User;
 use crate::text::{self, url_encode};
 use api::types::past::{LineHistory, LineStep};
@@ -16,8 +16,8 @@ const CHARTS: [ChartSpec; 4] = [
     ("LCP echo loss", |step| step.echoes_lost_percent.map(u64::from), |n| format!("{n} %")),
 ];
 
-/// Returns the charts that have data, for `span` in Unix seconds.
-fn curves(history: &LineHistory, span: (u64, u64)) -> Vec<Curve> {
+/// Returns the charts that have data.
+fn curves(history: &LineHistory, span: TimeSpan) -> Vec<Curve> {
     let curve = |(name, value, format_value): ChartSpec| {
         let steps = history.steps.iter();
         let values: Vec<_> = steps.filter_map(|step| Some((step.at, value(step)?))).collect();
@@ -25,7 +25,7 @@ fn curves(history: &LineHistory, span: (u64, u64)) -> Vec<Curve> {
         // Draw each step from start to end, so that a single step is visible.
         let ends = |&(at, v): &(u64, u64)| {
             let v = v as f64;
-            [at, (at + history.step_s).min(span.1)].map(|t| Point { t, v, min: v, max: v })
+            [at, (at + history.step_s).min(span.to)].map(|t| Point { t, v, min: v, max: v })
         };
         let points: Vec<_> = values.iter().flat_map(ends).collect();
         let line = chart::line(&points, span, 0);
@@ -34,7 +34,7 @@ fn curves(history: &LineHistory, span: (u64, u64)) -> Vec<Curve> {
     CHARTS.into_iter().filter_map(curve).collect()
 }
 
-pub(super) async fn load(user: &User, account: &str, span: (u64, u64)) -> Vec<Curve> {
+pub(super) async fn load(user: &User, account: &str, span: TimeSpan) -> Vec<Curve> {
     let path = format!("/api/v1/subscribers/line?username={}", url_encode(account));
     user.get::<LineHistory>(&path).await.map(|all| curves(&all, span)).unwrap_or_default()
 }
@@ -53,7 +53,7 @@ mod tests {
             echoes_lost_percent: None,
         };
         let steps = vec![step(0, 2_000_000), step(43_200, 1_000_000)];
-        let all = curves(&LineHistory { step_s: 300, steps }, (0, 86_400));
+        let all = curves(&LineHistory { step_s: 300, steps }, TimeSpan { from: 0, to: 86_400 });
         let [down, up] = &all[..] else { panic!("{} curves", all.len()) };
         assert_eq!((down.name, up.name), ("download", "upload"));
         assert_eq!((&down.now, &down.peak), (&text::rate(1_000_000), &text::rate(2_000_000)));

@@ -35,8 +35,8 @@ pub(crate) fn plan_rate(customer: &LocalUser) -> String {
 }
 
 fn details<const N: usize>(all: [(&'static str, Option<String>); N]) -> Vec<Detail> {
-    let live = all.into_iter().filter_map(|(name, value)| Some(Detail { name, value: value? }));
-    live.filter(|detail| !detail.value.is_empty()).collect()
+    let filled = all.into_iter().filter_map(|(name, value)| Some(Detail { name, value: value? }));
+    filled.filter(|detail| !detail.value.is_empty()).collect()
 }
 
 fn to_text(value: Option<impl Display>) -> Option<String> {

@@ -1,7 +1,7 @@
 //! Session history: terminate causes, drop count, and the online timeline of the last 24 hours.
 
 use super::Snapshot;
-use crate::chart::x_of;
+use crate::chart::{TimeSpan, x_of};
 use crate::text;
 use api::types::past::PastSession;
 use model::UnixMs;
@@ -48,11 +48,11 @@ pub(super) struct Timeline {
 /// Builds the online timeline.
 pub(super) fn timeline(snapshot: &Snapshot, now: UnixMs) -> Timeline {
     let to = now.as_secs();
-    let span = (to.saturating_sub(DAY_S), to);
-    let live = snapshot.session.iter().map(|session| (session.started_at, to));
+    let span = TimeSpan::ending_at(to, DAY_S);
+    let current = snapshot.session.iter().map(|session| (session.started_at, to));
     let past = snapshot.past.iter().map(|past| (past.started_at, past.ended_at));
-    let all = live.chain(past).filter(|(_, end)| *end > span.0);
-    let all: Vec<_> = all.map(|(begin, end)| (begin.max(span.0), end.min(to))).collect();
+    let all = current.chain(past).filter(|(_, end)| *end > span.from);
+    let all: Vec<_> = all.map(|(begin, end)| (begin.max(span.from), end.min(to))).collect();
     let online_s =
         all.iter().map(|(begin, end)| end.saturating_sub(*begin)).sum::<u64>().min(DAY_S);
     let caption = match online_s {

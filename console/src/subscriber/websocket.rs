@@ -56,7 +56,7 @@ struct Session<'a> {
 }
 
 /// Diagnoses the subscriber and renders the live fragments.
-pub(super) fn live(
+pub(super) fn render_live(
     snapshot: &Snapshot,
     throughput: Option<(u64, u64)>,
     is_on_page: bool,
@@ -93,7 +93,7 @@ async fn watch(socket: WebSocket, user: User, name: String, on_page: Option<Sess
         let sample = snapshot.session.as_ref().map(|session| Sample::of(session, clock.now));
         let throughput = sample.zip(before).and_then(|(sample, before)| sample.throughput(&before));
         let is_on_page = sample.map(|sample| sample.session) == on_page;
-        let Ok(live) = live(&snapshot, throughput, is_on_page, clock) else { return };
+        let Ok(live) = render_live(&snapshot, throughput, is_on_page, clock) else { return };
         if !viewer.show(Arc::new(live)).await {
             return;
         }

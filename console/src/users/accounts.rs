@@ -76,7 +76,7 @@ async fn add(user: User, Form(form): Form<FormData>) -> Result<Response, Request
         role: form.given("role"),
     };
     let done = user.send::<UserInfo>(Method::POST, "/api/v1/auth/users", Some(&request)).await;
-    finish(&user, ("users", form), done).await
+    finish(&user, "users", form, done).await
 }
 
 /// Builds a partial update: each form on the page submits only the fields that it changes.
@@ -123,7 +123,7 @@ async fn remove(user: User, Path(name): Path<String>) -> Result<Response, Reques
         Err(refused) if refused.status == StatusCode::NOT_FOUND => Ok(()),
         done => done.map(drop),
     };
-    finish(&user, ("users", FormData::default()), done).await
+    finish(&user, "users", FormData::default(), done).await
 }
 
 pub(super) fn routes() -> Router<Console> {

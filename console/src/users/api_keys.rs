@@ -127,7 +127,7 @@ async fn add(user: User, Form(form): Form<FormData>) -> Result<Response, Request
 async fn remove(user: User, Form(form): Form<FormData>) -> Result<Response, RequestError> {
     let path = format!("/api/v1/auth/api-keys/{}", url_encode(form.text("id")));
     let done = user.send::<Deleted>(Method::DELETE, &path, None::<&()>).await;
-    finish(&user, ("keys", FormData::default()), done).await
+    finish(&user, "keys", FormData::default(), done).await
 }
 
 pub(super) fn routes() -> Router<Console> {

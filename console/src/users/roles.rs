@@ -108,7 +108,7 @@ async fn saved(
 async fn remove(user: User, Path(name): Path<String>) -> Result<Response, RequestError> {
     let path = format!("/api/v1/auth/roles/{}", url_encode(&name));
     let done = user.send::<Deleted>(Method::DELETE, &path, None::<&()>).await;
-    finish(&user, ("roles", FormData::default()), done).await
+    finish(&user, "roles", FormData::default(), done).await
 }
 
 pub(super) fn routes() -> Router<Console> {

@@ -46,7 +46,7 @@ async fn begin(user: User) -> Result<Response, RequestError> {
             let layout = Layout::of(&user, "/people", "Two-factor authentication").await;
             Ok(html(&Page { layout, form: FormData::default(), setup: Some(setup) }))
         }
-        Err(refused) => finish::<()>(&user, ("you", FormData::default()), Err(refused)).await,
+        Err(refused) => finish::<()>(&user, "you", FormData::default(), Err(refused)).await,
     }
 }
 
@@ -70,7 +70,7 @@ async fn verify(user: User, Form(form): Form<FormData>) -> Result<Response, Requ
 
 async fn disable(user: User, Form(form): Form<FormData>) -> Result<Response, RequestError> {
     let done = with_code(&user, &form, "/api/v1/auth/totp/disable").await;
-    finish(&user, ("you", FormData::default()), done).await
+    finish(&user, "you", FormData::default(), done).await
 }
 
 pub(super) fn routes() -> Router<Console> {

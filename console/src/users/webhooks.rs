@@ -76,14 +76,14 @@ async fn add(user: User, Form(form): Form<FormData>) -> Result<Response, Request
             let about = "The receiver uses it to verify each request: the header X-Tandem-Signature holds the HMAC-SHA256 of the body.";
             SecretPage::show(&user, title, about, created.secret).await
         }
-        Err(refused) => finish::<()>(&user, ("webhooks", form), Err(refused)).await,
+        Err(refused) => finish::<()>(&user, "webhooks", form, Err(refused)).await,
     }
 }
 
 async fn remove(user: User, Form(form): Form<FormData>) -> Result<Response, RequestError> {
     let path = format!("/api/v1/webhooks/{}", url_encode(form.text("id")));
     let done = user.send::<WebhookDeleted>(Method::DELETE, &path, None::<&()>).await;
-    finish(&user, ("webhooks", FormData::default()), done).await
+    finish(&user, "webhooks", FormData::default(), done).await
 }
 
 /// Table row for an event whose delivery failed for good.
