@@ -1,40 +1,41 @@
-//! The console: pages for the support desk, the engineer and the owner of a provider.
+//! Web console for an ISP's support desk, engineers and management.
 //!
-//! Every page is made of answers of the API, asked within the process with the login of whoever looks at it. So permissions, audit trail,
-//! lockout and the second factor are those of the API, and whatever a page shows or does, a program can have or do as well.
+//! Every page is rendered from API responses, requested in process with the logged-in user's token. Permissions, audit
+//! log, lockout and 2FA are therefore those of the API, and everything the console does is also available to API
+//! clients.
 
-mod access;
-mod address;
-mod ask;
+mod audit_log;
+mod cache;
 mod capacity;
 mod chart;
+mod client;
 mod clock;
 mod cluster;
 mod configuration;
-mod disturbances;
 mod download;
-mod drawing;
+mod firewall;
 mod form;
-mod frame;
-mod journal;
-mod kept;
+mod ip_lookup;
+mod layout;
 mod live;
 mod login;
+mod outages;
 mod overview;
-mod people;
 mod subscriber;
 mod subscribers;
 mod text;
+mod topology;
+mod users;
 mod verdict;
 
-use ask::Console;
 use axum::Router;
 use axum::http::header;
 use axum::middleware::from_fn;
 use axum::response::IntoResponse;
 use axum::routing::get;
+use client::Console;
 
-/// Pages made of the answers of `api`; `others` answers at all other paths.
+/// Returns the console's router, which gets its data from `api`. Requests for other paths go to `others`.
 pub fn over(api: Router, others: Router) -> Router {
     let console = Console::new(api);
     Router::new()
@@ -42,16 +43,16 @@ pub fn over(api: Router, others: Router) -> Router {
         .merge(overview::routes())
         .merge(subscriber::routes())
         .merge(subscribers::routes())
-        .merge(disturbances::routes())
+        .merge(outages::routes())
         .merge(cluster::routes())
         .merge(capacity::routes())
-        .merge(journal::routes())
+        .merge(audit_log::routes())
         .merge(configuration::routes())
-        .merge(access::routes())
-        .merge(address::routes())
-        .merge(people::routes())
-        .method_not_allowed_fallback(frame::only_forms)
-        .layer(from_fn(frame::guard))
+        .merge(firewall::routes())
+        .merge(ip_lookup::routes())
+        .merge(users::routes())
+        .method_not_allowed_fallback(layout::redirect_to_form_page)
+        .layer(from_fn(layout::guard))
         .route("/console/style.css", get(async || asset("text/css", STYLE)))
         .route("/console/script.js", get(async || asset("text/javascript", SCRIPT)))
         .with_state(console)
@@ -61,7 +62,7 @@ pub fn over(api: Router, others: Router) -> Router {
 const STYLE: &str = include_str!("../assets/style.css");
 const SCRIPT: &str = include_str!("../assets/script.js");
 
-/// The same octets for every page; a browser asks again after an hour, so that an upgrade is seen.
-fn asset(kind: &'static str, octets: &'static str) -> impl IntoResponse {
-    ([(header::CONTENT_TYPE, kind), (header::CACHE_CONTROL, "max-age=3600")], octets)
+/// Serves a static asset. Browsers cache it for an hour, so they pick up an upgrade within that time.
+fn asset(content_type: &'static str, content: &'static str) -> impl IntoResponse {
+    ([(header::CONTENT_TYPE, content_type), (header::CACHE_CONTROL, "max-age=3600")], content)
 }

@@ -1,0 +1,97 @@
+//! Drop counters of the local node, with an explanation of each reason.
+
+use crate::client::User;
+use crate::text;
+
+/// Prefix of the counter's lines in `/metrics`.
+const COUNTER: &str = "tandem_dataplane_dropped_total{reason=\"";
+
+/// The drop count for one reason.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) struct Dropped {
+    pub(super) count: u64,
+    pub(super) why: String,
+    pub(super) step: &'static str,
+}
+
+impl Dropped {
+    pub(super) fn counted(&self) -> String {
+        text::count(self.count)
+    }
+}
+
+/// Returns the description of a drop reason and the suggested action.
+fn explain(reason: &str) -> (&str, &'static str) {
+    match reason {
+        "no_session" => (
+            "No session for the address",
+            "A device whose session has ended reconnects automatically. A static address must be allowed first.",
+        ),
+        "spoofed_source" => {
+            ("Spoofed source address", "Check the addresses configured on the subscriber's router.")
+        }
+        "fence_shut" => {
+            ("Received by a node that is not active for the group", "Normal on a standby node.")
+        }
+        "policed" => ("Rate limit exceeded", "Normal. The subscriber's page shows the limit."),
+        "malformed" => ("Malformed packet", "Check the access line for a faulty cable or device."),
+        "other_mac" => ("Addressed to another MAC address", "Normal."),
+        "not_ipv4" => ("Neither IPv4 nor IPv6", "Normal."),
+        "no_group" => (
+            "VLAN belongs to no group",
+            "Compare the access line's VLANs with those in the node's bngd.toml.",
+        ),
+        "foreign_frame" => ("Sent by the node itself and not meant for a subscriber", "Normal."),
+        "segment_offload" | "no_room" => ("Encapsulation failed", "Check the node's kernel log."),
+        "stale_flow" => ("Stale flow of the address's previous holder", "Normal."),
+        "untranslated" => (
+            "Not supported by CGNAT",
+            "CGNAT translates only TCP, UDP and ping. Other protocols need a public address.",
+        ),
+        "banned" => ("Banned address", "See the bans on this page."),
+        "disallowed" => ("Blocked subscriber", "See the blocked subscribers on this page."),
+        "link_local" => ("Link-local IPv6 address", "Normal."),
+        "no_mapping" => ("Inbound packet without a NAT mapping", "Normal."),
+        "no_port" => (
+            "NAT port block exhausted",
+            "The node log names the subscriber. Use a larger port block.",
+        ),
+        other => (other, ""),
+    }
+}
+
+/// Parses the non-zero counters, largest first.
+fn read(metrics: &str) -> Vec<Dropped> {
+    let read = |line: &str| {
+        let (reason, count) = line.strip_prefix(COUNTER)?.split_once("\"} ")?;
+        let count = count.split(' ').next()?.parse().ok().filter(|count| *count > 0)?;
+        let (why, step) = explain(reason);
+        Some(Dropped { count, why: why.to_owned(), step })
+    };
+    let mut all: Vec<_> = metrics.lines().filter_map(read).collect();
+    all.sort_by_key(|one| std::cmp::Reverse(one.count));
+    all
+}
+
+/// Returns the local node's drop counters; `None` if its metrics are unavailable.
+pub(super) async fn drops(user: &User) -> Option<Vec<Dropped>> {
+    let metrics = user.metrics().await;
+    (!metrics.is_empty()).then(|| read(&metrics))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn reasons_are_sorted_by_count_and_zero_counts_are_omitted() {
+        let metrics = "# TYPE tandem_dataplane_dropped_total counter\n\
+                       tandem_dataplane_dropped_total{reason=\"banned\"} 3\n\
+                       tandem_dataplane_dropped_total{reason=\"policed\"} 0\n\
+                       tandem_dataplane_dropped_total{reason=\"new_one\"} 12\n\
+                       tandem_sessions{type=\"dhcp\"} 9\n";
+        let drops_found: Vec<_> =
+            read(metrics).into_iter().map(|drop| (drop.count, drop.why)).collect();
+        assert_eq!(drops_found, [(12, "new_one".to_owned()), (3, "Banned address".to_owned())]);
+    }
+}

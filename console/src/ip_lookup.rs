@@ -1,0 +1,393 @@
+//! IP lookup page (`/address`): finds the subscriber who held a public address and port at a given time.
+//!
+//! A result may be used as legal evidence, so the page lists every caveat.
+
+use crate::client::{Console, RequestError, User};
+use crate::clock::Clock;
+use crate::form::{FormData, invalid};
+use crate::layout::{Layout, html, with_error_status};
+use crate::text;
+use api::types::address::{NatHolder, NatHolders};
+use api::types::clock::ClockInfo;
+use api::types::zone::parse_time;
+use api::types::{AuditEntry, AuditList, SubscriberList, SubscriberSummary};
+use askama::Template;
+use axum::Router;
+use axum::extract::Query;
+use axum::response::Response;
+use axum::routing::get;
+use model::UnixMs;
+use std::net::{IpAddr, SocketAddr};
+
+/// Smallest cluster clock offset that gets a caveat, in seconds.
+const OFFSET_MIN_S: u64 = 5;
+/// Tolerance for a lookup time in the future, since node clocks differ.
+const FUTURE_MS: u64 = 60_000;
+const HOUR_MS: u64 = 3_600_000;
+/// Audit action of a lookup.
+const LOOKUP_ACTION: &str = "address.ask";
+/// Number of earlier lookups shown.
+const HISTORY_ROWS: usize = 20;
+
+/// A parsed lookup form.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+struct Lookup {
+    address: IpAddr,
+    port: Option<u16>,
+    at: Option<UnixMs>,
+    /// Whether the time was given in the site's time zone, where daylight saving time can make it ambiguous.
+    is_local: bool,
+}
+
+/// A subscriber who held the address.
+#[derive(Debug)]
+struct Holder {
+    name: String,
+    session: u64,
+    mac: String,
+    /// The inside address behind the public one.
+    inside_address: String,
+    ports: String,
+    from: UnixMs,
+    until: Option<UnixMs>,
+}
+
+/// The result of a lookup.
+struct LookupResult {
+    summary: String,
+    holders: Vec<Holder>,
+    /// Reasons why the result may be wrong or incomplete.
+    caveats: Vec<String>,
+}
+
+#[derive(Template)]
+#[template(path = "ip_lookup.html")]
+struct Page {
+    layout: Layout,
+    form: FormData,
+    zones: Vec<(String, String)>,
+    result: Option<LookupResult>,
+    /// Earlier lookups; `None` if the role may not read the audit log.
+    history: Option<Vec<PastLookup>>,
+}
+
+/// An earlier lookup, from the audit log.
+struct PastLookup {
+    when: String,
+    who: String,
+    about: String,
+}
+
+/// Parses the form. The address may have the form `address:port`, as in log files.
+fn lookup(form: &FormData, now: UnixMs) -> Result<Lookup, RequestError> {
+    let address = form.text("address");
+    let (address, port) = match (address.parse::<IpAddr>(), address.parse::<SocketAddr>()) {
+        (Ok(address), _) => (address, None),
+        (_, Ok(both)) => (both.ip(), Some(both.port())),
+        (Err(_), Err(_)) => {
+            return Err(invalid("address", "must be an IP address such as 203.0.113.7"));
+        }
+    };
+    let port = match form.text("port") {
+        "" => port,
+        text => {
+            Some(text.parse().map_err(|_| invalid("port", "must be a number from 0 to 65535"))?)
+        }
+    };
+    let at = match form.text("at") {
+        "" => None,
+        text => {
+            let at = parse_time(&format!("{text} {}", form.text("clock")));
+            Some(at.ok_or_else(|| invalid("at", "must be a time such as 2026-12-24 14:03:07"))?)
+        }
+    };
+    if at.is_some_and(|at| at.0 > now.0 + FUTURE_MS) {
+        return Err(invalid("at", "is in the future"));
+    }
+    Ok(Lookup { address, port, at, is_local: !form.has("clock", "UTC") })
+}
+
+/// Formats a lookup as address, port and time.
+fn describe(lookup: &Lookup, clock: &Clock) -> String {
+    let port = lookup.port.map(|port| format!(" port {port}")).unwrap_or_default();
+    let at = lookup.at.map(|at| format!(" at {} ({})", clock.exact(at), clock.zone()));
+    format!("{}{port}{}", lookup.address, at.unwrap_or_default())
+}
+
+/// Extracts lookups from audit records, optionally only those for one address.
+fn past_lookups(audit: &[AuditEntry], about: Option<IpAddr>, clock: &Clock) -> Vec<PastLookup> {
+    let read = |entry: &AuditEntry| {
+        let address = entry.object.strip_prefix("address/")?.parse().ok()?;
+        let after = |name: &str| entry.after[name].as_u64();
+        let at = after("at").map(|s| UnixMs(s.saturating_mul(1000)));
+        let port = after("port").and_then(|port| port.try_into().ok());
+        let lookup = Lookup { address, port, at, is_local: true };
+        let is_wanted = entry.action == LOOKUP_ACTION && about.is_none_or(|about| about == address);
+        is_wanted.then(|| PastLookup {
+            when: clock.when(entry.created_at),
+            who: entry.user_id.clone(),
+            about: describe(&lookup, clock),
+        })
+    };
+    audit.iter().filter_map(read).take(HISTORY_ROWS).collect()
+}
+
+/// Summarises the result in one sentence.
+fn summary(lookup: &Lookup, holders: &[Holder], clock: &Clock) -> String {
+    let requested = describe(lookup, clock);
+    match holders {
+        [] => format!("No subscriber found for {requested}."),
+        [one] => {
+            let has = if lookup.at.is_none() && one.until.is_none() { "has" } else { "had" };
+            format!("{} {has} {requested}.", one.name)
+        }
+        _ => {
+            let what = match (lookup.port, lookup.at) {
+                (None, _) => "Enter the port to narrow the result.",
+                (Some(_), None) => "Enter the time to narrow the result.",
+                (Some(_), Some(_)) => "It was reassigned during that second.",
+            };
+            format!("{} subscribers match {requested}. {what}", text::count(holders.len() as u64))
+        }
+    }
+}
+
+/// Returns the caveats about retention and daylight saving time.
+fn caveats(lookup: &Lookup, known_since: Option<u64>, clock: &Clock) -> Vec<String> {
+    let mut caveats = Vec::new();
+    let since = known_since.map(|s| UnixMs(s * 1000));
+    if let Some(since) = since.filter(|since| lookup.at.is_none_or(|at| at < *since)) {
+        caveats.push(format!(
+            "Sessions that ended before {} are past the retention period.",
+            clock.exact(since)
+        ));
+    }
+    if let Some(at) = lookup.at.filter(|_| lookup.is_local)
+        && clock.exact(at) == clock.exact(UnixMs(at.0 + HOUR_MS))
+    {
+        caveats.push(
+            "This local time occurred twice because daylight saving time ended. The result is for the first occurrence; use UTC for the second."
+                .to_owned(),
+        );
+    }
+    caveats
+}
+
+impl From<NatHolder> for Holder {
+    fn from(holder: NatHolder) -> Self {
+        Self {
+            name: holder.username,
+            session: holder.id.0,
+            mac: holder.mac_address.to_string(),
+            inside_address: holder.private_ip.to_string(),
+            ports: format!("{} to {}", holder.first_port, holder.last_port),
+            from: UnixMs(holder.from * 1000),
+            until: holder.until.map(|s| UnixMs(s * 1000)),
+        }
+    }
+}
+
+impl From<SubscriberSummary> for Holder {
+    fn from(session: SubscriberSummary) -> Self {
+        Self {
+            name: session.username,
+            session: session.id.0,
+            mac: session.mac_address.to_string(),
+            inside_address: session.ip_address.to_string(),
+            ports: "all".to_owned(),
+            from: UnixMs(session.started_at * 1000),
+            until: None,
+        }
+    }
+}
+
+/// Fetches the subscribers who held CGNAT port blocks of the address.
+async fn behind_nat(user: &User, lookup: &Lookup) -> Result<NatHolders, RequestError> {
+    let mut query = Vec::new();
+    query.extend(lookup.port.map(|port| format!("port={port}")));
+    query.extend(lookup.at.map(|at| format!("at={}", at.as_secs())));
+    let path = format!("/api/v1/cgnat/holders/{}?{}", lookup.address, query.join("&"));
+    user.get(&path).await
+}
+
+/// Fetches the subscriber who is currently assigned the address itself, without CGNAT.
+async fn direct_holder(user: &User, lookup: &Lookup) -> Result<Option<Holder>, RequestError> {
+    let kind = if lookup.address.is_ipv4() { "ip" } else { "ipv6" };
+    let path = format!("/api/v1/subscribers?{kind}={}", lookup.address);
+    let list = user.get::<SubscriberList>(&path).await?;
+    Ok(list.sessions.into_iter().next().map(Into::into))
+}
+
+async fn result(user: &User, lookup: &Lookup, clock: &Clock) -> Result<LookupResult, RequestError> {
+    let shared = if lookup.address.is_ipv4() {
+        behind_nat(user, lookup).await?
+    } else {
+        NatHolders { holders: Vec::new(), count: 0, known_since: None }
+    };
+    let mut caveats = caveats(lookup, shared.known_since, clock);
+    let mut holders: Vec<Holder> = shared.holders.into_iter().map(Into::into).collect();
+    match direct_holder(user, lookup).await {
+        Ok(Some(holder)) if lookup.at.is_some_and(|at| at < holder.from) => {
+            caveats.push(format!(
+                "{} has had this address since {}. For earlier holders, see the accounting records of your RADIUS server.",
+                holder.name,
+                clock.exact(holder.from)
+            ));
+        }
+        Ok(Some(holder)) => holders.insert(0, holder),
+        Ok(None) => {}
+        Err(refused) => {
+            caveats.push(format!("Directly assigned addresses could not be searched: {refused}."));
+        }
+    }
+    // A clock offset could attribute the address to the wrong subscriber.
+    let cluster_clock = user.get::<ClockInfo>("/api/v1/cluster/clock").await.ok();
+    let offset_s = cluster_clock.and_then(|info| info.offset_s).unwrap_or_default();
+    if offset_s.unsigned_abs() >= OFFSET_MIN_S {
+        let direction = if offset_s > 0 { "behind" } else { "ahead" };
+        let by = text::plural(offset_s.unsigned_abs(), "second");
+        caveats.push(format!(
+            "The cluster clock is {by} {direction}, which affects all times shown here."
+        ));
+    }
+    Ok(LookupResult { summary: summary(lookup, &holders, clock), holders, caveats })
+}
+
+async fn show(user: User, Query(form): Query<FormData>) -> Result<Response, RequestError> {
+    let mut layout = Layout::of(&user, "/address", "IP lookup").await;
+    let requested = form.given("address").map(|_| lookup(&form, layout.clock.now)).transpose();
+    let found = match &requested {
+        Ok(Some(lookup)) => result(&user, lookup, &layout.clock).await.map(Some),
+        Ok(None) => Ok(None),
+        Err(refused) => Err(refused.clone()),
+    };
+    // Read the audit log after the lookup, so that it includes this one.
+    let audit = user.get::<AuditList>("/api/v1/auth/audit?limit=1000").await.ok();
+    let about = requested.ok().flatten().map(|lookup| lookup.address);
+    let history = audit.map(|list| past_lookups(&list.audit, about, &layout.clock));
+    let mut zones = vec![layout.clock.zone().to_owned(), "UTC".to_owned()];
+    zones.dedup();
+    let zones = zones.into_iter().map(|zone| (zone.clone(), zone)).collect();
+    match found {
+        Ok(result) => {
+            if let Some(result) = &result {
+                layout.title.clone_from(&result.summary);
+            }
+            Ok(html(&Page { layout, form, zones, result, history }))
+        }
+        Err(refused) => {
+            let form = form.refused(&refused);
+            Ok(with_error_status(&refused, &Page { layout, form, zones, result: None, history }))
+        }
+    }
+}
+
+pub(crate) fn routes() -> Router<Console> {
+    Router::new().route("/address", get(show))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use serde_json::json;
+
+    const ZONE: &str = "Europe/Berlin";
+
+    fn clock() -> Clock {
+        Clock::new(ZONE, AT)
+    }
+
+    /// 2026-12-24 14:03:07 in Berlin.
+    const AT: UnixMs = UnixMs(1_798_117_387_000);
+
+    fn form(address: &str, port: &str, at: &str) -> FormData {
+        let fields = [("address", address), ("port", port), ("at", at), ("clock", ZONE)];
+        FormData::from(fields.map(|(name, value)| (name, value.to_owned())))
+    }
+
+    fn holder(name: &str, until: Option<UnixMs>) -> Holder {
+        Holder {
+            name: name.to_owned(),
+            session: 7,
+            mac: String::new(),
+            inside_address: String::new(),
+            ports: String::new(),
+            from: UnixMs(0),
+            until,
+        }
+    }
+
+    #[test]
+    fn the_form_accepts_common_address_and_time_formats() {
+        let now = UnixMs(AT.0 + 1);
+        let parse = |address, port, at| lookup(&form(address, port, at), now);
+        let address = [203, 0, 113, 7].into();
+        let want = Lookup { address, port: Some(40213), at: Some(AT), is_local: true };
+        assert_eq!(parse("203.0.113.7", "40213", "2026-12-24T14:03:07").unwrap(), want);
+        assert_eq!(parse(" 203.0.113.7:40213 ", "", "2026-12-24 14:03:07").unwrap(), want);
+        assert_eq!(parse("203.0.113.7", "", "").unwrap(), Lookup { port: None, at: None, ..want });
+        for (address, port, at, field) in [
+            ("home", "", "", "address"),
+            ("203.0.113.7", "65536", "", "port"),
+            ("203.0.113.7", "", "yesterday", "at"),
+            ("203.0.113.7", "", "2026-12-24T15:03", "at"),
+        ] {
+            let refused = parse(address, port, at).unwrap_err();
+            assert_eq!(refused.body.errors[0].path, field, "{address} {port} {at}");
+        }
+    }
+
+    #[test]
+    fn the_summary_names_a_subscriber_only_if_the_match_is_unique() {
+        let address = [203, 0, 113, 7].into();
+        let all = Lookup { address, port: None, at: None, is_local: true };
+        let one = Lookup { port: Some(40213), at: Some(AT), ..all };
+        let summarise = |lookup, holders: &[Holder]| summary(lookup, holders, &clock());
+        let then = "203.0.113.7 port 40213 at 2026-12-24 14:03:07 (Europe/Berlin)";
+        assert_eq!(summarise(&one, &[holder("ann", None)]), format!("ann had {then}."));
+        assert_eq!(summarise(&one, &[]), format!("No subscriber found for {then}."));
+        assert_eq!(summarise(&all, &[holder("ann", None)]), "ann has 203.0.113.7.");
+        assert_eq!(summarise(&all, &[holder("ann", Some(AT))]), "ann had 203.0.113.7.");
+        let two = [holder("ann", None), holder("bob", None)];
+        assert!(summarise(&all, &two).ends_with("Enter the port to narrow the result."));
+    }
+
+    #[test]
+    fn caveats_cover_retention_and_ambiguous_local_times() {
+        let at = |text| Lookup {
+            address: [203, 0, 113, 7].into(),
+            port: None,
+            at: parse_time(&format!("{text} {ZONE}")),
+            is_local: true,
+        };
+        assert_eq!(caveats(&at("2026-12-24 14:03"), Some(AT.as_secs() - 3600), &clock()).len(), 0);
+        assert_eq!(caveats(&at("2026-12-24 14:03"), Some(AT.as_secs() + 3600), &clock()).len(), 1);
+        let twice = caveats(&at("2026-10-25 02:30"), None, &clock());
+        assert!(twice[0].contains("twice"), "{twice:?}");
+        assert_eq!(caveats(&at("2026-10-25 03:30"), None, &clock()).len(), 0);
+        let in_utc = Lookup { is_local: false, ..at("2026-10-25 02:30") };
+        assert_eq!(caveats(&in_utc, None, &clock()).len(), 0);
+    }
+
+    #[test]
+    fn the_history_lists_user_and_query_of_each_lookup() {
+        let entry = |action: &str, address: &str| -> AuditEntry {
+            serde_json::from_value(json!({
+                "id": "1", "revision": 1, "created_at": AT.as_secs() - 60, "actor_id": "eve", "user_id": "eve", "role": "admin",
+                "credential": "token", "action": action, "object": format!("address/{address}"), "outcome": "done", "details": "",
+                "before": null, "after": { "port": 40213, "at": null, "found": 1 }, "ip_addr": null, "request_id": "", "node": "n1"
+            }))
+            .unwrap()
+        };
+        let audit = [
+            entry(LOOKUP_ACTION, "203.0.113.7"),
+            entry(LOOKUP_ACTION, "203.0.113.8"),
+            entry("x", "203.0.113.7"),
+        ];
+        let history = past_lookups(&audit, Some([203, 0, 113, 7].into()), &clock());
+        let history: Vec<_> =
+            history.iter().map(|one| [&*one.when, &one.who, &one.about]).collect();
+        assert_eq!(history, [["14:02", "eve", "203.0.113.7 port 40213"]]);
+        assert_eq!(past_lookups(&audit, None, &clock()).len(), 2);
+    }
+}

@@ -1,0 +1,162 @@
+//! Subscriber details as labelled values, for the page and as plain text for a ticket.
+
+use super::Snapshot;
+use super::history::why;
+use crate::clock::Clock;
+use crate::text::{self, limit};
+use crate::verdict::Verdict;
+use api::types::SubscriberDetail;
+use api::types::local_user::{LocalUser, UserState};
+use model::UnixMs;
+use std::fmt::{Display, Write as _};
+
+/// Number of past sessions, and of refused logins, in a ticket.
+const LAST: usize = 5;
+
+/// A labelled value.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct Detail {
+    pub(super) name: &'static str,
+    pub(super) value: String,
+}
+
+/// Formats the download and upload rate limits.
+pub(crate) fn rates(down: u64, up: u64) -> String {
+    match (down, up) {
+        (0, 0) => limit(0),
+        _ => format!("{} down, {} up", limit(down), limit(up)),
+    }
+}
+
+/// Formats the rate limit of a customer's plan.
+pub(crate) fn plan_rate(customer: &LocalUser) -> String {
+    let rate = customer.rate_down.zip(customer.rate_up);
+    rate.map_or_else(|| "Pool default".to_owned(), |(down, up)| rates(down, up))
+}
+
+fn details<const N: usize>(all: [(&'static str, Option<String>); N]) -> Vec<Detail> {
+    let filled = all.into_iter().filter_map(|(name, value)| Some(Detail { name, value: value? }));
+    filled.filter(|detail| !detail.value.is_empty()).collect()
+}
+
+fn to_text(value: Option<impl Display>) -> Option<String> {
+    value.map(|value| value.to_string())
+}
+
+/// Returns the details of a session's access line and active node.
+pub(super) fn line(session: &SubscriberDetail) -> Vec<Detail> {
+    let node = session.node.as_deref().unwrap_or("no node");
+    details([
+        ("Circuit ID", session.circuit_id.clone()),
+        ("Remote ID", session.remote_id.clone()),
+        ("Interface", Some(session.access_interface.clone())),
+        ("MAC address", Some(session.mac_address.to_string())),
+        ("Router MAC address", to_text(session.router_mac)),
+        ("Hostname", session.hostname.clone()),
+        ("Type", Some(session.session_type.to_string())),
+        ("Active node", Some(format!("{node}, group {}", session.group))),
+        ("Acct-Session-Id", Some(session.acct_session_id.clone())),
+    ])
+}
+
+/// Returns a session's addresses and rate limit.
+pub(super) fn addresses(session: &SubscriberDetail, clock: &Clock) -> Vec<Detail> {
+    let nat = session.nat.as_ref();
+    let ipv6 = session.ipv6.as_ref();
+    let full = Some(session.refused_packets).filter(|packets| *packets > 0);
+    details([
+        ("IPv4 address", Some(session.ip_address.to_string())),
+        ("Public address", nat.map(|nat| nat.public.to_string())),
+        ("Public ports", nat.map(|nat| format!("{} to {}", nat.first_port, nat.last_port))),
+        (
+            "Port block exhausted",
+            full.map(|packets| format!("{} dropped", text::plural(packets, "packet"))),
+        ),
+        ("Delegated IPv6 prefix", ipv6.and_then(|ipv6| to_text(ipv6.delegated))),
+        ("IPv6 link prefix", ipv6.and_then(|ipv6| to_text(ipv6.link))),
+        ("IPv6 address", ipv6.and_then(|ipv6| to_text(ipv6.address))),
+        ("Gateway", to_text(session.gateway)),
+        ("Pool", Some(session.pool.clone())),
+        ("Lease expires", session.lease_expires_at.map(|at| clock.when(at))),
+        ("Rate limit", Some(rates(session.rate_down_bps, session.rate_up_bps))),
+    ])
+}
+
+/// Returns the details of a customer record.
+pub(super) fn customer_details(customer: &LocalUser) -> Vec<Detail> {
+    let is_suspended = customer.state == UserState::Suspended;
+    details([
+        ("Plan", Some(customer.plan.clone())),
+        ("Plan rate", Some(plan_rate(customer))),
+        ("Static address", to_text(customer.address)),
+        ("Assigned pool", customer.pool.clone()),
+        ("Valid through", customer.last_day.clone()),
+        ("Suspended", is_suspended.then(|| "yes".to_owned())),
+        ("Note", Some(customer.note.clone())),
+    ])
+}
+
+/// Formats the status and all details as plain text.
+pub(super) fn ticket(snapshot: &Snapshot, verdict: &Verdict, clock: &Clock) -> String {
+    // Use full dates, since a ticket is read later.
+    let when = |at_s: u64| clock.exact(UnixMs(at_s * 1000));
+    let mut ticket = format!(
+        "{}\n{}\n\nAs of {} ({})\n",
+        verdict.summary,
+        verdict.detail,
+        clock.exact(clock.now),
+        clock.zone()
+    );
+    let mut add = |name: &str, value: &str| {
+        // Writing to a `String` cannot fail.
+        let _ = writeln!(ticket, "{name}: {value}");
+    };
+    add("Name", &snapshot.name);
+    if let Some(session) = &snapshot.session {
+        add("Online since", &when(session.started_at));
+        let (down, up) = (text::bytes(session.bytes_out), text::bytes(session.bytes_in));
+        add("Traffic", &format!("{down} down, {up} up"));
+        for detail in addresses(session, clock).into_iter().chain(line(session)) {
+            add(detail.name, &detail.value);
+        }
+    }
+    for detail in snapshot.customer.iter().flat_map(customer_details) {
+        add(detail.name, &detail.value);
+    }
+    for past in snapshot.past.iter().take(LAST) {
+        let lasted = text::duration(past.ended_at.saturating_sub(past.started_at));
+        let (at, why) = (when(past.ended_at), why(&past.reason));
+        add("Session ended", &format!("{at} after {lasted}: {why}"));
+    }
+    for login in snapshot.refused.iter().take(LAST) {
+        let times = text::plural(login.times, "attempt");
+        add("Refused", &format!("{}, {times}, last at {}", login.reason, when(login.at)));
+    }
+    ticket
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::subscriber::diagnosis::diagnose;
+    use crate::subscriber::snapshot::example::{NOW, refusal, session, snapshot};
+
+    #[test]
+    fn a_ticket_has_the_details_with_full_dates() {
+        let clock = Clock::new("", NOW);
+        let snapshot = Snapshot {
+            refused: vec![refusal("wrong password", 60)],
+            ..snapshot(Some(session("active", 3600)))
+        };
+        let text = ticket(&snapshot, &diagnose(&snapshot, &clock), &clock);
+        for want in [
+            "As of 2026-12-24 14:00:00 (UTC)\nName: ann\nOnline since: 2026-12-24 13:00:00\n",
+            "\nCircuit ID: olt1 0/3/7\n",
+            "\nRate limit: 100 Mbit/s down, unlimited up\n",
+            "\nRefused: wrong password, 4 attempts, last at 2026-12-24 13:59:00\n",
+        ] {
+            assert!(text.contains(want), "{want:?} is missing in {text}");
+        }
+        assert!(!text.contains("Hostname"), "empty values are omitted");
+    }
+}

@@ -1,0 +1,267 @@
+//! Status line of the subscriber page: online or offline, and whether a fault is at the customer, on the access line or
+//! in our network.
+
+use super::Snapshot;
+use super::history::{DAY_S, drops, why};
+use super::snapshot::RETRY_WINDOW_S;
+use crate::clock::Clock;
+use crate::text;
+use crate::verdict::{Severity, Verdict, is_served, verdict};
+use api::types::SubscriberDetail;
+use api::types::local_user::RefusedLogin;
+use model::BanScope;
+
+/// Number of drops per day at which a line counts as unstable.
+const UNSTABLE_DROPS: usize = 3;
+const CHECK_ROUTER: &str =
+    "Check the router's power and cable. If both are fine, suspect the access line.";
+
+/// Returns the suggested action for a refusal reason.
+fn advice(reason: &str) -> &'static str {
+    match reason {
+        "wrong password" => {
+            "The password on the router differs from the stored one. Re-enter one of them."
+        }
+        "unknown user" => "No customer has this username. Check its spelling on the router.",
+        "not active, or expired" => "The customer's account has expired or is disabled.",
+        "no RADIUS server answers" => {
+            "The fault is on our side: the RADIUS servers are not responding."
+        }
+        _ if reason.starts_with("refused by RADIUS") => {
+            "The RADIUS server rejected the login. Its log has the reason."
+        }
+        _ => "Authentication succeeded, but no session could be set up. Escalate to an engineer.",
+    }
+}
+
+/// Diagnoses a subscriber with a session.
+fn online(snapshot: &Snapshot, session: &SubscriberDetail, clock: &Clock) -> Verdict {
+    let name = &snapshot.name;
+    let (group, address) = (&session.group, session.ip_address);
+    let groups = snapshot.cluster.iter().flat_map(|cluster| &cluster.groups);
+    let is_group_down = groups.filter(|g| g.name == *group).any(|g| !is_served(g));
+    let ban = snapshot.ban.as_ref().filter(|ban| ban.scope == BanScope::All);
+    let (severity, summary, detail) = if is_group_down {
+        let detail = "The fault is on our side. See the overview for the next step.".to_owned();
+        (
+            Severity::Critical,
+            format!("{name} has no service: no node is forwarding for {group}."),
+            detail,
+        )
+    } else if let Some(ban) = ban {
+        let since = clock.when(ban.since);
+        let detail = format!("All traffic of {} has been dropped since {since}.", ban.network);
+        (Severity::Critical, format!("{name} is online, but banned."), detail)
+    } else if session.state == "disallowed" {
+        let detail = format!("An operator blocked {address}, so its traffic is dropped.");
+        (Severity::Critical, format!("{name} is online, but blocked."), detail)
+    } else if session.state == "unseen" {
+        let detail = format!(
+            "Check the cable and the router, and that the router is configured with {address}."
+        );
+        (Severity::Warning, format!("No traffic from {name} yet."), detail)
+    } else {
+        let up_s = clock.now.as_secs().saturating_sub(session.started_at);
+        let since = if up_s < DAY_S {
+            format!("since {}", clock.when(session.started_at))
+        } else {
+            format!("for {}", text::duration(up_s))
+        };
+        let node = session.node.as_deref().unwrap_or("unknown");
+        let access_line = session.circuit_id.as_ref().unwrap_or(&session.access_interface);
+        let drops = drops(&snapshot.past, clock.now);
+        let severity = if drops.is_some_and(|(times, _)| times >= UNSTABLE_DROPS) {
+            Severity::Warning
+        } else {
+            Severity::Ok
+        };
+        let dropped = drops.map(|(times, why)| {
+            let often = if times == 1 { "" } else { "most often: " };
+            let times = text::plural(times as u64, "time");
+            format!("The session dropped {times} in the last 24 hours ({often}{why}). ")
+        });
+        let detail = format!(
+            "{}Access line {access_line}, active node {node}.",
+            dropped.unwrap_or_default()
+        );
+        (severity, format!("{name} has been online {since}."), detail)
+    };
+    Verdict { severity, summary, detail }
+}
+
+/// Diagnoses a router that keeps retrying and is refused.
+fn refused(name: &str, last: &RefusedLogin, clock: &Clock) -> Verdict {
+    let (username, reason) = (&last.username, &last.reason);
+    let summary = if username == name {
+        format!("{name} is refused: {reason}.")
+    } else {
+        format!("{name} is offline: the router logs in as “{username}”, and is refused.")
+    };
+    let (at, times) = (clock.when(last.at), text::plural(last.times, "attempt"));
+    let detail = format!("{times}, last at {at} on {}. {}", last.interface, advice(reason));
+    Verdict { severity: Severity::Critical, summary, detail }
+}
+
+/// Diagnoses an offline subscriber without recent login attempts.
+fn offline(snapshot: &Snapshot, clock: &Clock) -> Verdict {
+    let name = &snapshot.name;
+    let when = |at_s: u64| clock.when(at_s);
+    let refused = snapshot.refused.first();
+    let ended = snapshot.past.first();
+    let ended = ended.filter(|ended| refused.is_none_or(|login| login.at < ended.ended_at));
+    let (severity, summary, detail) = match (&snapshot.disturbance, ended, refused) {
+        (Some(outage), ..) => (
+            Severity::Critical,
+            format!(
+                "{name} is offline in a mass outage: {} subscribers dropped on {}.",
+                text::count(outage.lost as u64),
+                outage.interface
+            ),
+            format!(
+                "It began at {}; {} are back online. The fault is not at the customer's premises.",
+                when(outage.started_at),
+                text::count(outage.back as u64)
+            ),
+        ),
+        (None, Some(ended), _) => (
+            Severity::Warning,
+            format!(
+                "{name} has been offline since {}: {}.",
+                when(ended.ended_at),
+                why(&ended.reason)
+            ),
+            format!("No login attempt since then. {CHECK_ROUTER}"),
+        ),
+        (None, None, Some(login)) => (
+            Severity::Warning,
+            format!("{name} is offline, and has not tried to log in since {}.", when(login.at)),
+            format!("That login was refused: {}. {CHECK_ROUTER}", login.reason),
+        ),
+        (None, None, None) => {
+            let who = if snapshot.customer.is_some() {
+                ""
+            } else {
+                " No local customer has this username."
+            };
+            let summary = format!("{name} is offline, and no login attempt has been seen.");
+            (Severity::Warning, summary, format!("{CHECK_ROUTER}{who}"))
+        }
+    };
+    Verdict { severity, summary, detail }
+}
+
+/// Diagnoses a subscriber.
+pub(super) fn diagnose(snapshot: &Snapshot, clock: &Clock) -> Verdict {
+    if let Some(session) = &snapshot.session {
+        return online(snapshot, session, clock);
+    }
+    let name = &snapshot.name;
+    if snapshot.is_suspended() {
+        return Verdict {
+            severity: Severity::Warning,
+            summary: format!("{name} is suspended."),
+            detail: "The customer stays offline until reactivated.".to_owned(),
+        };
+    }
+    let cluster = snapshot
+        .cluster
+        .as_ref()
+        .map(verdict)
+        .filter(|cluster| cluster.severity == Severity::Critical);
+    if let Some(cluster) = cluster {
+        return Verdict {
+            severity: Severity::Critical,
+            summary: format!("{name} is offline, and the fault may be on our side."),
+            detail: cluster.summary,
+        };
+    }
+    let last = snapshot.refused.first();
+    match last.filter(|login| login.at + RETRY_WINDOW_S > clock.now.as_secs()) {
+        Some(last) => refused(name, last, clock),
+        None => offline(snapshot, clock),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::subscriber::snapshot::example::{NOW, customer, past, refusal, session, snapshot};
+    use api::types::local_user::UserState;
+    use api::types::past::Disturbance;
+    use api::types::policy::BanInfo;
+
+    fn describe(snapshot: &Snapshot) -> (Severity, String) {
+        let verdict = diagnose(snapshot, &Clock::new("", NOW));
+        (verdict.severity, format!("{} {}", verdict.summary, verdict.detail))
+    }
+
+    #[test]
+    fn an_online_subscriber_shows_uptime_bans_and_drops() {
+        let up = |ago_s| snapshot(Some(session("active", ago_s)));
+        let want =
+            "ann has been online since 13:00. Access line olt1 0/3/7, active node n1.".to_owned();
+        assert_eq!(describe(&up(3600)), (Severity::Ok, want));
+        assert!(describe(&up(3 * DAY_S)).1.starts_with("ann has been online for 3 days."));
+        let (severity, text) = describe(&snapshot(Some(session("disallowed", 60))));
+        assert!(severity == Severity::Critical && text.contains("but blocked"), "{text}");
+        let ban = |scope| {
+            let network = "100.64.0.0/24".parse().unwrap();
+            Snapshot { ban: Some(BanInfo { network, scope, since: 0 }), ..up(60) }
+        };
+        assert!(describe(&ban(BanScope::All)).1.starts_with("ann is online, but banned."));
+        assert_eq!(
+            describe(&ban(BanScope::Icmp)).0,
+            Severity::Ok,
+            "an ICMP ban does not affect service"
+        );
+        let drops = vec![past("lost_carrier", 4000); 3];
+        let (severity, text) = describe(&Snapshot { past: drops, ..up(3600) });
+        assert_eq!(severity, Severity::Warning);
+        assert!(text.contains("3 times in the last 24 hours (most often: lost carrier)"), "{text}");
+    }
+
+    #[test]
+    fn an_offline_subscriber_shows_refusals_and_suspension() {
+        let (_, text) = describe(&snapshot(None));
+        assert!(
+            text.contains("no login") && text.ends_with("No local customer has this username."),
+            "{text}"
+        );
+        let refused =
+            |ago_s| Snapshot { refused: vec![refusal("wrong password", ago_s)], ..snapshot(None) };
+        let (severity, text) = describe(&refused(60));
+        assert_eq!(severity, Severity::Critical);
+        assert!(
+            text.starts_with("ann is refused: wrong password. 4 attempts, last at 13:59"),
+            "{text}"
+        );
+        let (severity, text) = describe(&refused(3600));
+        assert_eq!(severity, Severity::Warning);
+        assert!(text.contains("not tried to log in since 13:00"), "{text}");
+        let suspended = Snapshot { customer: Some(customer(UserState::Suspended)), ..refused(60) };
+        assert!(describe(&suspended).1.starts_with("ann is suspended."));
+    }
+
+    #[test]
+    fn the_last_session_distinguishes_an_outage_from_a_customer_fault() {
+        let lost = || Snapshot { past: vec![past("lost_carrier", 3600)], ..snapshot(None) };
+        let want = "ann has been offline since 13:00: lost carrier.";
+        assert!(describe(&lost()).1.starts_with(want));
+        let outage = Disturbance {
+            interface: "port1".to_owned(),
+            started_at: NOW.as_secs(),
+            seconds: 1,
+            lost: 9,
+            back: 2,
+        };
+        let (severity, text) = describe(&Snapshot { disturbance: Some(outage), ..lost() });
+        assert!(
+            severity == Severity::Critical
+                && text.contains("mass outage: 9 subscribers dropped on port1"),
+            "{text}"
+        );
+        let typo = RefusedLogin { username: "anm".to_owned(), ..refusal("unknown user", 60) };
+        let (_, text) = describe(&Snapshot { refused: vec![typo], ..lost() });
+        assert!(text.starts_with("ann is offline: the router logs in as “anm”"), "{text}");
+    }
+}

@@ -1,0 +1,96 @@
+//! Session history: terminate causes, drop count, and the online timeline of the last 24 hours.
+
+use super::Snapshot;
+use crate::chart::{TimeSpan, x_of};
+use crate::text;
+use api::types::past::PastSession;
+use model::UnixMs;
+use std::collections::BTreeMap;
+
+pub(super) const DAY_S: u64 = 86_400;
+
+/// Describes a terminate cause.
+pub(crate) fn why(reason: &str) -> &str {
+    match reason {
+        "user_request" => "closed by the router",
+        "lost_carrier" => "lost carrier",
+        "expired" => "lease expired",
+        "admin_reset" => "administrative disconnect",
+        "declined" => "address declined",
+        "replaced" => "replaced by a new session",
+        "negotiation_failed" => "negotiation failed",
+        "session_timeout" => "session timeout",
+        "idle_timeout" => "idle timeout",
+        other => other,
+    }
+}
+
+/// Returns the number of drops in the last 24 hours and the most frequent cause. Disconnects by an operator do not
+/// count.
+pub(super) fn drops(past: &[PastSession], now: UnixMs) -> Option<(usize, &str)> {
+    let recent = past.iter().filter(|one| one.ended_at + DAY_S > now.as_secs());
+    let mut reasons: BTreeMap<&str, usize> = BTreeMap::new();
+    for one in recent.filter(|one| one.reason != "admin_reset") {
+        *reasons.entry(&one.reason).or_default() += 1;
+    }
+    let times = reasons.values().sum();
+    let (reason, _) = reasons.into_iter().max_by_key(|(_, times)| *times)?;
+    Some((times, why(reason)))
+}
+
+/// Online timeline of the last 24 hours, oldest on the left.
+pub(super) struct Timeline {
+    /// The x coordinate and width of each session.
+    pub(super) online: Vec<(u64, u64)>,
+    pub(super) caption: String,
+}
+
+/// Builds the online timeline.
+pub(super) fn timeline(snapshot: &Snapshot, now: UnixMs) -> Timeline {
+    let to = now.as_secs();
+    let span = TimeSpan::ending_at(to, DAY_S);
+    let current = snapshot.session.iter().map(|session| (session.started_at, to));
+    let past = snapshot.past.iter().map(|past| (past.started_at, past.ended_at));
+    let all = current.chain(past).filter(|(_, end)| *end > span.from);
+    let all: Vec<_> = all.map(|(begin, end)| (begin.max(span.from), end.min(to))).collect();
+    let online_s =
+        all.iter().map(|(begin, end)| end.saturating_sub(*begin)).sum::<u64>().min(DAY_S);
+    let caption = match online_s {
+        0 => "Offline for the last 24 hours".to_owned(),
+        DAY_S => "Online for the last 24 hours".to_owned(),
+        _ => format!("Online for {} of the last 24 hours", text::duration(online_s)),
+    };
+    let width = |begin, end| x_of(end, span).saturating_sub(x_of(begin, span)).max(1);
+    let online = all.into_iter().map(|(begin, end)| (x_of(begin, span), width(begin, end)));
+    Timeline { online: online.collect(), caption }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::subscriber::snapshot::example::{NOW, past, session, snapshot};
+
+    #[test]
+    fn drops_cover_one_day_and_exclude_administrative_disconnects() {
+        let ended = [
+            past("admin_reset", 10),
+            past("lost_carrier", 100),
+            past("user_request", 200),
+            past("lost_carrier", 300),
+            past("user_request", 2 * DAY_S),
+        ];
+        assert_eq!(drops(&ended, NOW), Some((3, "lost carrier")));
+        assert_eq!(drops(&ended[..1], NOW), None);
+    }
+
+    #[test]
+    fn the_timeline_positions_each_session() {
+        let mut snapshot = snapshot(Some(session("active", DAY_S / 4)));
+        snapshot.past = vec![past("lost_carrier", DAY_S / 2), past("lost_carrier", 2 * DAY_S)];
+        let timeline = timeline(&snapshot, NOW);
+        assert_eq!(timeline.online, [(225, 75), (137, 13)]);
+        assert_eq!(timeline.caption, "Online for 7 hours of the last 24 hours");
+        snapshot.session = Some(session("active", 3 * DAY_S));
+        assert_eq!(super::timeline(&snapshot, NOW).caption, "Online for the last 24 hours");
+    }
+}

@@ -1,0 +1,168 @@
+//! On-disk state for recovery (marker files, member list, old store), and the request for a rejoin token.
+
+use super::DaemonError;
+use super::files::file_error;
+use gateway::clock;
+use gateway::config::Config;
+use gateway::member::{raft_timing, store_config};
+use gateway::peer::{NodeContext, Request};
+use model::{ClusterId, Node, NodeId};
+use raft_store::files::{sync_parent, write_private};
+use raft_store::{Identity, OpenError, ask_member};
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+use tracing::{info, warn};
+
+/// Directory of the Raft log and snapshots.
+const STORE: &str = "raft";
+/// Addresses of the members, for a node that cannot read its Raft log.
+const MEMBERS_FILE: &str = "members.json";
+/// Marker that requests single-node recovery at the next start. It contains the cluster id.
+const RECOVER_FILE: &str = "recover";
+/// Marker that this node was removed from its cluster.
+const REMOVED_FILE: &str = "taken-out";
+/// Timeout of a rejoin token request to one member.
+const TOKEN_REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// Whether the error means that the store's data is lost, so that the node must rejoin under a new id.
+pub(super) fn is_lost(error: &OpenError) -> bool {
+    match error {
+        OpenError::Corrupt { .. }
+        | OpenError::KeyMissing { .. }
+        | OpenError::StoreMissing { .. }
+        | OpenError::WrongKey { .. }
+        | OpenError::Format { .. } => true,
+        OpenError::KeyFile { .. }
+        | OpenError::Owner { .. }
+        | OpenError::Identity(_)
+        | OpenError::Config(_)
+        | OpenError::Listen { .. }
+        | OpenError::Io { .. }
+        | OpenError::Raft(_) => false,
+    }
+}
+
+fn write(path: &Path, text: &str) -> Result<(), DaemonError> {
+    write_private(path, text.as_bytes()).map_err(file_error(path))
+}
+
+fn remove(path: &Path) -> Result<(), DaemonError> {
+    match std::fs::remove_file(path) {
+        Err(e) if e.kind() != std::io::ErrorKind::NotFound => Err(file_error(path)(e)),
+        Ok(()) | Err(_) => Ok(()),
+    }
+}
+
+/// Records that another member reported this node as removed. Its store is intact, but must not be used again.
+pub(super) fn mark_removed(config: &Config, reason: &str) -> Result<(), DaemonError> {
+    write(&config.data_dir.join(REMOVED_FILE), reason)
+}
+
+/// Returns the reason that [`mark_removed`] recorded.
+pub(super) fn removal_reason(config: &Config) -> Option<String> {
+    std::fs::read_to_string(config.data_dir.join(REMOVED_FILE)).ok()
+}
+
+/// Requests single-node recovery at the next start.
+pub(super) fn request_recovery(config: &Config, cluster: &ClusterId) -> Result<(), DaemonError> {
+    write(&config.data_dir.join(RECOVER_FILE), &cluster.0)
+}
+
+/// Carries out the recovery if [`request_recovery`] requested one, and returns whether it did.
+pub(super) fn recover(
+    config: &Config,
+    identity: &Identity,
+    node: &Node,
+) -> Result<bool, DaemonError> {
+    let marker = config.data_dir.join(RECOVER_FILE);
+    match std::fs::read_to_string(&marker) {
+        Ok(cluster) if cluster.trim() == identity.cluster_id.0 => {}
+        Ok(_) => return remove(&marker).map(|()| false),
+        Err(_) => return Ok(false),
+    }
+    let former = raft_store::recover(&store_config(config, identity), node)
+        .map_err(|e| DaemonError::Member(e.into()))?;
+    remove(&marker)?;
+    warn!(
+        event = "TANDEM-CLUSTER-RECOVERED",
+        node = %node.id,
+        former_store = former.map(|path| path.display().to_string()),
+        "this node is now the only member of its cluster; all other nodes must rejoin"
+    );
+    Ok(true)
+}
+
+/// Clears the store and identity for a new membership. The old store is kept as `raft.old`.
+pub(super) fn set_aside(config: &Config) -> Result<(), DaemonError> {
+    let dir = &config.data_dir;
+    let (store, old) = (dir.join(STORE), dir.join("raft.old"));
+    if store.exists() {
+        if old.exists() {
+            std::fs::remove_dir_all(&old).map_err(file_error(&old))?;
+        }
+        std::fs::rename(&store, &old).map_err(file_error(&store))?;
+        info!(path = %old.display(), "the old store is kept here until the next join or restore; it is safe to delete");
+    }
+    let identity = dir.join("identity");
+    if identity.exists() {
+        std::fs::remove_dir_all(&identity).map_err(file_error(&identity))?;
+    }
+    sync_parent(&identity).map_err(file_error(dir))?;
+    remove(&dir.join(REMOVED_FILE))
+}
+
+/// Keeps the members file up to date.
+pub(super) async fn save_members(local: NodeContext, data_dir: PathBuf) {
+    let path = data_dir.join(MEMBERS_FILE);
+    let mut raft = local.store.status();
+    let mut saved = BTreeMap::new();
+    loop {
+        let members = raft.borrow_and_update().membership.addresses.clone();
+        if members != saved && !members.is_empty() {
+            let text: BTreeMap<u64, &String> =
+                members.iter().map(|(id, addr)| (id.0, addr)).collect();
+            let text = serde_json::to_string(&text).unwrap_or_default();
+            if let Err(error) = write(&path, &text) {
+                warn!(%error, "cannot save the member list");
+            }
+            saved = members;
+        }
+        if raft.changed().await.is_err() {
+            return;
+        }
+    }
+}
+
+/// Requests a join token from the other members, with which this node replaces itself. Its certificate authenticates
+/// the request.
+pub(super) async fn request_rejoin_token(
+    config: &Config,
+    identity: &Identity,
+) -> Result<String, String> {
+    let path = config.data_dir.join(MEMBERS_FILE);
+    let text = std::fs::read_to_string(&path).map_err(|e| format!("{}: {e}", path.display()))?;
+    let members: BTreeMap<u64, String> = serde_json::from_str(&text).map_err(|e| e.to_string())?;
+    let payload = serde_json::to_vec(&Request::Return).map_err(|e| e.to_string())?;
+    let timing = raft_timing(config.profile);
+    let mut refusals = Vec::new();
+    for (id, addr) in members.iter().filter(|(id, _)| **id != identity.node.0) {
+        let member = (NodeId(*id), addr.as_str());
+        match ask_member(identity, &timing, member, payload.clone(), TOKEN_REQUEST_TIMEOUT).await {
+            Ok(response) => return serde_json::from_slice(&response).map_err(|e| e.to_string()),
+            Err(error) => refusals.push(error.to_string()),
+        }
+    }
+    if refusals.is_empty() {
+        Err("no other member is known".to_owned())
+    } else {
+        Err(refusals.join("; "))
+    }
+}
+
+/// Waits until a file exists.
+pub(super) async fn wait_for_file(path: PathBuf) {
+    while !path.exists() {
+        clock::until(Some(clock::now() + Duration::from_secs(1))).await;
+    }
+}

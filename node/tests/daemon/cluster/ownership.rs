@@ -1,0 +1,79 @@
+//! Selection of the active node, and its separation from the Raft leader.
+
+use crate::support::trio::{Trio, eventually};
+use gateway::clock;
+use gateway::cluster::ownership::SwitchError;
+use gateway::eligibility::Fault;
+use model::MoveReason;
+use std::time::Duration;
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_ineligible_active_node_fails_over_but_serves_as_a_last_resort() {
+    let dir = tempfile::tempdir().unwrap();
+    let trio = Trio::start(dir.path()).await;
+    let first = trio.wait_for_active("the group is served", |_| true).await;
+    let second = trio.standby_of(first);
+
+    trio.set(first, Fault::Disk, Some("its disk is slow"));
+    trio.wait_for_active("the other one takes over", |owner| owner == second).await;
+    let revision = trio.any().local.store.state().applied();
+    let answer = trio.member(first).local.candidate(trio.group(), revision).await;
+    assert_eq!(answer.refusal.as_deref(), Some("its disk is slow"));
+
+    let epoch = trio.any().local.store.state().group(trio.group()).unwrap().epoch;
+    trio.set(second, Fault::Disk, Some("its disk is slow, too"));
+    eventually("released and active again, as a last resort", || {
+        let now = trio.any().local.store.state().group(trio.group()).unwrap().epoch;
+        trio.serving().filter(|_| now > epoch)
+    })
+    .await;
+
+    let last_resort = trio.serving().unwrap_or(first);
+    let eligible = if last_resort == first { second } else { first };
+    trio.set(eligible, Fault::Disk, None);
+    trio.wait_for_active("the group moves to the node that is eligible again", |owner| {
+        owner == eligible
+    })
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn leadership_moves_off_the_active_node() {
+    let dir = tempfile::tempdir().unwrap();
+    let trio = Trio::start(dir.path()).await;
+    let owner = trio.wait_for_active("the group is served", |_| true).await;
+    eventually("another node leads", || trio.leader().filter(|l| *l != owner)).await;
+
+    // Force leadership onto the active node, which transfers it away at once.
+    let term = || trio.any().local.store.status().borrow().term;
+    let before = term();
+    // Ignore the result: leadership may move on before the transfer is observed.
+    let _ = trio.member(owner).local.store.transfer_leader(owner).await;
+    eventually("the active node gained and gave up leadership", || {
+        trio.leader().filter(|l| *l != owner && term() >= before + 2)
+    })
+    .await;
+    assert_eq!(trio.serving(), Some(owner), "the group has not moved");
+
+    // Planned failover to the leader, which must transfer leadership first. The standby joined while the group was
+    // active, so it becomes eligible only after it has known the members for one lease period.
+    let standby = trio.standby_of(owner);
+    let settled = || trio.member(standby).local.lease.status().borrow().settled.then_some(());
+    eventually("the standby has known the members for a lease", settled).await;
+    let member = trio.member(standby);
+    let moved = loop {
+        // On a busy machine another leader may be elected at any time.
+        let _ = member.local.store.transfer_leader(standby).await;
+        if eventually("there is a leader", || trio.leader()).await != standby {
+            clock::until(Some(clock::now() + Duration::from_millis(20))).await;
+            continue;
+        }
+        match member.manager.switch(trio.group(), Some(standby), MoveReason::Operator).await {
+            Err(SwitchError::NotLeader | SwitchError::Propose(_)) => {}
+            moved => break moved.unwrap(),
+        }
+    };
+    assert_eq!((moved.from, moved.to), (Some(owner), standby));
+    assert_ne!(trio.leader(), Some(standby), "the new active node is still the leader");
+    trio.wait_for_active("the standby serves", |o| o == standby).await;
+}

@@ -1,0 +1,8 @@
+//! The HTTP API's contract and its typed client, tested against real nodes.
+
+mod bad_requests;
+mod client;
+mod cluster;
+mod endpoints;
+mod https;
+mod trust;

@@ -1,0 +1,22 @@
+//! Tests of a single node with a simulated data plane.
+
+mod aaa;
+mod access;
+mod aifw;
+mod athena;
+mod audit;
+mod config;
+mod customers;
+mod events;
+mod firewall;
+mod growth;
+mod guide;
+mod history;
+mod hostile;
+mod interfaces;
+mod local_users;
+mod network;
+mod policy;
+mod radius;
+mod services;
+mod versions;

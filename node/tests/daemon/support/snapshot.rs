@@ -1,0 +1,53 @@
+//! Snapshot of the replicated state, to check that a refused request changed nothing.
+
+use model::Collection;
+use node::daemon::Daemon;
+use std::collections::{BTreeMap, BTreeSet};
+
+/// State sections that change without an API write: internal counters, cached replies for retries, ended sessions until
+/// their final counters arrive, and session traffic.
+const VOLATILE_SECTIONS: [u32; 6] = [1, 12, 50, 150, 151, 152];
+/// The section of documents, which are compared by collection instead.
+const DOCUMENTS_SECTION: u32 = 13;
+/// Collections that change on their own: refusals are audited, and webhooks are delivered in the background.
+const VOLATILE_COLLECTIONS: [Collection; 3] =
+    [Collection::Audit, Collection::WebhookCursor, Collection::WebhookDeadLetter];
+/// The document in which the leader records the members' clocks.
+const CLOCK: (Collection, &str) = (Collection::Setting, "clock");
+
+/// The replicated state without its volatile parts.
+#[derive(PartialEq)]
+pub(crate) struct StateSnapshot {
+    sections: BTreeMap<u32, Vec<Vec<u8>>>,
+    documents: BTreeMap<(Collection, String), raft_store::Document>,
+}
+
+impl StateSnapshot {
+    pub(crate) fn of(node: &Daemon) -> Self {
+        let state = node.member.get().unwrap().local.store.state();
+        let mut sections: BTreeMap<u32, Vec<Vec<u8>>> = BTreeMap::new();
+        for section in state.sections() {
+            if section.kind != DOCUMENTS_SECTION && !VOLATILE_SECTIONS.contains(&section.kind) {
+                sections.entry(section.kind).or_default().extend(section.records);
+            }
+        }
+        let stable = Collection::ALL.into_iter().filter(|c| !VOLATILE_COLLECTIONS.contains(c));
+        let documents = stable.flat_map(|collection| {
+            let all = state.documents(collection);
+            let all = all.filter(move |(key, _)| (collection, *key) != CLOCK);
+            all.map(move |(key, document)| ((collection, key.to_owned()), document.clone()))
+        });
+        Self { sections, documents: documents.collect() }
+    }
+
+    /// Names the sections and documents that differ.
+    pub(crate) fn difference(&self, later: &Self) -> String {
+        let changed = |kind: &u32| self.sections.get(kind) != later.sections.get(kind);
+        let kinds: BTreeSet<_> = self.sections.keys().chain(later.sections.keys()).collect();
+        let sections: Vec<_> = kinds.into_iter().filter(|kind| changed(kind)).collect();
+        let all = self.documents.keys().chain(later.documents.keys());
+        let documents: Vec<_> =
+            all.filter(|key| self.documents.get(key) != later.documents.get(key)).collect();
+        format!("sections {sections:?} and documents {documents:?}")
+    }
+}
