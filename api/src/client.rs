@@ -1,3 +1,5 @@
+//! Typed HTTP client of the API, with failover between nodes.
+
 mod auth;
 mod calls;
 mod clock;
@@ -32,115 +34,115 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// How long to wait for a connection before the next node is tried.
+/// Time to wait for a connection before trying the next node.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
-/// How long an unused connection is kept: shorter than nodes keep it, which would close it just when it is used again.
-const IDLE_MAX: Duration = Duration::from_secs(30);
-/// The longest answer that is read, in octets.
-const ANSWER_OCTETS_MAX: usize = 64 * 1024 * 1024;
-/// Pause before nodes that start are asked again.
-const START_PAUSE: Duration = Duration::from_millis(200);
-/// The port of the API when a URL names none.
-const PORT: u16 = 8443;
+/// Idle timeout of pooled connections. Shorter than the server's, so that a node never closes one just as it is reused.
+const IDLE_TIMEOUT: Duration = Duration::from_secs(30);
+/// Maximum size of a response body, in bytes.
+const RESPONSE_BYTES_MAX: usize = 64 * 1024 * 1024;
+/// Delay between retries while a node is starting.
+const STARTUP_RETRY_DELAY: Duration = Duration::from_millis(200);
+/// Default port of the API.
+const DEFAULT_PORT: u16 = 8443;
 
-/// Whom to believe to be a node of the cluster.
+/// Method of verifying a node's TLS certificate.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum TlsTrust {
-    /// Certificates of the operating system's authorities.
+    /// Trust the operating system's CAs.
     System,
-    /// Certificates of this authority, for the host name or address in the URL.
+    /// Trust this CA, and check the host name or address in the URL.
     Ca {
-        /// One certificate or more.
+        /// One or more certificates in PEM format.
         pem: String,
     },
-    /// A certificate with this SHA-256, or signed by one with it, under any host name. The name
-    /// does not matter: the authority of a cluster signs for its members only.
+    /// Trust the certificate with this SHA-256 fingerprint, or any signed by it. The host name is not checked: a
+    /// cluster's CA signs only for its members.
     Fingerprint {
         /// 64 hexadecimal digits, colons allowed.
         sha256: String,
     },
-    /// Anybody. For experiments.
+    /// Skip certificate verification. For testing only.
     Insecure,
 }
 
-/// How to reach a cluster.
+/// Connection settings for a cluster.
 #[derive(Clone, Debug)]
 pub struct ClientConfig {
-    /// Nodes, such as `https://192.0.2.1:8443`, in the order in which they are tried.
+    /// Node URLs, such as `https://192.0.2.1:8443`, in the order in which they are tried.
     pub urls: Vec<String>,
     /// An access token, or an API key.
     pub token: Option<Secret>,
-    /// Whom to believe.
+    /// Certificate verification.
     pub trust: TlsTrust,
-    /// How long one request may take.
+    /// Timeout of one request.
     pub timeout: Duration,
 }
 
-/// Why a request has no answer, or a bad one.
+/// Error of an API request.
 #[derive(Debug, thiserror::Error)]
 pub enum ClientError {
-    /// No node to ask.
-    #[error("no URL of a node is given")]
+    /// The list of URLs is empty.
+    #[error("no node URL was given")]
     NoUrl,
-    /// A URL that cannot be used.
-    #[error("{url:?} is not the URL of a node: {reason}")]
+    /// A URL is invalid.
+    #[error("{url:?} is not a valid node URL: {reason}")]
     Url {
         /// The URL.
         url: String,
-        /// What is wrong with it.
+        /// Reason why it is invalid.
         reason: String,
     },
     /// The trust anchor or the TLS set-up is unusable.
     #[error("TLS set-up: {0}")]
     Tls(String),
-    /// No connection to any node; nothing was sent.
+    /// No node accepted a connection; nothing was sent.
     #[error("no node reachable: {}", tried.iter().map(|(url, cause)| format!("{url}: {cause}")).collect::<Vec<_>>().join("; "))]
     Unreachable {
-        /// Each node with what went wrong there.
+        /// URL and error of each node that was tried.
         tried: Vec<(String, String)>,
     },
-    /// No answer in time. A write may or may not have been done.
+    /// The request timed out. A write may or may not have been applied.
     #[error("{url} did not answer in time; the outcome is unknown")]
     Timeout {
-        /// The node that was asked.
+        /// URL of the node.
         url: String,
     },
-    /// The connection broke. A write may or may not have been done.
+    /// The connection broke. A write may or may not have been applied.
     #[error("connection to {url} broke; the outcome is unknown: {cause}")]
     Broken {
-        /// The node that was asked.
+        /// URL of the node.
         url: String,
-        /// What happened to the connection.
+        /// The connection error.
         cause: String,
     },
-    /// The node refused or failed.
+    /// The node returned an error response.
     #[error("{}", api_text(.body))]
     Api {
-        /// The node that answered.
+        /// URL of the node.
         url: String,
         /// HTTP status.
         status: u16,
-        /// What it says.
+        /// The parsed error body.
         body: Box<ErrorBody>,
         /// The body as received.
         raw: String,
-        /// Seconds after which another try makes sense.
+        /// Value of the `Retry-After` header, in seconds.
         retry_after_s: Option<u64>,
     },
-    /// The password was right, and the user has a second factor: [`Client::totp_login`] goes on.
-    #[error("a code of the second factor is needed")]
+    /// The password is correct, but the user has 2FA: continue with [`Client::totp_login`].
+    #[error("a 2FA code is required")]
     CodeNeeded {
-        /// For the second step.
+        /// Challenge for the second step.
         challenge: Secret,
     },
-    /// An answer that is not of this API: another server, or another version.
-    #[error("{url} answered {status} with something that is not this API: {cause}")]
+    /// The response is not in this API's format: it comes from another server or version.
+    #[error("{url} returned status {status} with an unexpected body: {cause}")]
     Foreign {
-        /// The node that answered.
+        /// URL of the node.
         url: String,
         /// HTTP status.
         status: u16,
-        /// What could not be read.
+        /// The parse error.
         cause: String,
     },
 }
@@ -156,7 +158,7 @@ fn api_text(body: &ErrorBody) -> String {
 }
 
 impl ClientError {
-    /// The stable code of the node's error, if it was the node that refused.
+    /// Returns the stable error code, if the node sent an error response.
     #[must_use]
     pub fn code(&self) -> Option<&str> {
         match self {
@@ -172,68 +174,69 @@ impl ClientError {
         }
     }
 
-    /// Place in [`PASSED_ON`] of a refusal that leaves the request to another node.
+    /// Returns the position in [`TRY_NEXT_NODE`], if this error allows trying another node.
     fn rank(&self) -> Option<usize> {
-        PASSED_ON.iter().position(|code| self.code() == Some(code))
+        TRY_NEXT_NODE.iter().position(|code| self.code() == Some(code))
     }
 
-    fn is_passed_on(&self) -> bool {
+    fn allows_next_node(&self) -> bool {
         self.rank().is_some()
     }
 }
 
-/// A good answer.
+/// A successful response.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Answer<T> {
-    /// What stands in the envelope.
+    /// The payload of the envelope.
     pub data: T,
-    /// The revision it shows or made, when the node told.
+    /// Revision that the request read or created, if the node reported one.
     pub revision: Option<Revision>,
     /// The body as received.
     pub body: String,
 }
 
 impl<T> Answer<T> {
-    /// The same answer with a part of its data.
+    /// Maps the payload and keeps the revision and body.
     pub fn map<U>(self, part: impl FnOnce(T) -> U) -> Answer<U> {
         Answer { data: part(self.data), revision: self.revision, body: self.body }
     }
 }
 
-/// How a node refuses that has done nothing, where another one may answer; the one that says most of the cluster stands last.
-const PASSED_ON: [&str; 5] =
+/// Error codes of a node that did nothing, so that another may be tried. Ordered from least to most informative about
+/// the cluster.
+const TRY_NEXT_NODE: [&str; 5] =
     ["not_initialised", "out_of_service", "stopping", "no_leader", "starting"];
 
-/// Told what is waited for.
-type Told = Arc<dyn Fn(&str) + Send + Sync>;
+/// Callback that receives a node's startup progress.
+type ProgressCallback = Arc<dyn Fn(&str) + Send + Sync>;
 
-/// How long a client waits for nodes that start, and whom it tells.
+/// Settings for waiting on nodes that are starting.
 #[derive(Clone)]
-struct Patience {
-    within: Duration,
-    told: Told,
+struct StartupWait {
+    timeout: Duration,
+    on_progress: ProgressCallback,
 }
 
-impl std::fmt::Debug for Patience {
+impl std::fmt::Debug for StartupWait {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Patience").field("within", &self.within).finish_non_exhaustive()
+        f.debug_struct("StartupWait").field("timeout", &self.timeout).finish_non_exhaustive()
     }
 }
 
-/// Asks a cluster, one method per endpoint.
+/// Client of a cluster's API, with one method per endpoint.
 ///
-/// A node that cannot be connected to, that knows no leader, or that comes or goes, has done nothing: then the next one
-/// is asked. Every other failure is final, because a write may have been done. Init and join go to
-/// the first node only: they are about that node.
+/// If a node is unreachable, has no leader, or is starting or stopping, it has done nothing and the next node is tried.
+/// Any other failure is final, because a write may have been applied. Init and join requests go to the first node only,
+/// since they concern that node.
 #[derive(Clone, Debug)]
 pub struct Client {
     http: reqwest::Client,
     urls: Arc<[Url]>,
-    /// Index of the node that answered last; a hint only.
+    /// Index of the node that responded last; only a hint.
     preferred: Arc<AtomicUsize>,
     token: Option<Secret>,
     idempotency_key: Option<String>,
-    patience: Option<Patience>,
+    startup_wait: Option<StartupWait>,
 }
 
 enum Credential<'a> {
@@ -272,8 +275,7 @@ impl<'a> Call<'a> {
     }
 
     fn json(mut self, body: &impl Serialize) -> Self {
-        let json =
-            serde_json::to_vec(body).expect("API types have string keys and no failing part");
+        let json = serde_json::to_vec(body).expect("API types always serialise");
         self.body = Some(json);
         self
     }
@@ -289,32 +291,32 @@ impl<'a> Call<'a> {
     }
 }
 
-/// What came back, undecoded.
-struct Raw {
+/// A response whose body is not parsed yet.
+struct RawResponse {
     url: String,
     status: StatusCode,
     revision: Option<Revision>,
     body: String,
 }
 
-impl Raw {
+impl RawResponse {
     fn enveloped<T: DeserializeOwned>(self) -> Result<Answer<T>, ClientError> {
         match serde_json::from_str::<Envelope<T>>(&self.body) {
             Ok(Envelope { data, .. }) => {
                 Ok(Answer { data, revision: self.revision, body: self.body })
             }
-            Err(e) => Err(self.foreign(&e)),
+            Err(e) => Err(self.unexpected_body(&e)),
         }
     }
 
-    fn foreign(&self, cause: &serde_json::Error) -> ClientError {
+    fn unexpected_body(&self, cause: &serde_json::Error) -> ClientError {
         let (url, status) = (self.url.clone(), self.status.as_u16());
         ClientError::Foreign { url, status, cause: cause.to_string() }
     }
 }
 
 impl Client {
-    /// Prepares a client; connects to nothing yet.
+    /// Creates a client without connecting.
     ///
     /// # Errors
     /// [`ClientError::NoUrl`], [`ClientError::Url`] and [`ClientError::Tls`].
@@ -327,39 +329,42 @@ impl Client {
         let builder = reqwest::Client::builder()
             .timeout(config.timeout)
             .connect_timeout(CONNECT_TIMEOUT.min(config.timeout))
-            .pool_idle_timeout(IDLE_MAX)
-            // The credential is meant for the node that was named, and nobody in between.
+            .pool_idle_timeout(IDLE_TIMEOUT)
+            // Send the credential only to the named node: no redirects, no proxy.
             .redirect(reqwest::redirect::Policy::none())
             .no_proxy();
         let http = tls::apply(builder, &config.trust)?.build();
         Ok(Self {
-            http: http.map_err(|e| ClientError::Tls(chain(&e)))?,
+            http: http.map_err(|e| ClientError::Tls(root_cause(&e)))?,
             urls,
             preferred: Arc::new(AtomicUsize::new(0)),
             token: config.token,
             idempotency_key: None,
-            patience: None,
+            startup_wait: None,
         })
     }
 
-    /// The same client, which waits for up to `within` while no node answers because one is starting. `told` hears
-    /// what that node says of it, as often as it says something new.
+    /// Returns a client that retries for up to `timeout` while a request fails because a node is starting.
+    /// `on_progress` is called with each new status message of that node.
     #[must_use]
     pub fn with_patience(
         &self,
-        within: Duration,
-        told: impl Fn(&str) + Send + Sync + 'static,
+        timeout: Duration,
+        on_progress: impl Fn(&str) + Send + Sync + 'static,
     ) -> Self {
-        Self { patience: Some(Patience { within, told: Arc::new(told) }), ..self.clone() }
+        Self {
+            startup_wait: Some(StartupWait { timeout, on_progress: Arc::new(on_progress) }),
+            ..self.clone()
+        }
     }
 
-    /// The same client with another access token.
+    /// Returns a client that uses another access token.
     #[must_use]
     pub fn with_token(&self, token: Secret) -> Self {
         Self { token: Some(token), ..self.clone() }
     }
 
-    /// The same client, whose writes carry `key`: repeated, they are done once.
+    /// Returns a client whose writes carry the idempotency key `key`, so that a retry is applied only once.
     #[must_use]
     pub fn with_idempotency_key(&self, key: impl Into<String>) -> Self {
         Self { idempotency_key: Some(key.into()), ..self.clone() }
@@ -372,30 +377,30 @@ impl Client {
         self.send(call).await?.enveloped()
     }
 
-    async fn send(&self, call: Call<'_>) -> Result<Raw, ClientError> {
-        let began = Instant::now();
+    async fn send(&self, call: Call<'_>) -> Result<RawResponse, ClientError> {
+        let started = Instant::now();
         let mut last = String::new();
         loop {
             let failed = match self.send_once(&call).await {
                 Err(e) if e.code() == Some("starting") => e,
                 answer => return answer,
             };
-            match &self.patience {
-                Some(patience) if began.elapsed() < patience.within => {
-                    let said = failed.to_string();
-                    if said != last {
-                        (patience.told)(&said);
-                        last = said;
+            match &self.startup_wait {
+                Some(startup_wait) if started.elapsed() < startup_wait.timeout => {
+                    let message = failed.to_string();
+                    if message != last {
+                        (startup_wait.on_progress)(&message);
+                        last = message;
                     }
                 }
                 Some(_) | None => return Err(failed),
             }
-            tokio::time::sleep(START_PAUSE).await;
+            tokio::time::sleep(STARTUP_RETRY_DELAY).await;
         }
     }
 
-    /// Asks each node once, until one answers.
-    async fn send_once(&self, call: &Call<'_>) -> Result<Raw, ClientError> {
+    /// Tries each node once, until one responds.
+    async fn send_once(&self, call: &Call<'_>) -> Result<RawResponse, ClientError> {
         let count = if call.first_only { 1 } else { self.urls.len() };
         let start = if call.first_only { 0 } else { self.preferred.load(Ordering::Relaxed) };
         let mut tried = Vec::new();
@@ -417,7 +422,7 @@ impl Client {
             }
         }
         match refused {
-            // A node without a cluster says nothing about the one that is asked for.
+            // An uninitialised node is not part of the cluster, so report the nodes that were unreachable.
             Some((0, ClientError::Api { url, body, .. })) if !tried.is_empty() => {
                 tried.push((url, body.message));
                 Err(ClientError::Unreachable { tried })
@@ -427,8 +432,8 @@ impl Client {
         }
     }
 
-    async fn send_to(&self, base: &Url, call: &Call<'_>) -> Result<Raw, ClientError> {
-        let name = name_of(base);
+    async fn send_to(&self, base: &Url, call: &Call<'_>) -> Result<RawResponse, ClientError> {
+        let name = display_url(base);
         let response = self.request(base, call).send().await.map_err(|e| transport(&name, &e))?;
         receive(name, response).await
     }
@@ -465,8 +470,8 @@ impl Client {
     }
 }
 
-/// The query of those that have a value; `None` when none has.
-fn query_of(pairs: &[(&str, Option<String>)]) -> Option<String> {
+/// Builds a query string from the parameters that have a value; `None` if there are none.
+fn query_string(pairs: &[(&str, Option<String>)]) -> Option<String> {
     let mut url = Url::parse("http://x/").expect("a constant URL");
     for (key, value) in pairs {
         if let Some(value) = value {
@@ -476,12 +481,12 @@ fn query_of(pairs: &[(&str, Option<String>)]) -> Option<String> {
     url.query().map(str::to_owned)
 }
 
-/// A node as messages name it.
-fn name_of(base: &Url) -> String {
+/// Returns a node's URL as shown in messages.
+fn display_url(base: &Url) -> String {
     base.as_str().trim_end_matches('/').to_owned()
 }
 
-async fn receive(url: String, mut response: Response) -> Result<Raw, ClientError> {
+async fn receive(url: String, mut response: Response) -> Result<RawResponse, ClientError> {
     let status = response.status();
     let number = |name: &str| {
         response.headers().get(name).and_then(|v| v.to_str().ok()).and_then(|v| v.parse().ok())
@@ -491,13 +496,13 @@ async fn receive(url: String, mut response: Response) -> Result<Raw, ClientError
     let mut body = Vec::new();
     while let Some(chunk) = response.chunk().await.map_err(|e| transport(&url, &e))? {
         body.extend_from_slice(&chunk);
-        if body.len() > ANSWER_OCTETS_MAX {
-            let cause = format!("more than {ANSWER_OCTETS_MAX} octets");
+        if body.len() > RESPONSE_BYTES_MAX {
+            let cause = format!("more than {RESPONSE_BYTES_MAX} bytes");
             return Err(ClientError::Foreign { url, status: status.as_u16(), cause });
         }
     }
     let body = String::from_utf8_lossy(&body).into_owned();
-    let raw = Raw { url, status, revision, body };
+    let raw = RawResponse { url, status, revision, body };
     if status.is_success() {
         return Ok(raw);
     }
@@ -509,23 +514,23 @@ async fn receive(url: String, mut response: Response) -> Result<Raw, ClientError
             raw: raw.body,
             retry_after_s,
         }),
-        Err(e) => Err(raw.foreign(&e)),
+        Err(e) => Err(raw.unexpected_body(&e)),
     }
 }
 
 fn transport(url: &str, e: &reqwest::Error) -> ClientError {
     let url = url.to_owned();
     if e.is_connect() {
-        ClientError::Unreachable { tried: vec![(url, chain(e))] }
+        ClientError::Unreachable { tried: vec![(url, root_cause(e))] }
     } else if e.is_timeout() {
         ClientError::Timeout { url }
     } else {
-        ClientError::Broken { url, cause: chain(e) }
+        ClientError::Broken { url, cause: root_cause(e) }
     }
 }
 
-/// The innermost causes of an error; the outer ones of an HTTP library only say "request failed".
-fn chain(e: &dyn Error) -> String {
+/// Returns the innermost causes of an error; the HTTP library's outer messages are only "request failed".
+fn root_cause(e: &dyn Error) -> String {
     let mut causes = Vec::new();
     let mut next = e.source();
     while let Some(cause) = next {
@@ -550,14 +555,14 @@ fn parse_url(text: &str) -> Result<Url, ClientError> {
     match url.scheme() {
         "https" => {}
         "http" if loopback => {}
-        "http" => return Err(bad("without TLS anybody could read the token; use https")),
+        "http" => return Err(bad("plain HTTP would expose the token; use https")),
         _ => return Err(bad("the scheme must be https")),
     }
     if url.scheme() == "https" && url.port().is_none() && !full.ends_with(":443") {
-        url.set_port(Some(PORT)).map_err(|()| bad("it cannot have a port"))?;
+        url.set_port(Some(DEFAULT_PORT)).map_err(|()| bad("it cannot have a port"))?;
     }
     if url.query().is_some() || url.fragment().is_some() || !url.username().is_empty() {
-        return Err(bad("only scheme, host, port and path are used"));
+        return Err(bad("only scheme, host, port and path are allowed"));
     }
     Ok(url)
 }
@@ -567,7 +572,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_url_is_completed_or_refused() {
+    fn a_url_gets_defaults_or_is_rejected() {
         let rows: &[(&str, Option<&str>)] = &[
             ("https://192.0.2.1:8443", Some("https://192.0.2.1:8443/")),
             ("192.0.2.1", Some("https://192.0.2.1:8443/")),

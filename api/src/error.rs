@@ -1,58 +1,59 @@
+//! API errors and their mapping to HTTP status codes and stable error codes.
+
 use crate::types::{ErrorBody, ErrorStatus, FieldError};
 use axum_core::response::{IntoResponse, Response};
 use http::{HeaderValue, StatusCode, header};
 use serde::{Deserialize, Serialize};
 
-/// After how many seconds a node is asked again that comes or goes.
-const SOON_S: u64 = 1;
+/// `Retry-After` for a node that is starting or stopping, in seconds.
+const RETRY_SOON_S: u64 = 1;
 
-/// Why a request was not done.
+/// Error of an API operation.
 ///
-/// It can be serialised, so that a node which forwards a write to the leader can hand the
-/// leader's refusal to its own caller unchanged.
+/// It is serialisable, so that a node that forwards a write to the leader can return the leader's error unchanged.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 #[serde(tag = "kind", rename_all = "snake_case")]
 pub enum ApiError {
-    /// No credential, or one that is malformed, expired or signed by somebody else.
+    /// The credential is missing, malformed, expired or has an invalid signature.
     #[error("Could not validate credentials")]
     Unauthorized,
-    /// Login with a wrong name or password; deliberately silent about which.
+    /// Wrong username or password; deliberately does not reveal which.
     #[error("Incorrect username or password")]
     BadCredentials,
-    /// Second login step with a wrong or used code.
+    /// The 2FA code is wrong or already used.
     #[error("Incorrect code")]
     BadCode,
     /// The caller lacks the permission of the operation.
     #[error("Admin role required")]
     Forbidden,
-    /// The caller may use the operation, but not for this.
+    /// The caller may use the operation, but not with these arguments.
     #[error("{message}")]
     Denied {
-        /// Why not.
+        /// The reason.
         message: String,
     },
     /// Too many failed logins.
     #[error("Too many failed logins, try again in {retry_after_s} s")]
     LockedOut {
-        /// When the next attempt is looked at.
+        /// Seconds until the next attempt is accepted.
         retry_after_s: u64,
     },
-    /// What the path or body names does not exist.
+    /// The object named in the path or body does not exist.
     #[error("{what} not found")]
     NotFound {
-        /// Such as `subscriber 42`.
+        /// The object, such as `subscriber 42`.
         what: String,
     },
     /// No such path in this API.
     #[error("No such path")]
     NoSuchPath,
-    /// The path exists, with other methods.
+    /// The path exists but does not support this method.
     #[error("Method not allowed")]
     MethodNotAllowed,
-    /// The path, query or JSON cannot be read at all.
+    /// The path, query or JSON body cannot be parsed.
     #[error("{message}")]
     BadRequest {
-        /// What could not be read.
+        /// The parse error.
         message: String,
     },
     /// The body is not declared as JSON.
@@ -61,85 +62,84 @@ pub enum ApiError {
     /// The body is longer than the endpoint accepts.
     #[error("The body is too large")]
     TooLarge,
-    /// What the request would make of something is larger than that can be.
+    /// The request would grow an object beyond its size limit.
     #[error("{message}")]
     Oversized {
-        /// How large it would be, and how large it can be.
+        /// The resulting size and the limit.
         message: String,
     },
     /// The body did not arrive in time.
     #[error("The body did not arrive in time")]
     TooSlow,
-    /// The body can be read, but what it says is wrong.
+    /// The body is well-formed but fails validation.
     #[error("{}", invalid_text(.errors))]
     Invalid {
-        /// Everything that is wrong.
+        /// All validation errors.
         errors: Vec<FieldError>,
     },
-    /// The present state does not allow it.
+    /// The request conflicts with the current state.
     #[error("{message}")]
     Conflict {
-        /// What stands in the way.
+        /// Description of the conflict.
         message: String,
     },
-    /// What `If-Match` names is not the present version (RFC 9110 §13.1.1).
+    /// `If-Match` does not match the current version (RFC 9110 §13.1.1).
     #[error("{message}")]
     PreconditionFailed {
-        /// What is there instead.
+        /// Description of the current version.
         message: String,
     },
-    /// A part of a dialect that this product declines.
-    #[error("{what} is not provided")]
+    /// A feature of a dialect that Tandem does not implement.
+    #[error("{what} is not supported")]
     NotProvided {
-        /// Such as `OAuth`.
+        /// The feature, such as `OAuth`.
         what: String,
     },
     /// This node already belongs to a cluster.
     #[error("This node already belongs to a cluster")]
     AlreadyInitialised,
-    /// The node that should take over is not ready to.
+    /// The target node is not eligible to take over.
     #[error("{message}")]
     NotEligible {
-        /// Which node, and what it lacks.
+        /// The node and the reason.
         message: String,
     },
-    /// This node belongs to no cluster yet.
+    /// This node is not in a cluster yet.
     #[error("This node belongs to no cluster yet")]
     NotInitialised,
-    /// This node is a member and on its way to answer. Nothing was done: another try, also on another node, is safe.
+    /// This node is a member but is still starting. Nothing was done, so a retry on any node is safe.
     #[error("This node is starting: {step}")]
     Starting {
-        /// What it does, and how far it is.
+        /// The current startup step and its progress.
         step: String,
     },
-    /// This node is about to end. Nothing was done: another node can answer.
+    /// This node is shutting down. Nothing was done; another node can serve the request.
     #[error("This node is stopping")]
     Stopping,
-    /// This node is a member, but cannot use its store. Another one can answer.
+    /// This node is a member but cannot use its store. Another node can serve the request.
     #[error("This node is out of service: {message}")]
     OutOfService {
-        /// Why, and what to do.
+        /// The cause and the remedy.
         message: String,
     },
-    /// There is no leader or no quorum. Nothing was proposed: another try, also on another node,
-    /// is safe.
+    /// There is no leader or no quorum. Nothing was proposed, so a retry on any node is safe.
     #[error("No leader, try again in {retry_after_s} s")]
     NoLeader {
-        /// When a leader may have been elected.
+        /// Seconds after which a leader may have been elected.
         retry_after_s: u64,
     },
     /// A queue is full. Nothing was proposed.
     #[error("Overloaded, try again in {retry_after_s} s")]
     Overloaded {
-        /// When to try again.
+        /// Seconds to wait before retrying.
         retry_after_s: u64,
     },
-    /// The disk of the leader takes no writes. Nothing was done, and reads go on.
+    /// The leader's disk accepts no writes. Nothing was done; reads still work.
     #[error(
-        "Nothing was done: the disk of the cluster's leader is full or read-only. Free space there, or look into its kernel's log, then try again"
+        "Nothing was done: the disk of the cluster's leader is full or read-only. Free up space or check its kernel log, then try again"
     )]
     DiskFull,
-    /// A program that the request is about is on no node where it would run.
+    /// A program that the request needs is not installed on any node that would run it.
     #[error("{program} is not installed: install the Debian package {package} on every data node")]
     NotInstalled {
         /// The program.
@@ -147,20 +147,20 @@ pub enum ApiError {
         /// The package.
         package: String,
     },
-    /// No answer in time. A write may or may not have been done.
-    #[error("No answer in time; the outcome is unknown")]
+    /// The operation timed out. A write may or may not have been applied.
+    #[error("The request timed out; the outcome is unknown")]
     Timeout,
-    /// A fault of the node. The cause goes to the log only.
+    /// An internal error. The cause is logged and not returned.
     #[error("Internal error")]
     Internal {
-        /// For the log.
+        /// The cause, for the log.
         cause: String,
     },
 }
 
 fn invalid_text(errors: &[FieldError]) -> String {
     match errors {
-        [] => "The body was refused".to_owned(),
+        [] => "The body is invalid".to_owned(),
         [one] if one.path.is_empty() => one.message.clone(),
         [one] => format!("{}: {}", one.path, one.message),
         [first, rest @ ..] => {
@@ -170,32 +170,32 @@ fn invalid_text(errors: &[FieldError]) -> String {
 }
 
 impl ApiError {
-    /// A thing that does not exist.
+    /// Creates a [`Self::NotFound`] error.
     pub fn not_found(what: impl Into<String>) -> Self {
         Self::NotFound { what: what.into() }
     }
 
-    /// A state that does not allow the request.
+    /// Creates a [`Self::Conflict`] error.
     pub fn conflict(message: impl Into<String>) -> Self {
         Self::Conflict { message: message.into() }
     }
 
-    /// One thing wrong with the body.
+    /// Creates a [`Self::Invalid`] error for one field.
     pub fn invalid(path: impl Into<String>, message: impl Into<String>) -> Self {
         Self::Invalid { errors: vec![FieldError::new(path, message)] }
     }
 
-    /// A wish that this caller may not have.
+    /// Creates a [`Self::Denied`] error.
     pub fn denied(message: impl Into<String>) -> Self {
         Self::Denied { message: message.into() }
     }
 
-    /// A fault of the node; `cause` is logged and never told to the caller.
+    /// Creates a [`Self::Internal`] error; `cause` is logged and never returned to the caller.
     pub fn internal(cause: impl Into<String>) -> Self {
         Self::Internal { cause: cause.into() }
     }
 
-    /// Status and stable code, in one place.
+    /// Returns the HTTP status and the stable error code.
     #[must_use]
     pub fn status_and_code(&self) -> (StatusCode, &'static str) {
         match self {
@@ -235,20 +235,20 @@ impl ApiError {
         }
     }
 
-    /// The stable name of this kind of error: `code` in the body, label of the counter.
+    /// Returns the stable error code: `code` in the body, and the label of the error counter.
     #[must_use]
     pub fn label(&self) -> &'static str {
         self.status_and_code().1
     }
 
-    /// Seconds for the header `Retry-After` (RFC 9110 §10.2.3).
+    /// Returns the value of the `Retry-After` header in seconds (RFC 9110 §10.2.3).
     #[must_use]
     pub fn retry_after_s(&self) -> Option<u64> {
         match self {
             Self::LockedOut { retry_after_s }
             | Self::NoLeader { retry_after_s }
             | Self::Overloaded { retry_after_s } => Some(*retry_after_s),
-            Self::Starting { .. } | Self::Stopping => Some(SOON_S),
+            Self::Starting { .. } | Self::Stopping => Some(RETRY_SOON_S),
             Self::Unauthorized
             | Self::BadCredentials
             | Self::BadCode
@@ -277,7 +277,7 @@ impl ApiError {
         }
     }
 
-    /// The body of the answer.
+    /// Returns the response body.
     #[must_use]
     pub fn body(&self) -> ErrorBody {
         let text = self.to_string();
@@ -310,7 +310,7 @@ impl IntoResponse for ApiError {
             // RFC 9110 §11.6.1: a 401 names the scheme.
             headers.insert(header::WWW_AUTHENTICATE, HeaderValue::from_static("Bearer"));
         }
-        // For an address that says it in other words.
+        // Lets a dialect's listener rewrite the error in its own format.
         response.extensions_mut().insert(self);
         response
     }

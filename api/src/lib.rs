@@ -1,9 +1,10 @@
-//! The contract of the HTTP API: types, permissions, typed client. No server: `management` has that.
+//! The contract of the HTTP API: types, permissions and a typed client. The `server` crate implements it.
 
 mod client;
 mod error;
 mod permission;
 mod read;
+pub mod refusal;
 pub mod table;
 mod ticket;
 pub mod types;
@@ -20,18 +21,18 @@ pub use read::{OctetStream, ReadLevel, octets_of};
 pub use table::safe_cell;
 pub use ticket::{JoinTicket, TicketError};
 
-/// The types of the domain that stand in requests and answers.
+/// Domain types used in requests and responses.
 pub use model;
 
-/// Carries the revision of an answer.
+/// Response header with the revision that was read or written.
 pub const REVISION_HEADER: &str = "X-Tandem-Revision";
-/// Carries the caller's key for doing a write once.
+/// Request header with the caller's idempotency key.
 pub const IDEMPOTENCY_HEADER: &str = "Idempotency-Key";
-/// Carries the key of a backup that is restored.
+/// Request header with the key of a backup to restore.
 pub const BACKUP_KEY_HEADER: &str = "Tandem-Backup-Key";
-/// What the text of every API key begins with.
+/// Prefix of every API key.
 pub const API_KEY_MARK: &str = "tdm_";
-/// How many hexadecimal digits behind the mark are the key's id.
+/// Number of hexadecimal digits after the prefix that form the key's ID.
 pub const API_KEY_ID_DIGITS: usize = 16;
-/// Carries the id of a request, the caller's or a new one.
+/// Header with the request ID, supplied by the caller or generated.
 pub const REQUEST_ID_HEADER: &str = "X-Request-Id";

@@ -1,24 +1,24 @@
-//! What a caller may do: permissions, sets of them, built-in roles.
+//! Permissions, permission sets and built-in roles.
 
 use model::ApiRole;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use std::fmt;
 use std::str::FromStr;
 
-/// Declares the permissions once: variant, text, what it allows.
+/// Declares each permission once, with its documentation, variant and name.
 macro_rules! permissions {
     ($($(#[doc = $doc:literal])+ $name:ident = $text:literal,)+) => {
-        /// One thing that a caller may do. The order is that of the bits in tokens: append only.
+        /// A permission. The variant order defines the bits in tokens: append only.
         #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
         pub enum Permission {
             $($(#[doc = $doc])+ $name,)+
         }
 
         impl Permission {
-            /// All of them, in the order of their bits.
+            /// All permissions, in bit order.
             pub const ALL: &[Self] = &[$(Self::$name,)+];
 
-            /// Its name, such as `subscribers:read`.
+            /// Returns the name, such as `subscribers:read`.
             #[must_use]
             pub const fn as_str(self) -> &'static str {
                 match self { $(Self::$name => $text,)+ }
@@ -34,49 +34,49 @@ permissions! {
     RulesRead = "rules:read",
     /// Change firewall rules and schedules.
     RulesWrite = "rules:write",
-    /// Address translation.
+    /// NAT rules.
     NatRead = "nat:read",
-    /// Change address translation.
+    /// Change NAT rules.
     NatWrite = "nat:write",
-    /// Tunnels.
+    /// VPN tunnels.
     VpnRead = "vpn:read",
-    /// Change tunnels.
+    /// Change VPN tunnels.
     VpnWrite = "vpn:write",
-    /// Country lists.
+    /// GeoIP rules.
     GeoipRead = "geoip:read",
-    /// Change country lists.
+    /// Change GeoIP rules.
     GeoipWrite = "geoip:write",
     /// Intrusion detection.
     IdsRead = "ids:read",
     /// Change intrusion detection.
     IdsWrite = "ids:write",
-    /// Name resolution.
+    /// DNS resolver.
     DnsRead = "dns:read",
-    /// Change name resolution.
+    /// Change the DNS resolver.
     DnsWrite = "dns:write",
     /// DHCP leases and pools.
     DhcpRead = "dhcp:read",
     /// Change DHCP leases and pools.
     DhcpWrite = "dhcp:write",
-    /// Named sets of addresses and ports.
+    /// Firewall aliases.
     AliasesRead = "aliases:read",
-    /// Change named sets of addresses and ports.
+    /// Change firewall aliases.
     AliasesWrite = "aliases:write",
     /// Interfaces and routes.
     InterfacesRead = "interfaces:read",
     /// Change interfaces and routes.
     InterfacesWrite = "interfaces:write",
-    /// Connections that pass through.
+    /// Tracked connections.
     ConnectionsView = "connections:view",
     /// Logs.
     LogsView = "logs:view",
-    /// Users, roles, keys and the audit trail.
+    /// Users, roles, API keys and the audit log.
     UsersRead = "users:read",
     /// Change users, roles and keys.
     UsersWrite = "users:write",
-    /// Settings of logins and of nodes.
+    /// Authentication and node settings.
     SettingsRead = "settings:read",
-    /// Change settings of logins and of nodes.
+    /// Change authentication and node settings.
     SettingsWrite = "settings:write",
     /// Plugins.
     PluginsRead = "plugins:read",
@@ -96,15 +96,15 @@ permissions! {
     ProxyRead = "proxy:read",
     /// Change the reverse proxy.
     ProxyWrite = "proxy:write",
-    /// Several uplinks.
+    /// Multi-WAN.
     MultiwanRead = "multiwan:read",
-    /// Change the use of uplinks.
+    /// Change multi-WAN settings.
     MultiwanWrite = "multiwan:write",
-    /// Members of the cluster: join tokens, removal.
+    /// Cluster membership: join tokens and node removal.
     HaManage = "ha:manage",
-    /// Sessions and their events, and users that the cluster itself lets in.
+    /// Sessions, their events and local users.
     SubscribersRead = "subscribers:read",
-    /// Disconnect sessions, change their rates; change users that the cluster itself lets in.
+    /// Disconnect sessions, change their rates and change local users.
     SubscribersWrite = "subscribers:write",
     /// Shaping profiles.
     QosRead = "qos:read",
@@ -120,7 +120,7 @@ permissions! {
     WebhooksWrite = "webhooks:write",
     /// Members and redundancy groups.
     ClusterRead = "cluster:read",
-    /// Move redundancy groups.
+    /// Fail over redundancy groups.
     ClusterWrite = "cluster:write",
     /// Access policies: bans, walled garden, isolation.
     PolicyRead = "policy:read",
@@ -128,7 +128,7 @@ permissions! {
     PolicyWrite = "policy:write",
 }
 
-// A set is a word of 64 bits, in memory and in tokens.
+// A set is a 64-bit mask, in memory and in tokens.
 const _: () = assert!(Permission::ALL.len() <= 64);
 
 impl Permission {
@@ -136,19 +136,19 @@ impl Permission {
         1 << (self as u64)
     }
 
-    /// What stands before the colon.
+    /// Returns the part of the name before the colon.
     #[must_use]
     pub fn category(self) -> &'static str {
         self.as_str().split_once(':').map_or("", |(category, _)| category)
     }
 
-    /// What stands behind the colon.
+    /// Returns the part of the name after the colon.
     #[must_use]
     pub fn action(self) -> &'static str {
         self.as_str().split_once(':').map_or("", |(_, action)| action)
     }
 
-    /// Whether it allows looking only.
+    /// Returns whether the permission is read-only.
     #[must_use]
     pub fn is_read(self) -> bool {
         matches!(self.action(), "read" | "view")
@@ -161,9 +161,9 @@ impl fmt::Display for Permission {
     }
 }
 
-/// The text names no permission.
+/// Error parsing a permission name.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("{0:?} is no permission; see GET /api/v1/auth/permissions")]
+#[error("{0:?} is not a permission; see GET /api/v1/auth/permissions")]
 pub struct UnknownPermission(String);
 
 impl FromStr for Permission {
@@ -175,59 +175,59 @@ impl FromStr for Permission {
     }
 }
 
-/// Some permissions; a list of their names in JSON.
+/// A set of permissions; serialised as a list of names.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct PermissionSet(u64);
 
 impl PermissionSet {
-    /// Nothing.
+    /// The empty set.
     pub const NONE: Self = Self(0);
 
-    /// Everything.
+    /// Returns the set of all permissions.
     #[must_use]
     pub fn all() -> Self {
         Permission::ALL.iter().copied().collect()
     }
 
-    /// As a word, for the claim `perm` of tokens.
+    /// Returns the bit mask used in the token claim `perm`.
     #[must_use]
     pub fn bits(self) -> u64 {
         self.0
     }
 
-    /// Whether it holds this one.
+    /// Returns whether the set contains `permission`.
     #[must_use]
     pub fn contains(self, permission: Permission) -> bool {
         self.0 & permission.bit() != 0
     }
 
-    /// Whether `other` holds all of it.
+    /// Returns whether `other` contains all permissions of this set.
     #[must_use]
     pub fn is_subset(self, other: Self) -> bool {
         self.0 & !other.0 == 0
     }
 
-    /// What both hold.
+    /// Returns the permissions in both sets.
     #[must_use]
     pub fn intersection(self, other: Self) -> Self {
         Self(self.0 & other.0)
     }
 
-    /// Its members, in the order of their bits.
+    /// Iterates over the permissions in bit order.
     pub fn iter(self) -> impl Iterator<Item = Permission> {
         Permission::ALL.iter().copied().filter(move |p| self.contains(*p))
     }
 
-    /// Reads names; repetitions do no harm.
+    /// Parses a list of names; duplicates are allowed.
     ///
     /// # Errors
-    /// The first name that is none, with its place in the list.
+    /// The index and error of the first unknown name.
     pub fn parse<S: AsRef<str>>(names: &[S]) -> Result<Self, (usize, UnknownPermission)> {
         let parsed = names.iter().enumerate().map(|(i, n)| n.as_ref().parse().map_err(|e| (i, e)));
         parsed.collect()
     }
 
-    /// Its names.
+    /// Returns the permission names.
     #[must_use]
     pub fn names(self) -> Vec<String> {
         self.iter().map(|p| p.as_str().to_owned()).collect()
@@ -253,18 +253,18 @@ impl<'de> Deserialize<'de> for PermissionSet {
     }
 }
 
-/// A role that is there without being made, and never changes.
+/// A predefined, read-only role.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct BuiltinRole {
-    /// Its name.
+    /// Name.
     pub name: &'static str,
-    /// What it is for.
+    /// Description of the role.
     pub description: &'static str,
-    /// What it may do.
+    /// Permissions that the role grants.
     pub permissions: PermissionSet,
 }
 
-/// The built-in roles. `operator` reads only, as the product whose dialect defines it says.
+/// Returns the built-in roles. `operator` is read-only, as in the product whose dialect defines it.
 #[must_use]
 pub fn builtin_roles() -> [BuiltinRole; 4] {
     use Permission as P;
@@ -289,31 +289,32 @@ pub fn builtin_roles() -> [BuiltinRole; 4] {
         },
         BuiltinRole {
             name: ApiRole::VIEWER,
-            description: "Reads what is not about users, settings and the configuration",
+            description: "Reads everything except users, settings and the configuration",
             permissions: set(&|p| p.is_read() && !private(p)),
         },
         BuiltinRole {
             name: ApiRole::ENGINEER,
-            description: "Reads and changes everything but users, settings of logins, updates and members",
+            description: "Reads and changes everything except users, authentication settings, updates and cluster membership",
             permissions: set(&|p| !administrative(p)),
         },
     ]
 }
 
-/// The role of a support desk. Unlike those above it gives way to a role that somebody makes under its name, as operators have done.
+/// Returns the help desk role. Unlike the built-in roles, a custom role of the same name overrides it, because some
+/// installations already have one.
 #[must_use]
 pub fn support_role() -> BuiltinRole {
     use Permission as P;
-    let may =
+    let granted =
         [P::DashboardView, P::ClusterRead, P::SubscribersRead, P::SubscribersWrite, P::PolicyRead];
     BuiltinRole {
         name: "support",
         description: "Finds subscribers, disconnects them and changes their rates",
-        permissions: may.into_iter().collect(),
+        permissions: granted.into_iter().collect(),
     }
 }
 
-/// The built-in role of that name.
+/// Returns the built-in role with this name.
 #[must_use]
 pub fn builtin_role(name: &str) -> Option<BuiltinRole> {
     builtin_roles().into_iter().find(|role| role.name == name)
@@ -356,7 +357,7 @@ mod tests {
     }
 
     #[test]
-    fn built_in_roles_allow_what_their_words_say() {
+    fn built_in_roles_match_their_descriptions() {
         use Permission as P;
         let rows: &[(&str, &[P], &[P])] = &[
             // role, allowed, denied

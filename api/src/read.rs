@@ -1,4 +1,4 @@
-//! How fresh a read must be, and files on their way.
+//! Read consistency levels and file streaming.
 
 use bytes::Bytes;
 use futures::StreamExt as _;
@@ -7,28 +7,28 @@ use serde::{Deserialize, Serialize};
 use std::io::Read as _;
 use utoipa::ToSchema;
 
-/// How fresh a read must be.
+/// Consistency level of a read.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "lowercase")]
 pub enum ReadLevel {
-    /// Whatever this node has applied.
+    /// Reads the state that this node has applied; may be stale.
     Local,
-    /// Everything that was committed before the request.
+    /// Includes everything committed before the request.
     #[default]
     Linearizable,
 }
 
-/// The octets of a file as they come.
+/// The contents of a file as a stream of chunks.
 pub type OctetStream = BoxStream<'static, Result<Bytes, std::io::Error>>;
 
-/// The octets of a file from where it stands, in pieces of at most `chunk` octets, read beside the runtime.
+/// Streams `file` from its current position in chunks of at most `chunk` bytes. Reads run on the blocking pool.
 pub fn octets_of(file: std::fs::File, chunk: usize) -> OctetStream {
     let next = move |mut file: std::fs::File| async move {
         let read = move || {
-            let mut octets = vec![0; chunk];
-            let have = file.read(&mut octets)?;
-            octets.truncate(have);
-            Ok::<_, std::io::Error>((have > 0).then(|| (Bytes::from(octets), file)))
+            let mut buffer = vec![0; chunk];
+            let len = file.read(&mut buffer)?;
+            buffer.truncate(len);
+            Ok::<_, std::io::Error>((len > 0).then(|| (Bytes::from(buffer), file)))
         };
         tokio::task::spawn_blocking(read).await.map_err(std::io::Error::other)?
     };

@@ -1,78 +1,78 @@
-//! Tables as people save them: in any encoding that spreadsheets write, with any of their separators, with or without titles, and with words
-//! or empty rows above them.
+//! Tolerant CSV reader for spreadsheet exports: detects the encoding and the separator, and skips text or empty rows
+//! above the header.
 
 use encoding_rs::{Encoding, UTF_8, UTF_16BE, UTF_16LE, WINDOWS_1252};
 
-/// Separators of cells, the likelier first.
+/// Cell separators, most likely first.
 const SEPARATORS: [u8; 4] = [b',', b';', b'\t', b'|'];
-/// Rows that are looked at to find the separator and the titles.
+/// Number of rows examined to detect the separator and the header.
 const FIRST_ROWS: usize = 20;
 
-/// One row, without spaces around its cells.
+/// One row, with trimmed cells.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Row {
-    /// The line on which it begins, from 1.
+    /// Line number on which the row starts, counted from 1.
     pub line: u64,
-    /// What stands in it, from the left.
+    /// Cells, left to right.
     pub cells: Vec<String>,
 }
 
-/// The rows of a file that have anything.
+/// The non-empty rows of a file.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Table {
-    /// In their order.
+    /// Rows in file order.
     pub rows: Vec<Row>,
-    /// How it was read.
+    /// Name of the detected encoding.
     pub(crate) encoding: &'static str,
 }
 
-/// Why a file is no table.
+/// Error reading a CSV file.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum TableError {
-    /// Nothing is in it.
+    /// The file has no rows.
     #[error("the file is empty")]
     Empty,
-    /// It is a spreadsheet's own file, or a picture.
-    #[error("the file is no text: save it as CSV")]
+    /// The file is binary, such as a native spreadsheet or an image.
+    #[error("the file is not text: save it as CSV")]
     Binary,
-    /// A row cannot be read.
+    /// A row cannot be parsed.
     #[error("line {line}: {why}")]
     Row {
-        /// From 1.
+        /// Line number, counted from 1.
         line: u64,
-        /// What is wrong.
+        /// The parser's error message.
         why: String,
     },
 }
 
-/// The encoding of a file: as its first octets say, else UTF-8, else what Windows writes.
-fn encoding(octets: &[u8]) -> &'static Encoding {
-    if let Some((encoding, _)) = Encoding::for_bom(octets) {
+/// Detects the encoding: by BOM, then UTF-16 without BOM, then UTF-8, falling back to Windows-1252.
+fn encoding(bytes: &[u8]) -> &'static Encoding {
+    if let Some((encoding, _)) = Encoding::for_bom(bytes) {
         return encoding;
     }
-    // Of two octets for each letter of the first rows, one is empty.
-    let begin = &octets[..octets.len().min(1000)];
-    let empty = |place: usize| begin.iter().skip(place).step_by(2).filter(|o| **o == 0).count();
-    match (empty(0) * 4 > begin.len(), empty(1) * 4 > begin.len()) {
+    // In UTF-16, every other byte of ASCII text is zero.
+    let head = &bytes[..bytes.len().min(1000)];
+    let empty = |place: usize| head.iter().skip(place).step_by(2).filter(|o| **o == 0).count();
+    match (empty(0) * 4 > head.len(), empty(1) * 4 > head.len()) {
         (false, true) => UTF_16LE,
         (true, false) => UTF_16BE,
-        _ if std::str::from_utf8(octets).is_ok() => UTF_8,
+        _ if std::str::from_utf8(bytes).is_ok() => UTF_8,
         _ => WINDOWS_1252,
     }
 }
 
-/// Cells of a row that would make a spreadsheet calculate stand behind an apostrophe; see [`safe_cell`].
-fn plain(cell: &str) -> String {
+/// Trims a cell and removes the apostrophe that [`safe_cell`] puts before a formula.
+fn unescape_cell(cell: &str) -> String {
     let cell = cell.trim();
-    let hidden = cell.strip_prefix('\'').filter(|rest| is_formula(rest));
-    hidden.unwrap_or(cell).to_owned()
+    let escaped = cell.strip_prefix('\'').filter(|rest| is_formula(rest));
+    escaped.unwrap_or(cell).to_owned()
 }
 
 fn is_formula(cell: &str) -> bool {
     cell.starts_with(['=', '+', '-', '@', '\t', '\r'])
 }
 
-/// A cell that a spreadsheet shows as it is, whatever it begins with.
+/// Escapes a cell so that a spreadsheet does not evaluate it as a formula.
 #[must_use]
 pub fn safe_cell(text: &str) -> String {
     let is_number = text.parse::<f64>().is_ok();
@@ -88,13 +88,13 @@ fn read(text: &str, separator: u8, rows_max: usize) -> Result<Vec<Row>, TableErr
             let line = error.position().map_or(0, csv::Position::line);
             TableError::Row { line, why: error.to_string() }
         })?;
-        // Empty lines before a row belong to its position.
+        // The reported position includes empty lines before the row; skip them.
         let line = row.position().map_or(0, |at| {
             let rest = usize::try_from(at.byte()).ok().and_then(|at| text.as_bytes().get(at..));
-            let empty = rest.unwrap_or_default().iter().take_while(|octet| **octet == b'\n');
+            let empty = rest.unwrap_or_default().iter().take_while(|byte| **byte == b'\n');
             at.line() + u64::try_from(empty.count()).unwrap_or(0)
         });
-        let cells: Vec<String> = row.iter().map(plain).collect();
+        let cells: Vec<String> = row.iter().map(unescape_cell).collect();
         if cells.iter().any(|cell| !cell.is_empty()) {
             rows.push(Row { line, cells });
         }
@@ -105,36 +105,37 @@ fn read(text: &str, separator: u8, rows_max: usize) -> Result<Vec<Row>, TableErr
     Ok(rows)
 }
 
-/// The separator that gives most rows the same number of cells, and more than one.
+/// Picks the separator that splits the most rows into the same number of cells (at least two).
 fn separator(text: &str) -> u8 {
     let score = |separator: &u8| {
         let widths: Vec<usize> = read(text, *separator, FIRST_ROWS)
             .map(|rows| rows.iter().map(|row| row.cells.len()).filter(|n| *n > 1).collect())
             .unwrap_or_default();
-        let alike = |width: &usize| widths.iter().filter(|other| *other == width).count();
-        widths.iter().map(alike).max().unwrap_or(0)
+        let count_equal = |width: &usize| widths.iter().filter(|other| *other == width).count();
+        widths.iter().map(count_equal).max().unwrap_or(0)
     };
-    // The first of equal ones.
+    // On a tie, the first separator wins.
     SEPARATORS.into_iter().rev().max_by_key(score).unwrap_or(b',')
 }
 
 impl Table {
-    /// Reads a file.
+    /// Parses a file.
     ///
     /// # Errors
-    /// Why it is no table, with the line if one is to blame.
-    pub fn read(octets: &[u8]) -> Result<Self, TableError> {
-        let encoding = encoding(octets);
-        let (text, _) = encoding.decode_with_bom_removal(octets);
+    /// [`TableError`] if the file is empty, binary or has a malformed row.
+    pub fn read(bytes: &[u8]) -> Result<Self, TableError> {
+        let encoding = encoding(bytes);
+        let (text, _) = encoding.decode_with_bom_removal(bytes);
         if text.contains('\0') {
             return Err(TableError::Binary);
         }
-        // Excel writes which one it is, and old machines end lines in their own way.
+        // Normalise line endings. Excel may declare the separator in a leading `sep=` line.
         let text = text.replace("\r\n", "\n").replace('\r', "\n");
-        let told = text.strip_prefix("sep=").and_then(|rest| rest.as_bytes().first().copied());
-        let separator = told.filter(|told| *told != b'\n').unwrap_or_else(|| separator(&text));
+        let declared = text.strip_prefix("sep=").and_then(|rest| rest.as_bytes().first().copied());
+        let separator =
+            declared.filter(|declared| *declared != b'\n').unwrap_or_else(|| separator(&text));
         let mut rows = read(&text, separator, usize::MAX)?;
-        if told.is_some() {
+        if declared.is_some() {
             rows.remove(0);
         }
         if rows.is_empty() {
@@ -144,15 +145,16 @@ impl Table {
         }
     }
 
-    /// Takes the rows up to the titles away, if there are any: the first of the first rows in which `are_titles` knows the cells.
-    pub fn take_titles(&mut self, are_titles: impl Fn(&[String]) -> bool) -> Option<Row> {
+    /// Removes and returns the header row, dropping the rows above it. The header is the first of the leading rows that
+    /// `is_header` accepts.
+    pub fn take_titles(&mut self, is_header: impl Fn(&[String]) -> bool) -> Option<Row> {
         let keys = |row: &Row| row.cells.iter().map(|cell| title_key(cell)).collect::<Vec<_>>();
-        let at = self.rows.iter().take(FIRST_ROWS).position(|row| are_titles(&keys(row)))?;
+        let at = self.rows.iter().take(FIRST_ROWS).position(|row| is_header(&keys(row)))?;
         self.rows.drain(..=at).next_back()
     }
 }
 
-/// A title without what people write differently: `Rate down`, `rate_down`, `RATE-DOWN`.
+/// Normalises a column title so that `Rate down`, `rate_down` and `RATE-DOWN` are equal.
 pub fn title_key(title: &str) -> String {
     title.chars().filter(|c| c.is_alphanumeric()).flat_map(char::to_lowercase).collect()
 }
@@ -161,13 +163,13 @@ pub fn title_key(title: &str) -> String {
 mod tests {
     use super::*;
 
-    fn rows(octets: &[u8]) -> Vec<(u64, Vec<String>)> {
-        let table = Table::read(octets).unwrap();
+    fn rows(bytes: &[u8]) -> Vec<(u64, Vec<String>)> {
+        let table = Table::read(bytes).unwrap();
         table.rows.into_iter().map(|row| (row.line, row.cells)).collect()
     }
 
     #[test]
-    fn a_table_is_the_same_however_it_was_saved() {
+    fn all_encodings_and_separators_give_the_same_rows() {
         let clean = "user,name\nann,Jürgen\nbob,\"Carlo & Sons, Ltd\"\n";
         let want = rows(clean.as_bytes());
         assert_eq!(want.len(), 3);
@@ -189,15 +191,15 @@ mod tests {
             utf_16(clean, false, false),
             utf_16(clean, true, false),
         ];
-        for (n, octets) in same.iter().enumerate() {
-            assert_eq!(rows(octets), want, "variant {n}");
+        for (n, bytes) in same.iter().enumerate() {
+            assert_eq!(rows(bytes), want, "variant {n}");
         }
-        let told = rows("sep=;\nuser;name\nann;x,y\n".as_bytes());
-        assert_eq!(told[1], (3, vec!["ann".to_owned(), "x,y".to_owned()]));
+        let declared = rows("sep=;\nuser;name\nann;x,y\n".as_bytes());
+        assert_eq!(declared[1], (3, vec!["ann".to_owned(), "x,y".to_owned()]));
     }
 
     #[test]
-    fn words_above_the_titles_and_empty_rows_are_left_out() {
+    fn text_above_the_header_and_empty_rows_are_skipped() {
         let text = "Customers of 2026,,\n,,\nUser Name,Rate-Down,Note\n\nann,100M,\n,,\n";
         let mut table = Table::read(text.as_bytes()).unwrap();
         let titles = table.take_titles(|keys| keys[0] == "username").unwrap();
@@ -209,11 +211,11 @@ mod tests {
     }
 
     #[test]
-    fn what_looks_like_a_formula_comes_back_as_text() {
+    fn formula_escaping_round_trips() {
         for text in ["=1+1", "+1 555 0100", "-x", "@cmd", "it's", "-5", "'quoted'"] {
             let safe = safe_cell(text);
             assert!(!is_formula(&safe) || safe == "-5", "{safe}");
-            assert_eq!(plain(&safe), text);
+            assert_eq!(unescape_cell(&safe), text);
         }
     }
 }

@@ -1,3 +1,5 @@
+//! Join token format.
+
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use model::{ClusterId, Secret};
@@ -5,57 +7,57 @@ use serde::{Deserialize, Serialize};
 use std::net::SocketAddr;
 
 const PREFIX: &str = "tandem1.";
-/// The longest join token that is looked at, in octets.
-const OCTETS_MAX: usize = 4096;
+/// Maximum length of a join token, in bytes.
+const TOKEN_BYTES_MAX: usize = 4096;
 
-/// What a join token says: everything that a node needs to reach a cluster it knows nothing of.
+/// Contents of a join token: everything a new node needs to contact the cluster.
 ///
-/// The pinned fingerprint makes the first contact safe: without it, whoever answers at the address
-/// would get the secret.
+/// The pinned CA fingerprint secures the first contact. Without it, any host answering at the address would receive the
+/// secret.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct JoinTicket {
-    /// Goes into [`crate::types::AdmitRequest::token`].
+    /// Sent as [`crate::types::AdmitRequest::token`].
     pub secret: Secret,
-    /// The cluster that made it.
+    /// The cluster that issued the token.
     pub cluster_id: ClusterId,
-    /// SHA-256 of the certificate of the cluster's authority, in hexadecimal.
+    /// SHA-256 fingerprint of the cluster's CA certificate, in hexadecimal.
     pub ca_fingerprint: String,
     /// API addresses of members.
     pub api_addrs: Vec<SocketAddr>,
 }
 
-/// The text is not a join token.
+/// Error decoding a join token.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum TicketError {
-    /// Too long to be one.
-    #[error("join token has {0} octets, at most 4096 are accepted")]
+    /// The token exceeds the maximum length.
+    #[error("join token is {0} bytes long, the maximum is 4096")]
     TooLong(usize),
-    /// Made by another product or version.
+    /// The token comes from another product or version.
     #[error("join token does not start with \"tandem1.\"")]
     Prefix,
-    /// Damaged, most likely while copying it.
+    /// The token is corrupt, most likely from a copy error.
     #[error("join token is damaged")]
     Damaged,
-    /// Names no member.
-    #[error("join token names no member address")]
+    /// The token has no member address.
+    #[error("join token contains no member address")]
     NoAddress,
 }
 
 impl JoinTicket {
-    /// The token as text, safe in a shell.
+    /// Encodes the token as shell-safe text.
     #[must_use]
     pub fn encode(&self) -> Secret {
         let json = serde_json::to_vec(self).expect("strings and addresses always serialise");
         Secret::new(format!("{PREFIX}{}", URL_SAFE_NO_PAD.encode(json)))
     }
 
-    /// Reads a token.
+    /// Decodes a token.
     ///
     /// # Errors
-    /// [`TicketError`] when the text is not one that [`JoinTicket::encode`] made.
+    /// [`TicketError`] if the text was not produced by [`JoinTicket::encode`].
     pub fn decode(token: &str) -> Result<Self, TicketError> {
         let token = token.trim();
-        if token.len() > OCTETS_MAX {
+        if token.len() > TOKEN_BYTES_MAX {
             return Err(TicketError::TooLong(token.len()));
         }
         let body = token.strip_prefix(PREFIX).ok_or(TicketError::Prefix)?;
@@ -79,23 +81,23 @@ mod tests {
     }
 
     #[test]
-    fn a_join_token_survives_text() {
+    fn a_join_token_round_trips() {
         let text = ticket().encode();
         assert_eq!(JoinTicket::decode(text.expose()), Ok(ticket()));
         assert_eq!(JoinTicket::decode(&format!("  {}\n", text.expose())), Ok(ticket()));
     }
 
     #[test]
-    fn a_token_that_is_not_ours_is_named_as_such() {
+    fn invalid_tokens_are_rejected_with_the_cause() {
         let good = ticket().encode();
         let cut = &good.expose()[..good.expose().len() - 3];
-        let nobody = JoinTicket { api_addrs: vec![], ..ticket() }.encode();
+        let no_address = JoinTicket { api_addrs: vec![], ..ticket() }.encode();
         let rows: &[(&str, TicketError)] = &[
             ("", TicketError::Prefix),
             ("tandem2.abc", TicketError::Prefix),
             ("tandem1.%%%", TicketError::Damaged),
             (cut, TicketError::Damaged),
-            (nobody.expose(), TicketError::NoAddress),
+            (no_address.expose(), TicketError::NoAddress),
         ];
         for (text, want) in rows {
             assert_eq!(JoinTicket::decode(text), Err(*want), "{text:?}");

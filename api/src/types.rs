@@ -1,7 +1,7 @@
-//! Bodies of requests and answers.
+//! Request and response bodies.
 //!
-//! Requests refuse unknown fields, so that a typing error is not a silently ignored wish. Answers
-//! do not: a client may be older than the node it asks.
+//! Requests reject unknown fields, so that a typo is not silently ignored. Responses accept them, because a client may
+//! be older than the node.
 
 pub mod address;
 mod auth;

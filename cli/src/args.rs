@@ -1,3 +1,5 @@
+//! The top-level command tree of `bngctl`.
+
 use crate::audit::AuditArgs;
 use crate::auth::AuthCommand;
 use crate::bundle::BundleArgs;
@@ -38,16 +40,16 @@ Examples:
   bngctl top
 
 Exit codes:
-  0  done
-  1  failed
-  2  wrong usage
+  0  success
+  1  failure
+  2  usage error
   3  no node reachable, no leader, or overloaded: nothing was done
-  4  not logged in, not allowed, or locked out
-  5  what was named does not exist
-  6  refused: the request is wrong, or the state does not allow it
-  7  no answer in time: a change may or may not have been done";
+  4  not logged in, permission denied, or locked out
+  5  not found
+  6  rejected: the request is invalid or conflicts with the current state
+  7  timeout: a change may or may not have been applied";
 
-/// Shows and changes a Tandem cluster.
+/// Manage a Tandem BNG cluster.
 #[derive(Parser)]
 #[command(name = "bngctl", version, after_help = AFTER_HELP, max_term_width = 100)]
 pub(crate) struct Cli {
@@ -59,40 +61,43 @@ pub(crate) struct Cli {
 
 #[derive(Subcommand)]
 pub(crate) enum Command {
-    /// Get an access token and keep it for one hour.
+    /// Log in and store the access token.
+    ///
+    /// The token, the node URLs and the TLS settings are stored in ~/.config/bngctl/token.json. Later commands refresh
+    /// the token before it expires.
     ///
     /// Example: bngctl --url https://192.0.2.1:8443,https://192.0.2.2:8443 --ca ca.pem login
     Login(LoginArgs),
-    /// End the login: its tokens are worth nothing any more, on all nodes.
+    /// Log out and revoke the login's tokens on all nodes.
     ///
     /// Example: bngctl logout
     Logout,
-    /// Users of the API.
+    /// API users.
     #[command(subcommand)]
     User(UserCommand),
-    /// API keys, for programs.
+    /// API keys for scripts and integrations.
     #[command(subcommand)]
     Key(KeyCommand),
-    /// What users may do.
+    /// Roles and permissions.
     #[command(subcommand)]
     Role(RoleCommand),
-    /// How logins work.
+    /// Authentication settings.
     #[command(subcommand)]
     Auth(AuthCommand),
     Audit(AuditArgs),
-    /// Members of the cluster.
+    /// Cluster membership, status, backup and recovery.
     #[command(subcommand)]
     Cluster(ClusterCommand),
-    /// Maintenance of one node.
+    /// Node maintenance: drain and rejoin.
     #[command(subcommand)]
     Node(NodeCommand),
-    /// Redundancy groups: who owns what.
+    /// Redundancy groups: active and standby nodes, failover.
     #[command(subcommand)]
     Group(GroupCommand),
     /// Subscriber sessions.
     #[command(subcommand)]
     Session(SessionCommand),
-    /// Users that the cluster itself lets in, with their rates and addresses.
+    /// Local users (customers): passwords, rates, addresses and usage.
     #[command(subcommand)]
     Subscriber(SubscriberCommand),
     /// DHCP leases.
@@ -101,61 +106,61 @@ pub(crate) enum Command {
     /// Address pools.
     #[command(subcommand)]
     Pool(PoolCommand),
-    /// Who is behind which public address.
+    /// CGNAT port blocks and subscriber lookup.
     #[command(subcommand)]
     Nat(NatCommand),
-    /// Static subscribers, bans, and sources that wait to be let in.
+    /// IPoE access policy: static subscribers, bans and unknown hosts.
     #[command(subcommand)]
     Policy(PolicyCommand),
-    /// Users, sessions and outcomes that RADIUS servers share through the cluster.
+    /// RADIUS server status, and the users and records of the FreeRADIUS API.
     #[command(subcommand)]
     Radius(RadiusCommand),
-    /// Firewall rules as they run; they are changed as `firewall` of the configuration.
+    /// Firewall rules, counters and log; configured under `firewall`.
     #[command(subcommand)]
     Firewall(FirewallCommand),
-    /// The configuration of the cluster: candidate, commit, archive.
+    /// Cluster configuration: edit, compare, commit and roll back.
     #[command(subcommand)]
     Config(ConfigCommand),
-    /// Daemons that run beside `bngd` on every data node.
+    /// Managed services that run on every data node.
     #[command(subcommand)]
     Service(ServiceCommand),
-    /// The time service; its settings are `time` of the configuration.
+    /// NTP; configured under `time`.
     #[command(subcommand)]
     Time(TimeCommand),
-    /// The name service of subscribers; its settings are `dns` of the configuration.
+    /// DNS resolver for subscribers; configured under `dns`.
     #[command(subcommand)]
     Dns(DnsCommand),
-    /// Tunnels of WireGuard and IPsec; their settings are `vpn` of the configuration.
+    /// WireGuard and IPsec tunnels; configured under `vpn`.
     #[command(subcommand)]
     Vpn(VpnCommand),
-    /// Several ways out; their settings are `uplinks` of the configuration.
+    /// Multi-WAN uplinks; configured under `uplinks`.
     #[command(subcommand)]
     Uplink(UplinkCommand),
-    /// Packages and power of the machine below the node that answers.
+    /// Package updates and reboot of the responding node's host.
     #[command(subcommand)]
     Machine(MachineCommand),
-    /// What happens to subscribers.
+    /// Subscriber session events.
     #[command(subcommand)]
     Events(EventsCommand),
-    /// URLs that events are posted to.
+    /// Webhooks for subscriber events.
     #[command(subcommand)]
     Webhook(WebhookCommand),
     Top(TopArgs),
     SupportBundle(BundleArgs),
-    /// Print a completion script.
+    /// Print a shell completion script.
     ///
     /// Example: bngctl completions bash > /etc/bash_completion.d/bngctl
     Completions {
-        /// The shell.
+        /// Target shell.
         shell: clap_complete::Shell,
     },
-    /// Write the manual pages, as roff, into a folder.
+    /// Write the man pages (roff) to a directory.
     #[command(hide = true)]
     Man {
-        /// Where to; it must exist.
+        /// Output directory; must exist.
         dir: PathBuf,
     },
-    /// Versions of bngctl and of the node.
+    /// Show the versions of bngctl and the node.
     ///
     /// Example: bngctl version
     Version,
@@ -166,7 +171,7 @@ mod tests {
     use super::Cli;
     use clap::CommandFactory;
 
-    /// The commands that do something, with how they are called.
+    /// Collects the path and help text of every leaf command.
     fn leaves(command: &clap::Command, path: &str, found: &mut Vec<(String, String)>) {
         let path = format!("{path} {}", command.get_name());
         let shown: Vec<_> = command.get_subcommands().filter(|sub| !sub.is_hide_set()).collect();

@@ -1,3 +1,5 @@
+//! `bngctl auth`: authentication settings.
+
 use crate::error::CliError;
 use crate::global::Global;
 use crate::output;
@@ -7,16 +9,16 @@ use serde_json::{Map, Value, json};
 
 #[derive(Subcommand)]
 pub(crate) enum AuthCommand {
-    /// Settings of logins: lifetimes of tokens, lockout, length of passwords, second factor.
+    /// Show or change token lifetimes, lockout, password length and 2FA policy.
     ///
-    /// Without arguments it shows them.
+    /// Without arguments, shows the current settings.
     ///
     /// Examples:
     ///   bngctl auth settings
     ///   bngctl auth settings require_totp=true max_login_attempts=10
     #[command(verbatim_doc_comment)]
     Settings {
-        /// Changes; what is not named stays.
+        /// Settings to change; all others are kept.
         #[arg(value_name = "NAME=VALUE")]
         changes: Vec<String>,
     },

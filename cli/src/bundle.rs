@@ -1,4 +1,4 @@
-//! Everything that somebody needs who looks into a problem from afar, and no secret.
+//! `bngctl support-bundle`: collects diagnostics into an archive, with secrets redacted.
 
 use crate::error::CliError;
 use crate::global::Global;
@@ -14,11 +14,11 @@ use std::time::Duration;
 use tokio::process::Command;
 use tokio::task::JoinSet;
 
-/// A longer answer or output is cut: its end is what matters.
-const FILE_OCTETS_MAX: usize = 8 << 20;
-/// How long one local command may take.
-const COMMAND_WITHIN: Duration = Duration::from_secs(15);
-/// What is asked once, since it is the same on every node.
+/// Maximum size of one file. Longer output keeps only its end.
+const FILE_BYTES_MAX: usize = 8 << 20;
+/// Timeout of each local command.
+const COMMAND_TIMEOUT: Duration = Duration::from_secs(15);
+/// File names and API paths of cluster-wide data, fetched once.
 const CLUSTER: &[(&str, &str)] = &[
     ("cluster.json", "api/v1/cluster"),
     ("members.json", "api/v1/cluster/members"),
@@ -33,7 +33,7 @@ const CLUSTER: &[(&str, &str)] = &[
     ("audit.json", "api/v1/auth/audit"),
     ("login-settings.json", "api/v1/auth/settings"),
 ];
-/// What each node is asked.
+/// File names and API paths fetched from every node.
 const NODE: &[(&str, &str)] = &[
     ("health.json", "api/v1/system/health"),
     ("version.json", "api/v1/system/version"),
@@ -42,7 +42,7 @@ const NODE: &[(&str, &str)] = &[
     ("bgp.json", "api/v1/routing/bgp/summary"),
     ("metrics.txt", "metrics"),
 ];
-/// What this machine is asked when a node runs on it.
+/// File names and commands that are run locally if this host is a node.
 const LOCAL: &[(&str, &[&str])] = &[
     (
         "journal.txt",
@@ -61,11 +61,11 @@ const LOCAL: &[(&str, &[&str])] = &[
     ("disk.txt", &["df", "--human-readable", "/var/lib/bngd"]),
     ("bngd.toml", &["cat", "/etc/tandem/bngd.toml"]),
 ];
-/// Fields of JSON whose content is left out, wherever they stand; also with something before them.
+/// JSON fields whose values are redacted at any depth, also as the last word of a name (`password_hash`).
 const SECRET_FIELDS: &[&str] =
     &["password", "secret", "hash", "token", "key", "code", "challenge", "cookie", "pem"];
-/// What secrets begin with in text.
-const SECRET_MARKS: &[&str] = &[
+/// Prefixes that identify secrets in text.
+const SECRET_PREFIXES: &[&str] = &[
     "tandem1.",
     "tdm_",
     "eyJ",
@@ -77,18 +77,21 @@ const SECRET_MARKS: &[&str] = &[
 ];
 const MASK: &str = "***";
 
-/// Collect what support needs: status, configuration, metrics, versions of every node; run on a node, also its log and kernel state.
+/// Collect diagnostics for support into an archive.
 ///
-/// The bundle is a tar.gz that only you can read. Passwords, keys and tokens are left out, whatever holds them; names and addresses
-/// of subscribers may stand in logs. The list of its files is printed, and stands in INDEX.txt inside.
+/// The bundle contains the status, configuration, metrics and versions of every node. When run on a node, it also
+/// contains that node's logs and kernel state.
+///
+/// It is a tar.gz that only you can read. Passwords, keys and tokens are redacted, but logs may contain subscriber
+/// names and addresses. The file list is printed and included as INDEX.txt.
 ///
 /// Example: bngctl support-bundle --output case-4711.tar.gz
 #[derive(Args)]
 pub(crate) struct BundleArgs {
-    /// Where to write it; a file that exists is not touched.
+    /// Output file; must not exist.
     #[arg(long, short, default_value = "tandem-support.tar.gz")]
     output: PathBuf,
-    /// Leave out what only this machine knows: logs and kernel state.
+    /// Skip this host's logs and kernel state.
     #[arg(long)]
     no_local: bool,
 }
@@ -124,15 +127,15 @@ async fn collect(global: &Global, no_local: bool) -> Result<Files, CliError> {
     let status = client.cluster().await?.data;
     let mut work = JoinSet::new();
     for (name, path) in CLUSTER {
-        work.spawn(ask(client.clone(), (*name).to_owned(), path));
+        work.spawn(fetch(client.clone(), (*name).to_owned(), path));
     }
     for node in &status.nodes {
         let node_client = global.client_of(vec![format!("https://{}", node.api_addr)])?;
         for (name, path) in NODE {
-            work.spawn(ask(node_client.clone(), format!("nodes/{}/{name}", node.name), path));
+            work.spawn(fetch(node_client.clone(), format!("nodes/{}/{name}", node.name), path));
         }
     }
-    // Without a node on this machine its log and kernel say nothing.
+    // Local logs and kernel state are useful only if this host is a node.
     if !no_local && Path::new("/var/lib/bngd").exists() {
         for (name, command) in LOCAL {
             work.spawn(run_local(format!("local/{name}"), command));
@@ -151,41 +154,41 @@ fn index(files: &[(String, String)]) -> String {
     lines.join("\n")
 }
 
-/// The end of a text that is too long.
-fn bounded(text: String) -> String {
-    let Some(over) = text.len().checked_sub(FILE_OCTETS_MAX).filter(|n| *n > 0) else {
+/// Truncates oversized text, keeping its end.
+fn keep_tail(text: String) -> String {
+    let Some(over) = text.len().checked_sub(FILE_BYTES_MAX).filter(|n| *n > 0) else {
         return text;
     };
     let start = (over..text.len()).find(|at| text.is_char_boundary(*at)).unwrap_or(text.len());
-    format!("[{start} octets are left out here]\n{}", &text[start..])
+    format!("[{start} bytes omitted]\n{}", &text[start..])
 }
 
-async fn ask(client: Client, name: String, path: &'static str) -> (String, String) {
+async fn fetch(client: Client, name: String, path: &'static str) -> (String, String) {
     let text = match client.text(path).await {
         Ok(text) => text,
         Err(e) => format!("not available: {e}"),
     };
-    (name, bounded(clean(&text)))
+    (name, keep_tail(redact(&text)))
 }
 
 async fn run_local(name: String, command: &'static [&'static str]) -> (String, String) {
     let [program, arguments @ ..] = command else { return (name, String::new()) };
     let mut command = Command::new(program);
     command.args(arguments).stdin(Stdio::null()).kill_on_drop(true);
-    let text = match tokio::time::timeout(COMMAND_WITHIN, command.output()).await {
+    let text = match tokio::time::timeout(COMMAND_TIMEOUT, command.output()).await {
         Ok(Ok(done)) => {
             let (out, err) =
                 (String::from_utf8_lossy(&done.stdout), String::from_utf8_lossy(&done.stderr));
             format!("{out}{err}")
         }
         Ok(Err(e)) => format!("not available: {program}: {e}"),
-        Err(_) => format!("not available: {program} takes too long"),
+        Err(_) => format!("not available: {program} timed out"),
     };
-    (name, bounded(clean(&text)))
+    (name, keep_tail(redact(&text)))
 }
 
-/// Takes secrets out: by the names of fields in JSON, by how they look everywhere.
-fn clean(text: &str) -> String {
+/// Redacts secrets: by field name in JSON, and by prefix everywhere.
+fn redact(text: &str) -> String {
     match serde_json::from_str::<Value>(text) {
         Ok(mut value) => {
             mask_fields(&mut value);
@@ -213,7 +216,7 @@ fn mask_fields(value: &mut Value) {
     }
 }
 
-/// Masks words that begin like a secret, and what stands between the lines of a PEM key.
+/// Redacts words with a secret's prefix, and PEM private keys.
 fn mask_text(text: &str) -> String {
     let mut inside_key = false;
     let mut out = String::with_capacity(text.len());
@@ -231,7 +234,7 @@ fn mask_text(text: &str) -> String {
 }
 
 fn mask_line(mut line: &str, out: &mut String) {
-    let first = |line: &str| SECRET_MARKS.iter().filter_map(|mark| line.find(mark)).min();
+    let first = |line: &str| SECRET_PREFIXES.iter().filter_map(|prefix| line.find(prefix)).min();
     while let Some(at) = first(line) {
         out.push_str(&line[..at]);
         out.push_str(MASK);
@@ -241,7 +244,7 @@ fn mask_line(mut line: &str, out: &mut String) {
     out.push_str(line);
 }
 
-/// Packs the files with the system's own tar, which every Debian has.
+/// Packs the files with the system's tar, which every Debian host has.
 async fn pack(files: &[(String, String)], archive: std::fs::File) -> Result<(), CliError> {
     let dir = tempfile::tempdir().map_err(|e| CliError::file(std::env::temp_dir(), e))?;
     let root = dir.path().join("tandem-support");
@@ -271,7 +274,7 @@ mod tests {
         let json = r#"{"users":[{"username":"ann","password_hash":"$argon2id$v=19$abc"}],
             "api":{"purenas":{"key":"open sesame"}},"webhook":{"secret":"hunter2"},
             "keys":["kept"],"token_count":3,"note":"join with tandem1.abcdef please"}"#;
-        let text = clean(json);
+        let text = redact(json);
         for secret in ["argon2id", "open sesame", "hunter2", "abcdef"] {
             assert!(!text.contains(secret), "{secret} in {text}");
         }
@@ -280,13 +283,13 @@ mod tests {
         }
         let log = "got tdm_0123, and Bearer eyJhbGciOi.x.y (twice eyJa)\n-----BEGIN PRIVATE KEY-----\nMIIE\n\
                    -----END PRIVATE KEY-----\nlast";
-        assert_eq!(clean(log), "got ***, and Bearer *** (twice ***)\n***\n\n\nlast\n");
+        assert_eq!(redact(log), "got ***, and Bearer *** (twice ***)\n***\n\n\nlast\n");
     }
 
     #[test]
     fn a_long_text_keeps_its_end() {
-        let text = bounded(format!("{}ä the end", "x".repeat(FILE_OCTETS_MAX)));
-        assert!(text.len() < FILE_OCTETS_MAX + 100 && text.ends_with("the end"));
+        let text = keep_tail(format!("{}ä the end", "x".repeat(FILE_BYTES_MAX)));
+        assert!(text.len() < FILE_BYTES_MAX + 100 && text.ends_with("the end"));
         assert!(text.starts_with("[1"), "{}", &text[..60]);
     }
 }

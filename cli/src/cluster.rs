@@ -1,8 +1,10 @@
+//! `bngctl cluster`: bootstrap, membership, status, backup and recovery.
+
 pub(crate) mod clock;
 mod rescue;
 
 use crate::error::CliError;
-use crate::format::{maybe, time, yes};
+use crate::format::{or_dash, time, yes_no};
 use crate::global::Global;
 use crate::{group, output};
 use api::Client;
@@ -13,29 +15,29 @@ use std::io::Read;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-/// The largest configuration or token file that is read, in octets.
-const FILE_OCTETS_MAX: u64 = 32 * 1024 * 1024;
-/// The administrator's in `cluster.toml` of the package.
+/// Maximum size of a configuration or token file, in bytes.
+const FILE_BYTES_MAX: u64 = 32 * 1024 * 1024;
+/// The admin password in the packaged sample `cluster.toml`.
 const SAMPLE_PASSWORD: &str = "change-this-password";
-/// How often the cluster is looked at while a node joins.
+/// Polling interval while a node joins.
 const POLL: Duration = Duration::from_millis(500);
 
 #[derive(Args)]
 pub(crate) struct Bootstrap {
-    /// The one-time token of the node, instead of the file in its data directory.
+    /// The node's bootstrap token; default: read from its data directory.
     #[arg(long, env = "BNGCTL_BOOTSTRAP_TOKEN", hide_env_values = true, value_name = "TOKEN")]
     bootstrap_token: Option<String>,
-    /// Data directory of the node on this machine.
+    /// Data directory of the node on this host.
     #[arg(long, value_name = "DIR", default_value = "/var/lib/bngd")]
     pub(super) data_dir: PathBuf,
 }
 
-/// What a joining node will be.
+/// Role of a joining node.
 #[derive(Clone, Copy, clap::ValueEnum)]
 pub(crate) enum Role {
-    /// Has access and core interfaces.
+    /// Serves subscribers; has access and core interfaces.
     Data,
-    /// Votes only.
+    /// Only votes in Raft.
     Witness,
 }
 
@@ -50,10 +52,10 @@ impl From<Role> for NodeRole {
 
 #[derive(Subcommand)]
 pub(crate) enum ClusterCommand {
-    /// Make a new cluster, with the asked node as its first member.
+    /// Bootstrap a new cluster with this node as its first member.
     ///
-    /// Run it on that node, as a user who may read its data directory. The node's certificate is
-    /// not checked when it is reached at a loopback address: it has none that could be.
+    /// Run it on that node as a user who can read its data directory. On a loopback address the node's certificate is
+    /// not verified, because it is still self-signed.
     ///
     /// Example: bngctl cluster init --config cluster.toml
     Init {
@@ -63,22 +65,23 @@ pub(crate) enum ClusterCommand {
         #[command(flatten)]
         bootstrap: Bootstrap,
     },
-    /// Make the asked node a member of an existing cluster.
+    /// Join this node to an existing cluster.
     ///
-    /// Run it on the new node, with a token that `bngctl cluster token` printed elsewhere.
+    /// Run it on the new node, with a token from `bngctl cluster token` on a member.
     ///
     /// Example: bngctl cluster join tandem1.eyJzZWNyZXQi...
     Join {
-        /// The join token; `-` reads it from the input, where other users cannot see it.
+        /// The join token, or `-` to read it from standard input and keep it out of the process list.
         token: String,
         #[command(flatten)]
         bootstrap: Bootstrap,
     },
-    /// Let a new node in, and follow it until it takes part.
+    /// Add a node and wait until it is a voter.
     ///
-    /// Makes a join token for that name, prints the command for the new machine, and waits until
-    /// the node has joined, copied the log and got its vote, which happens by itself: every member
-    /// votes in the end, a witness too. `token` only makes the token, for scripts.
+    /// Creates a join token for the name, prints the command to run on the new node, and
+    /// waits until it has joined, caught up with the Raft log and been promoted. Promotion
+    /// is automatic for every member, including witnesses. For scripts, `cluster token` only
+    /// creates the token.
     ///
     /// Examples:
     ///   bngctl cluster add bng3
@@ -86,113 +89,109 @@ pub(crate) enum ClusterCommand {
     ///   bngctl cluster add bng2 --replace
     #[command(verbatim_doc_comment)]
     Add {
-        /// The node.name in the new node's file.
+        /// Name of the new node, as in `node.name` of its bngd.toml.
         name: String,
-        /// What the node will be: a data node, or what the replaced member was, unless said
-        /// otherwise.
+        /// Role of the node; default: that of the replaced member, otherwise `data`.
         #[arg(long, value_enum)]
         role: Option<Role>,
-        /// It takes the place of the member of that name, which is removed when it joins.
+        /// Replace the member of the same name, which is removed when the new node joins.
         #[arg(long)]
         replace: bool,
-        /// Seconds to wait for it; the token lives as long.
+        /// Seconds to wait, 60 to 86400; also the lifetime of the token.
         #[arg(long, value_name = "SECONDS", default_value_t = 1800,
             value_parser = clap::value_parser!(u32).range(60..=86400))]
         within: u32,
     },
-    /// Make a token with which one node can join.
+    /// Create a single-use join token.
     ///
     /// Examples:
     ///   bngctl cluster token --name wit --role witness --ttl 600
     ///   bngctl cluster token --name bng2 --replace
     #[command(verbatim_doc_comment)]
     Token {
-        /// The only name that may use it.
+        /// Restrict the token to the node with this name.
         #[arg(long)]
         name: Option<String>,
-        /// Seconds for which it may be used, 60 to 86400.
+        /// Lifetime of the token in seconds, 60 to 86400; default 3600.
         #[arg(long, value_name = "SECONDS")]
         ttl: Option<u32>,
-        /// What the node will be: a data node, or what the replaced member was, unless said
-        /// otherwise.
+        /// Role of the node; default: that of the replaced member, otherwise `data`.
         #[arg(long, value_enum)]
         role: Option<Role>,
-        /// It takes the place of the member of that name, which is removed when it joins.
+        /// Replace the member of the same name, which is removed when the new node joins.
         #[arg(long, requires = "name")]
         replace: bool,
     },
-    /// Members and groups as the asked node sees them.
+    /// Show nodes and redundancy groups, as seen by the responding node.
     ///
     /// Example: bngctl cluster status
     Status,
-    /// All members with their addresses.
+    /// List all members with their addresses.
     ///
     /// Example: bngctl cluster members
     Members,
-    /// Take a member out for good. Drain it first when it runs.
+    /// Remove a member permanently. If it is running, drain it first.
     ///
     /// Example: bngctl cluster remove bng2
     Remove {
-        /// Its name or id.
+        /// Node name or ID.
         node: String,
     },
-    /// Give a new member its vote at once, or hear what is in the way.
+    /// Promote a learner to voter now, or show why that is not possible.
     ///
-    /// It gets it by itself as soon as it has caught up.
+    /// A learner is promoted automatically once it has caught up.
     ///
     /// Example: bngctl cluster promote bng3
     Promote {
-        /// Its name or id.
+        /// Node name or ID.
         node: String,
     },
-    /// Give the Raft lead to another node.
+    /// Transfer Raft leadership to another node.
     ///
-    /// Who leads does not forward for anybody by that: to move subscribers use `group failover`.
-    /// The cluster keeps the lead off owners of groups and off drained nodes, so it does not stay
-    /// there.
+    /// This does not move subscribers; use `group failover` for that. The cluster moves leadership away from active and
+    /// drained nodes, so a transfer to one of them does not last.
     ///
     /// Example: bngctl cluster transfer-leader --to wit
     TransferLeader {
-        /// The node that shall lead; the best one when absent.
+        /// The new leader; default: the best candidate.
         #[arg(long, value_name = "NODE")]
         to: Option<String>,
     },
-    /// The cluster's time, and how far the clocks of its members are from it.
+    /// Show or correct the cluster time and the nodes' clock offsets.
     ///
-    /// Leases, tokens and the times of all records go by the cluster's time. Where it is wrong,
-    /// because a clock was when the cluster was made or started, --set brings it to the clocks of
-    /// the members. No lease ends early by that: a time that is ahead runs at half its speed until
-    /// the clocks have caught up, one that is behind steps forward.
+    /// Leases, tokens and all record timestamps use the cluster time. If a clock was wrong
+    /// when the cluster was bootstrapped or started, --set aligns the cluster time with the
+    /// nodes' clocks. No lease expires early: a time that is ahead runs at half speed until
+    /// the clocks catch up, and a time that is behind steps forward.
     ///
     /// Examples:
     ///   bngctl cluster clock
     ///   bngctl cluster clock --set
     #[command(verbatim_doc_comment)]
     Clock {
-        /// Put it right.
+        /// Correct the cluster time.
         #[arg(long)]
         set: bool,
     },
-    /// Write the whole state of the cluster into a file, as of one moment.
+    /// Write a consistent backup of the cluster state to a file.
     ///
-    /// It is encrypted under a key of its own. Whoever has file and key has every secret of the
-    /// cluster. Nothing stops meanwhile.
+    /// The backup is encrypted with a separate key. File and key together reveal every secret of the cluster. Service
+    /// is not interrupted.
     ///
     /// Example: bngctl cluster backup /backup/tandem-$(date +%F) --key-file /root/backup.key
     Backup(rescue::BackupArgs),
-    /// Make a new cluster from a backup, with this node as its first member.
+    /// Restore a backup as a new cluster with this node as its first member.
     ///
-    /// Run it on a node that belongs to no cluster. The new cluster has another id and another
-    /// authority; sessions, users, settings and configuration are those of the backup. The old
-    /// cluster must not run any more.
+    /// Run it on a node that is not in a cluster. The new cluster gets a new ID and CA; sessions, users, settings and
+    /// configuration come from the backup. The old cluster must be shut down.
     ///
     /// Example: bngctl cluster restore /backup/tandem-2026-11-02 --key-file /root/backup.key
     Restore(rescue::RestoreArgs),
-    /// Go on with one survivor when the majority is gone for ever.
+    /// Recover the cluster from one survivor after the majority is permanently lost.
     ///
-    /// Run it on the survivor with the highest revision. It keeps its data, restarts, and is the
-    /// only member afterwards. What only the others knew is lost, and they must never run again
-    /// with their old disks: switch them off first.
+    /// Run it on the survivor with the highest revision. It keeps its data, restarts and becomes the only member.
+    /// Changes that only the other nodes had are lost. Shut those nodes down first: they must never run again with
+    /// their old data.
     ///
     /// Example: bngctl cluster recover
     Recover(rescue::RecoverArgs),
@@ -208,14 +207,16 @@ pub(crate) async fn run(global: &Global, command: ClusterCommand) -> Result<(), 
         ClusterCommand::Promote { node } => {
             let client = global.client()?;
             let answer = client.promote(resolve(&client, &node).await?).await?;
-            output::answer(global.json, &answer, |p| format!("node {} ({}) votes", p.name, p.id))
+            output::answer(global.json, &answer, |p| {
+                format!("node {} ({}) is a voter", p.name, p.id)
+            })
         }
         ClusterCommand::TransferLeader { to } => {
             let answer = global.client()?.move_leader(to).await?;
             output::answer(global.json, &answer, |moved| {
                 let from =
-                    moved.from.as_ref().map_or_else(String::new, |from| format!(" after {from}"));
-                format!("{} leads{from}", moved.to)
+                    moved.from.as_ref().map_or_else(String::new, |from| format!(" (was {from})"));
+                format!("{} is the leader{from}", moved.to)
             })
         }
         ClusterCommand::Clock { set } => {
@@ -232,7 +233,7 @@ pub(crate) async fn run(global: &Global, command: ClusterCommand) -> Result<(), 
             let answer = global.client()?.join_token(&request).await?;
             if !global.json {
                 let until = time(answer.data.expires_at);
-                output::remark(format!("good for one node until {until}; on that node run:"));
+                output::notice(format!("valid for one node until {until}; on that node run:"));
             }
             output::answer(global.json, &answer, |t| {
                 format!("bngctl cluster join {}", t.token.expose())
@@ -255,7 +256,7 @@ pub(crate) async fn run(global: &Global, command: ClusterCommand) -> Result<(), 
     }
 }
 
-/// Makes a token and follows the node that joins with it.
+/// Creates a join token and waits until the new node is a voter.
 async fn add(
     global: &Global,
     name: String,
@@ -268,11 +269,11 @@ async fn add(
     let role = role.map(Into::into);
     let request = JoinTokenRequest { ttl_s: Some(within), name: Some(name.clone()), role, replace };
     let token = client.join_token(&request).await?.data.token;
-    output::remark(format!("on {name} run:\n  bngctl cluster join {}", token.expose()));
-    let mut said = "";
-    let look = async {
+    output::notice(format!("on {name} run:\n  bngctl cluster join {}", token.expose()));
+    let mut last_step = "";
+    let wait = async {
         loop {
-            // Nodes may be away for a moment: the new one still comes.
+            // Ignore errors: nodes may be briefly unreachable during a join.
             if let Ok(now) = client.cluster().await
                 && let Some(n) =
                     now.data.nodes.iter().find(|n| n.name == name && !before.contains(&n.id))
@@ -280,26 +281,26 @@ async fn add(
                 if n.voter {
                     return n.id;
                 }
-                let step = if n.reachable { "it copies the log" } else { "it was admitted" };
-                if step != said {
-                    output::remark(format!("{name}: {step} ..."));
-                    said = step;
+                let step = if n.reachable { "replicating the Raft log" } else { "admitted" };
+                if step != last_step {
+                    output::notice(format!("{name}: {step} ..."));
+                    last_step = step;
                 }
             }
             tokio::time::sleep(POLL).await;
         }
     };
-    match tokio::time::timeout(Duration::from_secs(within.into()), look).await {
+    match tokio::time::timeout(Duration::from_secs(within.into()), wait).await {
         Ok(id) if global.json => output::line(serde_json::json!({ "id": id, "name": name })),
-        Ok(id) => output::words(format!("node {name} ({id}) takes part and votes")),
-        Err(_) => Err(CliError::NotYet(format!("{name} does not vote after {within} s"))),
+        Ok(id) => output::text(format!("node {name} ({id}) joined and is a voter")),
+        Err(_) => Err(CliError::NotYet(format!("{name} is not a voter after {within} s"))),
     }
 }
 
 fn read_file(path: &Path) -> Result<String, CliError> {
     let file = std::fs::File::open(path).map_err(|e| CliError::file(path, e))?;
     let mut text = String::new();
-    file.take(FILE_OCTETS_MAX).read_to_string(&mut text).map_err(|e| CliError::file(path, e))?;
+    file.take(FILE_BYTES_MAX).read_to_string(&mut text).map_err(|e| CliError::file(path, e))?;
     Ok(text)
 }
 
@@ -321,17 +322,17 @@ async fn init(global: &Global, config: &Path, bootstrap: &Bootstrap) -> Result<(
     let answer = client.cluster_init(&request, &bootstrap.token()?).await?;
     if request.admin.password.expose() == SAMPLE_PASSWORD {
         let name = &request.admin.username;
-        output::remark(format!(
-            "bngctl: {name} has the password of the sample file, which everybody knows: change it with `bngctl user passwd {name}`"
+        output::notice(format!(
+            "bngctl: {name} has the well-known password of the sample file: change it with `bngctl user passwd {name}`"
         ));
     }
-    output::answer(global.json, &answer, |made| {
+    output::answer(global.json, &answer, |created| {
         let user = &request.admin.username;
-        let sha256 = &made.ca_fingerprint;
+        let sha256 = &created.ca_fingerprint;
         format!(
-            "cluster {} made, this is node {}\nfingerprint {sha256}\n\
+            "cluster {} created, this is node {}\nfingerprint {sha256}\n\
              next: bngctl --fingerprint {sha256} login --username {user}",
-            made.cluster_id, made.node_id,
+            created.cluster_id, created.node_id,
         )
     })
 }
@@ -346,7 +347,7 @@ async fn join(global: &Global, token: String, bootstrap: &Bootstrap) -> Result<(
     })
 }
 
-/// The id behind a name or number.
+/// Resolves a node name or number to its ID.
 pub(crate) async fn resolve(client: &Client, node: &str) -> Result<NodeId, CliError> {
     let members = client.members().await?.data.members;
     let named = members.iter().find(|m| m.name == node).map(|m| m.id);
@@ -387,10 +388,10 @@ fn status(s: &ClusterStatus) -> String {
             n.name.clone(),
             role(n.role).to_owned(),
             n.raft_state.to_string(),
-            yes(n.voter).to_owned(),
-            yes(n.reachable).to_owned(),
-            maybe(n.applied),
-            maybe(n.lag),
+            yes_no(n.voter).to_owned(),
+            yes_no(n.reachable).to_owned(),
+            or_dash(n.applied),
+            or_dash(n.lag),
             n.api_addr.to_string(),
         ]);
     }
@@ -404,7 +405,7 @@ fn members(members: &[Member]) -> String {
             m.id.to_string(),
             m.name.clone(),
             role(m.role).to_owned(),
-            yes(m.voter).to_owned(),
+            yes_no(m.voter).to_owned(),
             m.api_addr.to_string(),
             m.raft_addr.to_string(),
             m.lease_addr.to_string(),

@@ -1,3 +1,5 @@
+//! `bngctl config`: shows, edits, commits and rolls back the cluster configuration.
+
 use crate::error::CliError;
 use crate::global::Global;
 use crate::output;
@@ -16,9 +18,9 @@ use std::process::Command;
 
 #[derive(Subcommand)]
 pub(crate) enum ConfigCommand {
-    /// The running configuration, or an archived version of it. Secrets are masked.
+    /// Show the running configuration or an archived version. Secrets are masked.
     ///
-    /// With --json and a path, only the value there.
+    /// With --json and a path, prints only the value at that path.
     ///
     /// Examples:
     ///   bngctl config show
@@ -26,36 +28,36 @@ pub(crate) enum ConfigCommand {
     ///   bngctl config show --version 4711
     #[command(verbatim_doc_comment)]
     Show {
-        /// Only what is below this path.
+        /// Show only this subtree.
         #[arg(value_parser = PathParser, hide_possible_values = true)]
         path: Option<String>,
         /// An archived version; see `config history`.
         #[arg(long, value_name = "VERSION")]
         version: Option<u64>,
     },
-    /// What a place of the configuration means, and what may stand there.
+    /// Describe a configuration key: its meaning, type, limits and default.
     ///
     /// Examples:
     ///   bngctl config explain
     ///   bngctl config explain pools.home.lease_s
     #[command(verbatim_doc_comment)]
     Explain {
-        /// Keys from the root, separated by dots; the whole tree when absent.
+        /// Dotted path of the key; default: the top level.
         #[arg(value_parser = PathParser, hide_possible_values = true)]
         path: Option<String>,
     },
-    /// The differences between an archived version and what runs, or another version.
+    /// Compare an archived version with the running configuration or another version.
     ///
     /// Example: bngctl config diff 4711
     Diff {
-        /// Its version; see `config history`.
+        /// The older version; see `config history`.
         from: u64,
-        /// The other one; what runs when absent.
+        /// The newer version; default: the running configuration.
         to: Option<u64>,
     },
-    /// Set one value of the candidate.
+    /// Set a value in the candidate configuration.
     ///
-    /// The value is JSON, or as people write it: text without quotes, a list with commas.
+    /// The value is JSON, unquoted text, or a comma-separated list.
     ///
     /// Examples:
     ///   bngctl config set pppoe.lcp_echo_interval 10
@@ -63,43 +65,43 @@ pub(crate) enum ConfigCommand {
     ///   bngctl config set pools.home.dns 9.9.9.9,1.1.1.1
     #[command(verbatim_doc_comment)]
     Set {
-        /// Keys from the root, separated by dots.
+        /// Dotted path of the key.
         #[arg(value_parser = PathParser, hide_possible_values = true)]
         path: String,
         /// The new value.
         value: String,
     },
-    /// Remove one key of the candidate, with everything below it.
+    /// Delete a key and its subtree from the candidate configuration.
     ///
     /// Example: bngctl config delete pools.old
     Delete {
-        /// Keys from the root, separated by dots.
+        /// Dotted path of the key.
         #[arg(value_parser = PathParser, hide_possible_values = true)]
         path: String,
     },
-    /// The differences between running and candidate, and what a commit would refuse.
+    /// Show the candidate's uncommitted changes and validation errors.
     ///
     /// Example: bngctl config compare
     Compare,
-    /// Make the candidate the running configuration, on all nodes at once.
+    /// Commit the candidate configuration on all nodes.
     ///
-    /// Without differences, confirms a commit that waits for it.
+    /// If there are no changes, confirms a pending `commit-confirm`.
     ///
     /// Example: bngctl config commit
     Commit {
-        /// Kept with the archived version.
+        /// Comment stored with the archived version.
         #[arg(long, default_value = "")]
         comment: String,
     },
-    /// Commit, and go back after a time unless `config commit` confirms it.
+    /// Commit, and roll back automatically unless `config commit` confirms in time.
     ///
     /// Example: bngctl config commit-confirm --within 120
     CommitConfirm {
-        /// Seconds until it goes back, 10 to 86400.
+        /// Seconds until the rollback, 10 to 86400.
         #[arg(long, value_name = "SECONDS", default_value_t = 600,
             value_parser = clap::value_parser!(u32).range(10..=86_400))]
         within: u32,
-        /// Kept with the archived version.
+        /// Comment stored with the archived version.
         #[arg(long, default_value = "")]
         comment: String,
     },
@@ -107,22 +109,22 @@ pub(crate) enum ConfigCommand {
     ///
     /// Example: bngctl config rollback 4711
     Rollback {
-        /// Its version; the one before the last commit when absent.
+        /// Version to load; default: the one before the last commit.
         version: Option<u64>,
     },
-    /// Drop the candidate.
+    /// Discard the candidate's uncommitted changes.
     ///
     /// Example: bngctl config discard
     Discard,
-    /// The archived versions, newest first.
+    /// List the archived versions, newest first.
     ///
     /// Example: bngctl config history
     History,
-    /// Replace the candidate by a file.
+    /// Replace the candidate configuration with a file.
     ///
     /// Example: bngctl config load candidate.json
     Load {
-        /// JSON, as `config show --json` prints under `data.config`.
+        /// JSON file: the configuration tree, or the output of `config show --json`.
         file: PathBuf,
     },
     /// Edit the candidate in $EDITOR.
@@ -142,49 +144,49 @@ pub(crate) async fn run(global: &Global, command: ConfigCommand) -> Result<(), C
         ConfigCommand::Diff { from, to } => diff(json, &client, from, to).await,
         ConfigCommand::Set { path, value } => {
             let value = serde_json::from_str(&value).unwrap_or(Value::String(value));
-            edited(json, &client.config_set(&SetRequest { path, value }).await?)
+            print_edit(json, &client.config_set(&SetRequest { path, value }).await?)
         }
         ConfigCommand::Delete { path } => {
-            edited(json, &client.config_delete(&DeleteRequest { path }).await?)
+            print_edit(json, &client.config_delete(&DeleteRequest { path }).await?)
         }
         ConfigCommand::Compare => {
             output::answer(json, &client.config_compare().await?, compare_text)
         }
         ConfigCommand::Commit { comment } => {
-            tell_others(&client).await;
+            warn_before_commit(&client).await;
             let request = CommitRequest { comment, confirm_s: None };
             output::answer(json, &client.config_commit(&request).await?, |done| {
                 let window = done.confirm_deadline.map(|at| {
                     let at = crate::format::time(at);
                     format!(
-                        "\nin a window: goes back at {at} unless `bngctl config commit` confirms it"
+                        "\nunconfirmed: rolls back at {at} unless `bngctl config commit` confirms it"
                     )
                 });
                 committed(done) + &window.unwrap_or_default()
             })
         }
         ConfigCommand::CommitConfirm { within, comment } => {
-            tell_others(&client).await;
+            warn_before_commit(&client).await;
             let request = CommitRequest { comment, confirm_s: Some(within) };
             output::answer(json, &client.config_commit(&request).await?, |done| {
                 format!(
-                    "{}\ngoes back in {within} s unless `bngctl config commit` confirms it",
+                    "{}\nrolls back in {within} s unless `bngctl config commit` confirms it",
                     committed(done)
                 )
             })
         }
         ConfigCommand::Rollback { version } => {
             let request = RollbackRequest { version, back: None };
-            edited(json, &client.config_rollback(&request).await?)
+            print_edit(json, &client.config_rollback(&request).await?)
         }
         ConfigCommand::Discard => output::answer(json, &client.config_discard().await?, |done| {
-            format!("{} differences dropped", done.count)
+            format!("{} changes discarded", done.count)
         }),
         ConfigCommand::History => output::answer(json, &client.config_history().await?, history),
         ConfigCommand::Load { file } => {
             let text = std::fs::read_to_string(&file).map_err(|e| CliError::file(&file, e))?;
-            let tree = tree_of(&text).map_err(|e| CliError::file(&file, e))?;
-            edited(json, &client.config_load(&tree).await?)
+            let tree = parse_tree(&text).map_err(|e| CliError::file(&file, e))?;
+            print_edit(json, &client.config_load(&tree).await?)
         }
         ConfigCommand::Edit => edit(json, &client).await,
     }
@@ -213,12 +215,12 @@ async fn show(
     output::answer(json, &answer, |_: &ConfigView| {
         serde_json::to_string_pretty(at).unwrap_or_default()
     })?;
-    // Beside the output: that is JSON, which somebody may want to keep.
+    // Notices go to standard error, so that the output stays valid JSON.
     if let Some(confirm) = answer.data.confirm.as_ref().filter(|_| !json) {
-        output::remark(format!("committed by {}, waits for its confirmation", confirm.author));
+        output::notice(format!("committed by {}, awaiting confirmation", confirm.author));
     }
     if answer.data.pending && !json {
-        output::remark("the candidate differs: bngctl config compare");
+        output::notice("the candidate has uncommitted changes: bngctl config compare");
     }
     Ok(())
 }
@@ -235,67 +237,74 @@ async fn diff(json: bool, client: &Client, from: u64, to: Option<u64>) -> Result
         return output::line(serde_json::json!({ "changes": changes }));
     }
     let is_same = changes.is_empty();
-    output::words(if is_same { "no difference".to_owned() } else { lines(&changes) })
+    output::text(if is_same { "no difference".to_owned() } else { lines(&changes) })
 }
 
-/// A tree as an editor or `config show --json` has written it.
-fn tree_of(text: &str) -> Result<Value, serde_json::Error> {
+/// Parses a configuration tree, either bare or inside the envelope of `config show --json`.
+fn parse_tree(text: &str) -> Result<Value, serde_json::Error> {
     let tree: Value = serde_json::from_str(text.trim_start_matches('\u{feff}'))?;
-    let answered = tree.pointer("/data/config").filter(|_| tree.get("status").is_some());
-    Ok(answered.cloned().unwrap_or(tree))
+    let enveloped = tree.pointer("/data/config").filter(|_| tree.get("status").is_some());
+    Ok(enveloped.cloned().unwrap_or(tree))
 }
 
-/// Says whose changes a commit takes along.
-async fn tell_others(client: &Client) {
+/// Prints the commit's warnings and the other users whose changes it includes.
+async fn warn_before_commit(client: &Client) {
     let Ok(answer) = client.config_compare().await else { return };
     let me = Profile::load().ok().flatten().and_then(|profile| profile.username);
-    let others: Vec<_> =
-        answer.data.editors.into_iter().filter(|who| Some(who) != me.as_ref()).collect();
+    let others: Vec<_> = answer
+        .data
+        .editors
+        .into_iter()
+        .filter(|editor_name| Some(editor_name) != me.as_ref())
+        .collect();
     if !others.is_empty() {
-        output::remark(format!("bngctl: with changes of {}", others.join(" and ")));
+        output::notice(format!("bngctl: includes changes by {}", others.join(" and ")));
     }
     for warning in answer.data.warnings {
-        output::remark(format!("bngctl: {}: {}", warning.path, warning.message));
+        output::notice(format!("bngctl: {}: {}", warning.path, warning.message));
     }
 }
 
 fn explain(json: bool, path: Option<&str>) -> Result<(), CliError> {
     let keys = path.map_or(Ok(Vec::new()), config::keys);
     let keys = keys.map_err(|e| CliError::Usage(e.to_string()))?;
-    let Some(told) = config::explain(&keys) else {
+    let Some(explanation) = config::explain(&keys) else {
         let inside = (0..keys.len()).rev().find(|n| config::explain(&keys[..*n]).is_some());
-        let place = config::path(&keys[..inside.unwrap_or(0)]);
-        let see = format!("there is nothing at that path; see `bngctl config explain {place}`");
+        let parent = config::path(&keys[..inside.unwrap_or(0)]);
+        let see = format!("no such key; see `bngctl config explain {parent}`");
         return Err(CliError::NotFound(see.trim_end().to_owned()));
     };
     if json {
-        let facts: serde_json::Map<_, _> = told
+        let facts: serde_json::Map<_, _> = explanation
             .facts
             .iter()
             .map(|(name, value)| ((*name).to_owned(), value.as_str().into()))
             .collect();
-        let members: serde_json::Map<_, _> = told
+        let members: serde_json::Map<_, _> = explanation
             .members
             .iter()
             .map(|(name, words)| (name.clone(), words.as_str().into()))
             .collect();
         return output::line(serde_json::json!({
-            "description": told.description, "kind": told.kind, "facts": facts, "members": members,
+            "description": explanation.description, "kind": explanation.kind, "facts": facts, "members": members,
         }));
     }
-    let mut text = format!("{}\n\n{}", told.description, told.kind);
-    for (name, value) in &told.facts {
+    let mut text = format!("{}\n\n{}", explanation.description, explanation.kind);
+    for (name, value) in &explanation.facts {
         text.push_str(&format!(", {name} {value}"));
     }
-    if !told.members.is_empty() {
-        let rows: Vec<(&str, String)> =
-            told.members.iter().map(|(name, words)| (name.as_str(), words.clone())).collect();
+    if !explanation.members.is_empty() {
+        let rows: Vec<(&str, String)> = explanation
+            .members
+            .iter()
+            .map(|(name, words)| (name.as_str(), words.clone()))
+            .collect();
         text.push_str(&format!("\n\n{}", output::pairs(&rows)));
     }
-    output::words(text)
+    output::text(text)
 }
 
-/// The values in which two trees differ.
+/// Collects the values that differ between two trees.
 fn differences(old: &Value, new: &Value, keys: &mut Vec<String>, all: &mut Vec<ConfigChange>) {
     if old == new {
         return;
@@ -321,7 +330,7 @@ fn differences(old: &Value, new: &Value, keys: &mut Vec<String>, all: &mut Vec<C
     }
 }
 
-fn edited(json: bool, answer: &Answer<EditResponse>) -> Result<(), CliError> {
+fn print_edit(json: bool, answer: &Answer<EditResponse>) -> Result<(), CliError> {
     output::answer(json, answer, |done| with_errors(lines(&done.changes), &done.errors))
 }
 
@@ -348,13 +357,13 @@ fn compare_text(answer: &CompareResponse) -> String {
 
 fn committed(done: &CommitResponse) -> String {
     if done.confirmed {
-        return format!("confirmed: version {} stays", done.version);
+        return format!("confirmed: version {} is permanent", done.version);
     }
-    let mut text = format!("version {} runs, {} values changed", done.version, done.count);
+    let mut text = format!("version {} committed, {} values changed", done.version, done.count);
     if !done.unchecked.is_empty() {
         let nodes = done.unchecked.join(", ");
         text.push_str(&format!(
-            "\nnot checked on {nodes}: no answer from there; it is applied when they are back"
+            "\nnot checked on {nodes}: no response; the commit is applied there on their return"
         ));
     }
     text
@@ -374,7 +383,7 @@ fn history(list: &ArchiveList) -> String {
     output::rows(&table)
 }
 
-/// Hands the candidate to the editor and loads what it leaves.
+/// Opens the candidate in the editor and loads the result.
 async fn edit(json: bool, client: &Client) -> Result<(), CliError> {
     let editor = std::env::var("VISUAL").or_else(|_| std::env::var("EDITOR"));
     let editor = editor.map_err(|_| CliError::Usage("set EDITOR to your editor".to_owned()))?;
@@ -394,23 +403,25 @@ async fn edit(json: bool, client: &Client) -> Result<(), CliError> {
         .status()
         .map_err(|e| CliError::file(program, e))?;
     if !status.success() {
-        return Err(CliError::Usage(format!("{program} ended with {status}: nothing was changed")));
+        return Err(CliError::Usage(format!(
+            "{program} exited with {status}: nothing was changed"
+        )));
     }
     let after = std::fs::read_to_string(file.path()).map_err(|e| CliError::file(file.path(), e))?;
     if after == before {
-        // What a change would be answered with, without one.
+        // With --json, print a response of the same form as after an edit.
         let present = client.config_compare().await?;
         return output::answer(json, &present, |_| "nothing was changed");
     }
-    let tree = match tree_of(&after) {
+    let tree = match parse_tree(&after) {
         Ok(tree) => tree,
         Err(error) => {
-            // One comma too many must not cost the rest.
-            let cause = format!("{error}; mend the file, then `bngctl config load` it");
+            // Keep the file, so that a syntax error does not lose the edits.
+            let cause = format!("{error}; fix the file, then `bngctl config load` it");
             let kept = file.into_temp_path().keep();
             let path = kept.map_err(|lost| CliError::file("a temporary file", lost.error))?;
             return Err(CliError::file(path, cause));
         }
     };
-    edited(json, &client.config_load(&tree).await?)
+    print_edit(json, &client.config_load(&tree).await?)
 }

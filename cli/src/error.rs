@@ -1,15 +1,17 @@
+//! Errors of `bngctl`, with their hints and exit codes.
+
 use crate::output;
 use api::{Client, ClientError};
 use std::path::PathBuf;
 use std::time::Duration;
 
-/// How long a command waits while the nodes that it can ask are starting.
-const START_WITHIN: Duration = Duration::from_secs(60);
+/// Time that a command waits for nodes that are starting.
+const STARTUP_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// Why a command did not succeed.
+/// Error of a command.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum CliError {
-    /// The API client's reason; `json` is whether the caller wants the body on its output.
+    /// An API client error; with `json`, the error body is also printed to standard output.
     #[error("{source}{}", hint(source))]
     Client { source: Box<ClientError>, json: bool },
     #[error("{path}: {cause}", path = path.display())]
@@ -18,12 +20,12 @@ pub(crate) enum CliError {
     Usage(String),
     #[error("{0}")]
     NotFound(String),
-    /// The wish was accepted but has not come true in time.
+    /// The request was accepted but did not take effect in time.
     #[error("{0}")]
     NotYet(String),
     #[error("cannot write the output: {0}")]
     Output(std::io::Error),
-    /// The reader of our output went away.
+    /// The reader of standard output closed the pipe.
     #[error("output closed")]
     OutputClosed,
 }
@@ -44,19 +46,19 @@ impl From<std::io::Error> for CliError {
     }
 }
 
-/// A client that waits for nodes which are starting, and says so.
-pub(crate) fn patient(client: &Client) -> Client {
-    client.with_patience(START_WITHIN, |text| {
-        output::remark(format!("bngctl: {text}; waiting for it"));
+/// Returns a client that waits for starting nodes and reports their progress.
+pub(crate) fn waiting_for_startup(client: &Client) -> Client {
+    client.with_patience(STARTUP_TIMEOUT, |text| {
+        output::notice(format!("bngctl: {text}; waiting for it"));
     })
 }
 
-/// What to do about it, where that is not obvious.
+/// Returns advice for errors whose remedy is not obvious.
 fn hint(e: &ClientError) -> &'static str {
     if let ClientError::Unreachable { tried } = e
         && tried.iter().any(|(_, cause)| cause.contains("certificate"))
     {
-        return "\nhint: name the cluster's authority with --ca FILE, or its fingerprint with --fingerprint SHA256; `bngctl login` remembers it";
+        return "\nhint: pass the cluster's CA certificate with --ca FILE, or its fingerprint with --fingerprint SHA256; `bngctl login` remembers it";
     }
     match e.code() {
         Some("unauthorized") => "\nhint: log in with `bngctl login`, or pass --token",
@@ -64,13 +66,13 @@ fn hint(e: &ClientError) -> &'static str {
             "\nhint: run `bngctl cluster init` or `bngctl cluster join` on that node"
         }
         Some("starting") => {
-            "\nhint: give it more time; `journalctl -u bngd` on that node shows what it does"
+            "\nhint: try again later; `journalctl -u bngd` on that node shows its progress"
         }
         _ => "",
     }
 }
 
-/// Documented in the long help of `bngctl`; scripts rely on these.
+/// Exit codes. They are documented in `bngctl --help`, and scripts rely on them.
 mod code {
     pub(super) const FAILURE: u8 = 1;
     pub(super) const USAGE: u8 = 2;
@@ -103,7 +105,7 @@ impl CliError {
         matches!(self, Self::Client { json: true, .. })
     }
 
-    /// The body of a refusal, as the node sent it.
+    /// Returns the raw body of an API error response.
     pub(crate) fn body(&self) -> Option<&str> {
         if let Self::Client { source, .. } = self
             && let ClientError::Api { raw, .. } = source.as_ref()

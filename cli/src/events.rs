@@ -1,5 +1,7 @@
+//! `bngctl events`: follows the subscriber event stream.
+
 use crate::error::CliError;
-use crate::format::octets;
+use crate::format::bytes;
 use crate::global::Global;
 use crate::output;
 use crate::session::{Service, parse_id};
@@ -9,10 +11,10 @@ use clap::{Args, Subcommand};
 
 #[derive(Subcommand)]
 pub(crate) enum EventsCommand {
-    /// Print events as they happen, until interrupted.
+    /// Print session events as they occur, until interrupted.
     ///
-    /// When the node dies that it listens to, another one is asked to go on from the last event:
-    /// none is missed, none comes twice.
+    /// If the connected node fails, the stream resumes on another node without losing or
+    /// repeating events.
     ///
     /// Examples:
     ///   bngctl events follow
@@ -24,10 +26,10 @@ pub(crate) enum EventsCommand {
 
 #[derive(Args)]
 pub(crate) struct FollowArgs {
-    /// Only these: session.up, session.changed, session.down. Repeat it, or put commas between.
+    /// Only these event types: session.up, session.changed, session.down. Repeatable or comma-separated.
     #[arg(long = "event", value_name = "EVENT", value_delimiter = ',')]
     events: Vec<api::types::event::EventKind>,
-    /// Only sessions of this kind.
+    /// Only sessions of this type.
     #[arg(long = "type", value_name = "TYPE")]
     service: Option<Service>,
     /// Only sessions of this user.
@@ -39,10 +41,10 @@ pub(crate) struct FollowArgs {
     /// Only this session.
     #[arg(long, value_name = "ID", value_parser = parse_id)]
     session: Option<SessionId>,
-    /// Begin after this event instead of now.
+    /// Start after this event ID instead of now.
     #[arg(long, value_name = "ID")]
     after: Option<EventId>,
-    /// Stop after so many events.
+    /// Exit after this many events.
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..))]
     count: Option<u64>,
 }
@@ -71,7 +73,7 @@ pub(crate) async fn run(global: &Global, command: EventsCommand) -> Result<(), C
                 left = left.map(|n| n - 1);
             }
             StreamItem::Position(_) => {}
-            StreamItem::Resync(resync) => output::remark(format!("bngctl: {}", resync.message)),
+            StreamItem::Resync(resync) => output::notice(format!("bngctl: {}", resync.message)),
         }
     }
     Ok(())
@@ -80,13 +82,13 @@ pub(crate) async fn run(global: &Global, command: EventsCommand) -> Result<(), C
 fn text(event: &SubscriberEvent) -> String {
     let data = &event.data;
     let reason = data.reason.as_deref().map_or_else(String::new, |why| format!("  {why}"));
-    let carried = data
+    let traffic = data
         .bytes_out
         .zip(data.bytes_in)
-        .map(|(received, sent)| format!("  received {}, sent {}", octets(received), octets(sent)));
-    let carried = carried.unwrap_or_default();
+        .map(|(received, sent)| format!("  received {}, sent {}", bytes(received), bytes(sent)));
+    let traffic = traffic.unwrap_or_default();
     format!(
-        "{}  {:<15}  {}  {}  {}  {}  {}  {}{reason}{carried}",
+        "{}  {:<15}  {}  {}  {}  {}  {}  {}{reason}{traffic}",
         event.timestamp,
         event.event.label(),
         data.id,

@@ -1,5 +1,7 @@
+//! `bngctl firewall`: rules, hit counters, log and GeoIP lookup.
+
 use crate::error::CliError;
-use crate::format::{maybe, time, yes};
+use crate::format::{or_dash, time, yes_no};
 use crate::global::Global;
 use crate::output;
 use api::types::firewall::{
@@ -11,43 +13,45 @@ use std::net::IpAddr;
 
 #[derive(Subcommand)]
 pub(crate) enum FirewallCommand {
-    /// Filter rules in the order of their evaluation: the first that matches decides.
+    /// List the filter rules in evaluation order; the first match applies.
     ///
-    /// Example: bngctl config set firewall.rules.smtp '{"action": "block", "protocol": "tcp", "dst_port": "25"}'
+    /// Examples:
+    ///   bngctl firewall rules
+    ///   bngctl config set firewall.rules.smtp '{"action": "block", "protocol": "tcp", "dst_port": "25"}'
     #[command(verbatim_doc_comment)]
     Rules,
-    /// Rules of address translation in the order of their evaluation.
+    /// List the NAT rules in evaluation order.
     ///
     /// Example: bngctl firewall nat
     Nat,
-    /// How many packets each rule has matched, on all data nodes together.
+    /// Show the hit counters of the rules, summed over all data nodes.
     ///
     /// Example: bngctl firewall hits
     Hits {
-        /// Of the rules of address translation, not of filter rules.
+        /// Show NAT rules instead of filter rules.
         #[arg(long)]
         nat: bool,
     },
-    /// Packets that rules have logged on all data nodes, the newest first.
+    /// Show the packets logged on all data nodes, newest first.
     ///
     /// Example: bngctl firewall log --limit 20
     Log {
-        /// At most so many, 1 to 1000.
+        /// Maximum number of entries, 1 to 1000.
         #[arg(long, default_value_t = LoggedQuery::LIMIT_DEFAULT)]
         limit: u32,
     },
-    /// The country of an address, as rules about `country:XX` see it.
+    /// Look up an address in the GeoIP database that `country:XX` rules use.
     ///
     /// Example: bngctl firewall country 198.51.100.7
     Country {
         /// An IPv4 or IPv6 address.
         address: IpAddr,
     },
-    /// Named addresses, networks and ports.
+    /// List the aliases: named lists of addresses, networks or ports.
     ///
     /// Example: bngctl firewall aliases
     Aliases,
-    /// Times of the week at which rules are in force, by `system.timezone`.
+    /// List the schedules; times are in `system.timezone`.
     ///
     /// Example: bngctl firewall schedules
     Schedules,
@@ -65,7 +69,7 @@ pub(crate) async fn run(global: &Global, command: FirewallCommand) -> Result<(),
         FirewallCommand::Hits { nat } => {
             let answer = client.hits(if nat { "nat" } else { "rules" }).await?;
             for node in &answer.data.silent {
-                output::remark(format!("{node} did not answer: its packets are missing"));
+                output::notice(format!("{node} did not respond: its counters are missing"));
             }
             output::answer(json, &answer, hit_table)
         }
@@ -76,11 +80,14 @@ pub(crate) async fn run(global: &Global, command: FirewallCommand) -> Result<(),
         }
         FirewallCommand::Country { address } => {
             output::answer(json, &client.country_of(address).await?, |found| {
-                let place = found.country.as_ref().zip(found.network.as_ref());
-                let place =
-                    place.map(|(country, network)| format!("{country}, as all of {network}"));
-                let place = place.unwrap_or_else(|| "no country".to_owned());
-                format!("{address} is in {place}, by a file of {}", time(found.built_at))
+                let location = found.country.as_ref().zip(found.network.as_ref());
+                let location =
+                    location.map(|(country, network)| format!("{country} (network {network})"));
+                let location = location.unwrap_or_else(|| "no country".to_owned());
+                format!(
+                    "{address} is in {location}, according to the GeoIP database of {}",
+                    time(found.built_at)
+                )
             })
         }
         FirewallCommand::Aliases => {
@@ -93,13 +100,13 @@ pub(crate) async fn run(global: &Global, command: FirewallCommand) -> Result<(),
     }
 }
 
-/// A choice as the API writes it.
-fn word(choice: serde_json::Result<Value>) -> String {
-    choice.ok().and_then(|word| word.as_str().map(str::to_owned)).unwrap_or_default()
+/// Returns an enum value's name in the API.
+fn enum_name(choice: serde_json::Result<Value>) -> String {
+    choice.ok().and_then(|enum_name| enum_name.as_str().map(str::to_owned)).unwrap_or_default()
 }
 
-/// Address and port of one end.
-fn end(address: &str, port: Option<&String>) -> String {
+/// Formats a source or destination.
+fn endpoint(address: &str, port: Option<&String>) -> String {
     port.map_or_else(|| address.to_owned(), |port| format!("{address} port {port}"))
 }
 
@@ -108,28 +115,29 @@ fn rule_table(rules: &[Rule]) -> String {
         "ID",
         "PRIORITY",
         "ACTION",
-        "ON",
+        "ENABLED",
         "INTERFACE",
         "PROTOCOL",
         "FROM",
         "TO",
         "SCHEDULE",
         "LABEL",
-    ]);
+    ])
+    .csv_title("ENABLED", "ON");
     for r in rules {
         table.add_row([
             r.id.clone(),
             r.priority.to_string(),
-            word(to_value(r.action)),
-            yes(r.status == RuleStatus::Active).to_owned(),
+            enum_name(to_value(r.action)),
+            yes_no(r.status == RuleStatus::Active).to_owned(),
             r.interface.as_ref().map_or_else(
                 || "-".to_owned(),
-                |interface| format!("{interface} {}", word(to_value(r.direction))),
+                |interface| format!("{interface} {}", enum_name(to_value(r.direction))),
             ),
-            word(to_value(r.protocol)),
-            end(&r.rule_match.src_addr, r.rule_match.src_port.as_ref()),
-            end(&r.rule_match.dst_addr, r.rule_match.dst_port.as_ref()),
-            maybe(r.schedule_id.as_ref()),
+            enum_name(to_value(r.protocol)),
+            endpoint(&r.rule_match.src_addr, r.rule_match.src_port.as_ref()),
+            endpoint(&r.rule_match.dst_addr, r.rule_match.dst_port.as_ref()),
+            or_dash(r.schedule_id.as_ref()),
             r.label.clone(),
         ]);
     }
@@ -141,26 +149,28 @@ fn nat_table(rules: &[NatItem]) -> String {
         "ID",
         "PRIORITY",
         "TYPE",
-        "ON",
+        "ENABLED",
         "INTERFACE",
         "PROTOCOL",
         "FROM",
         "TO",
-        "BECOMES",
+        "TRANSLATION",
         "LABEL",
-    ]);
+    ])
+    .csv_title("ENABLED", "ON")
+    .csv_title("TRANSLATION", "BECOMES");
     for r in rules {
         let target = r.redirect.address.as_deref().unwrap_or("-");
         table.add_row([
             r.id.clone(),
             r.priority.to_string(),
-            word(to_value(r.nat_type)),
-            yes(r.status == RuleStatus::Active).to_owned(),
+            enum_name(to_value(r.nat_type)),
+            yes_no(r.status == RuleStatus::Active).to_owned(),
             r.interface.clone(),
-            word(to_value(r.protocol)),
-            end(&r.src_addr, r.src_port.as_ref()),
-            end(&r.dst_addr, r.dst_port.as_ref()),
-            end(target, r.redirect.port.as_ref()),
+            enum_name(to_value(r.protocol)),
+            endpoint(&r.src_addr, r.src_port.as_ref()),
+            endpoint(&r.dst_addr, r.dst_port.as_ref()),
+            endpoint(target, r.redirect.port.as_ref()),
             r.label.clone(),
         ]);
     }
@@ -168,7 +178,7 @@ fn nat_table(rules: &[NatItem]) -> String {
 }
 
 fn hit_table(list: &RuleHitList) -> String {
-    let mut table = output::table(&["ID", "PACKETS", "OCTETS"]);
+    let mut table = output::table(&["ID", "PACKETS", "BYTES"]).csv_title("BYTES", "OCTETS");
     for (id, hit) in &list.hits {
         table.add_row([id.clone(), hit.packets.to_string(), hit.bytes.to_string()]);
     }
@@ -178,8 +188,8 @@ fn hit_table(list: &RuleHitList) -> String {
 fn log_table(packets: &[LoggedPacket]) -> String {
     let mut table =
         output::table(&["TIME", "NODE", "RULE", "ACTION", "INTERFACE", "PROTOCOL", "FROM", "TO"]);
-    let end = |address: IpAddr, port: u16| {
-        end(&address.to_string(), (port != 0).then(|| port.to_string()).as_ref())
+    let endpoint = |address: IpAddr, port: u16| {
+        endpoint(&address.to_string(), (port != 0).then(|| port.to_string()).as_ref())
     };
     for p in packets {
         table.add_row([
@@ -189,22 +199,23 @@ fn log_table(packets: &[LoggedPacket]) -> String {
             p.action.clone(),
             p.interface.clone(),
             p.protocol.clone(),
-            end(p.src_addr, p.src_port),
-            end(p.dst_addr, p.dst_port),
+            endpoint(p.src_addr, p.src_port),
+            endpoint(p.dst_addr, p.dst_port),
         ]);
     }
     output::rows(&table)
 }
 
 fn alias_table(aliases: &[Alias]) -> String {
-    let mut table = output::table(&["NAME", "TYPE", "ON", "ENTRIES", "DESCRIPTION"]);
+    let mut table = output::table(&["NAME", "TYPE", "ENABLED", "ENTRIES", "DESCRIPTION"])
+        .csv_title("ENABLED", "ON");
     for a in aliases {
         let entries = a.entries.len().to_string();
-        let on = yes(a.enabled).to_owned();
+        let enabled = yes_no(a.enabled).to_owned();
         table.add_row([
             a.name.clone(),
-            word(to_value(a.alias_type)),
-            on,
+            enum_name(to_value(a.alias_type)),
+            enabled,
             entries,
             a.description.clone(),
         ]);
@@ -213,11 +224,18 @@ fn alias_table(aliases: &[Alias]) -> String {
 }
 
 fn schedule_table(schedules: &[Schedule]) -> String {
-    let mut table = output::table(&["ID", "NAME", "ON", "TIMES", "DAYS"]);
+    let mut table =
+        output::table(&["ID", "NAME", "ENABLED", "TIMES", "DAYS"]).csv_title("ENABLED", "ON");
     for s in schedules {
         let days = if s.days_of_week.is_empty() { "all" } else { &s.days_of_week };
-        let on = yes(s.enabled).to_owned();
-        table.add_row([s.id.clone(), s.name.clone(), on, s.time_ranges.clone(), days.to_owned()]);
+        let enabled = yes_no(s.enabled).to_owned();
+        table.add_row([
+            s.id.clone(),
+            s.name.clone(),
+            enabled,
+            s.time_ranges.clone(),
+            days.to_owned(),
+        ]);
     }
     output::rows(&table)
 }

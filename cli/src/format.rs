@@ -1,6 +1,6 @@
-//! Numbers as people write them.
+//! Human-readable formatting of rates, sizes and times.
 
-/// Bits per second: `100M`, `1.5G`, `64k`, `unlimited`.
+/// Formats a rate limit in bits per second: `100M`, `1.5G`, `64k`, `unlimited`.
 pub(crate) fn rate(bps: u64) -> String {
     if bps == 0 {
         return "unlimited".to_owned();
@@ -18,14 +18,14 @@ pub(crate) fn rate(bps: u64) -> String {
     bps.to_string()
 }
 
-/// Bits per second that were measured, in two digits or so: `0`, `64k`, `1.5M`.
-pub(crate) fn pace(bps: u64) -> String {
+/// Formats a measured rate in bits per second, rounded to two significant digits: `0`, `64k`, `1.5M`.
+pub(crate) fn measured_rate(bps: u64) -> String {
     let step = 10_u64.pow(bps.checked_ilog10().unwrap_or(0).saturating_sub(1));
     if bps == 0 { "0".to_owned() } else { rate(bps.saturating_add(step / 2) / step * step) }
 }
 
-/// Octets, as people write them.
-pub(crate) fn octets(count: u64) -> String {
+/// Formats a byte count with a decimal unit.
+pub(crate) fn bytes(count: u64) -> String {
     for (unit, name) in
         [(1_000_000_000_000, "TB"), (1_000_000_000, "GB"), (1_000_000, "MB"), (1000, "kB")]
     {
@@ -37,23 +37,23 @@ pub(crate) fn octets(count: u64) -> String {
     format!("{count} B")
 }
 
-/// Seconds as hours and minutes.
+/// Formats a duration in seconds as hours and minutes.
 pub(crate) fn hours(seconds: u64) -> String {
     format!("{}:{:02}", seconds / 3600, seconds / 60 % 60)
 }
 
-/// Reads a time as this program prints it, one with the offset or the name of its zone, or seconds since 1970.
+/// Parses an ISO 8601 time, optionally with an offset or a zone name, or Unix seconds.
 pub(crate) fn parse_time(text: &str) -> Result<u64, String> {
     let seconds = text.parse().ok();
     let at = || api::types::zone::parse_time(text).map(|at| at.as_secs());
     seconds.or_else(at).ok_or_else(|| {
         format!(
-            "{text:?} is no time such as 2026-11-02T14:05:00Z or \"2026-11-02 14:05 Europe/Berlin\""
+            "{text:?} is not a time such as 2026-11-02T14:05:00Z or \"2026-11-02 14:05 Europe/Berlin\""
         )
     })
 }
 
-/// Seconds since 1970 as RFC 3339, in UTC.
+/// Formats Unix seconds as RFC 3339 in UTC.
 pub(crate) fn time(s: u64) -> String {
     let (days, rest) = (s / 86_400, s % 86_400);
     // Days since 0000-03-01, so that the leap day ends a year; 400 years have 146,097 days.
@@ -69,13 +69,13 @@ pub(crate) fn time(s: u64) -> String {
     format!("{y:04}-{m:02}-{d:02}T{h:02}:{min:02}:{s:02}Z")
 }
 
-/// A value that may be unknown.
-pub(crate) fn maybe<T: ToString>(value: Option<T>) -> String {
+/// Formats an optional value, with `-` for `None`.
+pub(crate) fn or_dash<T: ToString>(value: Option<T>) -> String {
     value.map_or_else(|| "-".to_owned(), |v| v.to_string())
 }
 
-/// `yes` or `no`.
-pub(crate) fn yes(value: bool) -> &'static str {
+/// `yes_no` or `no`.
+pub(crate) fn yes_no(value: bool) -> &'static str {
     if value { "yes" } else { "no" }
 }
 
@@ -85,7 +85,7 @@ mod tests {
     use api::model::parse_rate;
 
     #[test]
-    fn a_rate_survives_text() {
+    fn rates_round_trip() {
         let rows = [
             (0, "unlimited"),
             (1, "1"),
@@ -102,12 +102,12 @@ mod tests {
             assert_eq!(rate(bps), text);
             assert!(bps < 1000 && bps > 0 || parse_rate(text) == Ok(bps), "{text}");
         }
-        assert_eq!([0, 999, 1500, 7_040_000_000].map(octets), ["0 B", "999 B", "1.5 kB", "7.0 GB"]);
+        assert_eq!([0, 999, 1500, 7_040_000_000].map(bytes), ["0 B", "999 B", "1.5 kB", "7.0 GB"]);
         assert_eq!(hours(93_720), "26:02");
     }
 
     #[test]
-    fn a_time_is_read_as_it_is_printed_and_as_it_stands_on_the_wall() {
+    fn times_parse_in_utc_and_local_formats() {
         for text in [
             "1793628300",
             "2026-11-02T14:05:00Z",
@@ -121,7 +121,7 @@ mod tests {
     }
 
     #[test]
-    fn a_time_is_that_of_the_calendar() {
+    fn times_format_correctly_across_leap_years() {
         let rows = [
             (0, "1970-01-01T00:00:00Z"),
             (951_782_400, "2000-02-29T00:00:00Z"),

@@ -1,4 +1,4 @@
-//! The options of all commands, and the client that they describe.
+//! Global options and construction of the API client.
 
 use crate::error::{self, CliError};
 use crate::profile::Profile;
@@ -8,25 +8,25 @@ use clap::Args;
 use std::path::PathBuf;
 use std::time::Duration;
 
-/// Above the options that all commands have.
-const HEADING: &str = "Options of all commands";
+/// Help heading of the global options.
+const HEADING: &str = "Global options";
 
-/// Where a node listens that runs on this machine.
+/// URL of a node on this host.
 const URL_DEFAULT: &str = "https://127.0.0.1:8443";
 
 #[derive(Args, Clone)]
 pub(crate) struct Global {
-    /// A node; repeat it, and the next one is asked when one cannot be reached. Without it, the
-    /// nodes of the last login, else https://127.0.0.1:8443.
+    /// Node URL. Repeat it to fail over to the next node. Default: the nodes of the last login, otherwise
+    /// https://127.0.0.1:8443.
     #[arg(long, global = true, help_heading = HEADING, env = "BNGCTL_URL", value_delimiter = ',', value_name = "URL")]
     pub(crate) url: Vec<String>,
-    /// Access token or API key, instead of the one kept by `login`.
+    /// Access token or API key to use instead of the stored login.
     #[arg(long, global = true, help_heading = HEADING, env = "BNGCTL_TOKEN", hide_env_values = true)]
     token: Option<String>,
-    /// Believe nodes with a certificate of this authority (PEM file).
+    /// Verify nodes against this CA certificate (PEM file).
     #[arg(long, global = true, help_heading = HEADING, env = "BNGCTL_CA", value_name = "FILE")]
     ca: Option<PathBuf>,
-    /// Believe nodes whose authority has this SHA-256; `cluster init` prints it.
+    /// Verify nodes against this SHA-256 fingerprint of the CA, as printed by `cluster init`.
     #[arg(
         long,
         global = true,
@@ -36,26 +36,26 @@ pub(crate) struct Global {
         conflicts_with = "ca"
     )]
     fingerprint: Option<String>,
-    /// Believe anybody. For experiments: the password or token may be stolen.
+    /// Skip TLS certificate verification. For testing only: the password or token can be intercepted.
     #[arg(long, global = true, help_heading = HEADING, conflicts_with_all = ["ca", "fingerprint"])]
     insecure: bool,
-    /// Print the body of the API's answer, unchanged.
+    /// Print the API's JSON response unchanged.
     #[arg(long, global = true, help_heading = HEADING)]
     pub(crate) json: bool,
     /// Print lists as CSV.
     #[arg(long, global = true, conflicts_with = "json", help_heading = HEADING)]
     pub(crate) csv: bool,
-    /// Print only these columns of a list, by their titles.
+    /// Print only these columns of a list; comma-separated titles.
     #[arg(long, global = true, value_name = "TITLES", value_delimiter = ',', help_heading = HEADING)]
     pub(crate) columns: Vec<String>,
-    /// Seconds to wait for an answer.
+    /// Request timeout in seconds, 1 to 600.
     #[arg(long, global = true, help_heading = HEADING, value_name = "SECONDS", default_value_t = 30,
         value_parser = clap::value_parser!(u64).range(1..=600))]
     pub(crate) timeout: u64,
 }
 
 impl Global {
-    /// What the flags say about trust, if anything.
+    /// Returns the certificate verification selected by flags, if any.
     pub(crate) fn trust(&self) -> Result<Option<TlsTrust>, CliError> {
         if self.insecure {
             return Ok(Some(TlsTrust::Insecure));
@@ -68,12 +68,12 @@ impl Global {
         Ok(Some(TlsTrust::Ca { pem }))
     }
 
-    /// Whether the caller brought a token of its own.
+    /// Returns whether a token was given by flag or environment.
     pub(crate) fn has_token(&self) -> bool {
         self.token.is_some()
     }
 
-    /// Where to ask: the flags, else what the last login left.
+    /// Returns the node URLs: from the flags, else from the last login, else the default.
     pub(crate) fn urls(&self, profile: Option<&Profile>) -> Vec<String> {
         match profile {
             _ if !self.url.is_empty() => self.url.clone(),
@@ -82,12 +82,12 @@ impl Global {
         }
     }
 
-    /// A client for everything after the login.
+    /// Returns an authenticated client.
     pub(crate) fn client(&self) -> Result<Client, CliError> {
         self.client_of(vec![])
     }
 
-    /// The same, which asks these nodes and no others; all that it knows of when there are none.
+    /// Returns an authenticated client for `urls`, or for the configured nodes if `urls` is empty.
     pub(crate) fn client_of(&self, urls: Vec<String>) -> Result<Client, CliError> {
         let profile = Profile::load()?;
         let stored = profile.as_ref().map(|p| (p.token.clone(), p.trust.clone()));
@@ -102,14 +102,14 @@ impl Global {
         self.connect(urls, token, trust)
     }
 
-    /// A client for one node that belongs to no cluster yet.
+    /// Returns a client for one node that is not in a cluster yet.
     ///
-    /// Such a node has only a certificate that it made itself at its start. On this machine nobody
-    /// else can answer in its place; from elsewhere the caller must say what to believe.
+    /// Such a node has only a self-signed certificate. It is accepted on loopback, where no other host can respond; for
+    /// a remote node the caller must pass a trust option.
     pub(crate) fn bootstrap_client(&self) -> Result<Client, CliError> {
         let urls = self.urls(None);
         let [url] = urls.as_slice() else {
-            let text = "init and join are about one node: give one --url";
+            let text = "this command addresses a single node: give one --url";
             return Err(CliError::Usage(text.to_owned()));
         };
         let local = ["127.0.0.1", "localhost", "[::1]"].iter().any(|host| {
@@ -128,6 +128,6 @@ impl Global {
         trust: TlsTrust,
     ) -> Result<Client, CliError> {
         let timeout = Duration::from_secs(self.timeout);
-        Ok(error::patient(&Client::new(ClientConfig { urls, token, trust, timeout })?))
+        Ok(error::waiting_for_startup(&Client::new(ClientConfig { urls, token, trust, timeout })?))
     }
 }

@@ -1,5 +1,7 @@
+//! `bngctl group`: status, takeover history and planned failover of redundancy groups.
+
 use crate::error::CliError;
-use crate::format::{maybe, time, yes};
+use crate::format::{or_dash, time, yes_no};
 use crate::global::Global;
 use crate::output;
 use api::Client;
@@ -9,51 +11,52 @@ use api::types::{FailoverRequest, FailoverResponse, GroupStatus};
 use clap::Subcommand;
 use std::time::Duration;
 
-/// How often the group is looked at while waiting for its new owner.
+/// Polling interval while waiting for the new active node.
 const POLL: Duration = Duration::from_millis(200);
 
 #[derive(Subcommand)]
 pub(crate) enum GroupCommand {
-    /// All redundancy groups.
+    /// List the redundancy groups with their active and standby nodes.
     ///
     /// Example: bngctl group list
     List,
-    /// One group, and how ready each node is to own it.
+    /// Show a group and each node's eligibility to take over.
+    ///
+    /// The line `owner` names the active node, as in the API.
     ///
     /// Example: bngctl group show south
     Show {
-        /// Its name.
+        /// Group name.
         group: String,
     },
-    /// How groups got their owners, the newest first: planned moves, and takeovers from nodes that
-    /// failed.
+    /// List planned failovers and takeovers from failed nodes, newest first.
     ///
-    /// NO FENCE is how long no node could forward. UNHEARD is how long the former owner had been
-    /// silent: the longest that subscribers can have waited, right when its machine had died.
+    /// OUTAGE is the time during which no node could forward. MAX OUTAGE is measured from the last message of the
+    /// previous active node; it is the better figure if that node's whole host failed.
     ///
     /// Example: bngctl group takeovers south
     Takeovers {
-        /// Only of this group.
+        /// Only this group.
         #[arg(value_name = "GROUP")]
         group: Option<String>,
-        /// At most so many, 1 to 1000.
+        /// Maximum number of entries, 1 to 1000.
         #[arg(long, default_value_t = 20,
             value_parser = clap::value_parser!(u32).range(1..=i64::from(PastQuery::LIMIT_MAX)))]
         limit: u32,
     },
-    /// Give a group to another node, in order.
+    /// Fail a group over to another node (planned switchover).
     ///
     /// Examples:
     ///   bngctl group failover south
     ///   bngctl group failover south --to bng2 --wait
     #[command(verbatim_doc_comment)]
     Failover {
-        /// Its name.
+        /// Group name.
         group: String,
-        /// The node that shall own it; the best eligible one when absent.
+        /// Node to make active; default: the best eligible node.
         #[arg(long, value_name = "NODE")]
         to: Option<String>,
-        /// Wait until the new owner forwards, for --timeout seconds at most.
+        /// Wait until the new active node forwards, for at most --timeout seconds.
         #[arg(long)]
         wait: bool,
     },
@@ -82,57 +85,70 @@ pub(crate) async fn run(global: &Global, command: GroupCommand) -> Result<(), Cl
             output::answer(global.json, &answer, |done| {
                 let FailoverResponse { group, from, to, epoch, took_ms } = done;
                 let from = from.as_ref().map_or_else(String::new, |from| format!("from {from} "));
-                format!("group {group} went {from}to {to} at epoch {epoch} in {took_ms} ms")
+                format!("group {group} moved {from}to {to} at epoch {epoch} in {took_ms} ms")
             })
         }
     }
 }
 
-/// Returns when the new owner's fence is open.
+/// Waits until the new active node's fence is open.
 async fn wait_open(
     client: &Client,
     done: &FailoverResponse,
     limit: Duration,
 ) -> Result<(), CliError> {
-    let look = async {
+    let poll = async {
         loop {
             let now = client.group(&done.group).await?.data;
             if now.epoch > done.epoch {
-                let owner = maybe(now.owner);
-                let text = format!("group {} went on to {owner} meanwhile", done.group);
+                let owner = or_dash(now.owner);
+                let text = format!("group {} has since moved to {owner}", done.group);
                 return Err(CliError::NotYet(text));
             }
-            let there = now.epoch == done.epoch && now.owner.as_ref() == Some(&done.to);
-            if there && now.fence == Some(Fence::Open) {
+            let has_moved = now.epoch == done.epoch && now.owner.as_ref() == Some(&done.to);
+            if has_moved && now.fence == Some(Fence::Open) {
                 return Ok(());
             }
             tokio::time::sleep(POLL).await;
         }
     };
-    match tokio::time::timeout(limit, look).await {
+    match tokio::time::timeout(limit, poll).await {
         Ok(result) => result,
         Err(_) => {
             let (group, to) = (&done.group, &done.to);
             let s = limit.as_secs();
-            Err(CliError::NotYet(format!("{to} owns group {group} but is not open after {s} s")))
+            Err(CliError::NotYet(format!(
+                "{to} is active for group {group} but not forwarding after {s} s"
+            )))
         }
     }
 }
 
 fn takeovers(takeovers: &[Takeover]) -> String {
     let mut table = output::table(&[
-        "WHEN", "GROUP", "FROM", "TO", "EPOCH", "PLANNED", "WHY", "NO FENCE", "UNHEARD",
-    ]);
-    let ms = |ms: Option<u64>| maybe(ms.map(|ms| format!("{ms} ms")));
+        "WHEN",
+        "GROUP",
+        "FROM",
+        "TO",
+        "EPOCH",
+        "PLANNED",
+        "REASON",
+        "OUTAGE",
+        "MAX OUTAGE",
+    ])
+    .csv_title("REASON", "WHY")
+    .csv_title("OUTAGE", "NO FENCE")
+    .csv_title("MAX OUTAGE", "UNHEARD");
+    let ms = |ms: Option<u64>| or_dash(ms.map(|ms| format!("{ms} ms")));
     for t in takeovers {
         table.add_row([
             time(t.at),
             t.group.clone(),
-            maybe(t.from.as_ref()),
+            or_dash(t.from.as_ref()),
             t.to.clone(),
             t.epoch.to_string(),
-            yes(t.planned).to_owned(),
-            maybe(t.reason.as_ref()),
+            yes_no(t.planned).to_owned(),
+            or_dash(t.reason.as_ref()),
             ms(t.no_fence_ms),
             ms(t.unheard_ms),
         ]);
@@ -148,19 +164,20 @@ fn fence(fence: Option<Fence>) -> &'static str {
     }
 }
 
-/// One line per group; also part of `cluster status`.
+/// Formats one row per group; also used by `cluster status` and `top`.
 pub(crate) fn group_table(groups: &[GroupStatus]) -> String {
     let mut table = output::table(&[
         "GROUP",
         "VRID",
         "VIRTUAL MAC",
-        "OWNER",
+        "ACTIVE",
         "EPOCH",
         "FENCE",
         "PPPOE",
         "DHCP",
         "STANDBY",
-    ]);
+    ])
+    .csv_title("ACTIVE", "OWNER");
     for g in groups {
         let standby: Vec<_> = (g.nodes.iter())
             .filter(|n| n.eligible && g.owner.as_ref() != Some(&n.name))
@@ -171,7 +188,7 @@ pub(crate) fn group_table(groups: &[GroupStatus]) -> String {
             g.name.clone(),
             g.vrid.to_string(),
             g.virtual_mac.to_string(),
-            maybe(g.owner.as_ref()),
+            or_dash(g.owner.as_ref()),
             g.epoch.to_string(),
             fence(g.fence).to_owned(),
             g.sessions.pppoe.to_string(),
@@ -183,7 +200,7 @@ pub(crate) fn group_table(groups: &[GroupStatus]) -> String {
     for g in groups {
         for address in &g.strangers {
             text += &format!(
-                "\n{address} uses VRID {} of {} too: packets to subscribers get lost",
+                "\n{address} also uses VRID {} of {}: this conflict drops subscriber traffic",
                 g.vrid, g.name
             );
         }
@@ -196,20 +213,21 @@ fn show(g: &GroupStatus) -> String {
         ("group", g.name.clone()),
         ("vrid", g.vrid.to_string()),
         ("virtual mac", g.virtual_mac.to_string()),
-        ("owner", maybe(g.owner.as_ref())),
+        ("owner", or_dash(g.owner.as_ref())),
         ("epoch", g.epoch.to_string()),
         ("fence", fence(g.fence).to_owned()),
         ("revision", g.revision.to_string()),
         ("sessions", format!("{} PPPoE, {} DHCP", g.sessions.pppoe, g.sessions.dhcp)),
     ]);
-    let mut table = output::table(&["NODE", "PROGRAMMED", "ELIGIBLE", "FENCE", "WHY NOT"]);
+    let mut table = output::table(&["NODE", "PROGRAMMED", "ELIGIBLE", "FENCE", "REASON"])
+        .csv_title("REASON", "WHY NOT");
     for n in &g.nodes {
         table.add_row([
             n.name.clone(),
-            maybe(n.programmed_revision),
-            yes(n.eligible).to_owned(),
+            or_dash(n.programmed_revision),
+            yes_no(n.eligible).to_owned(),
             fence(n.fence).to_owned(),
-            maybe(n.reason.as_ref()),
+            or_dash(n.reason.as_ref()),
         ]);
     }
     format!("{head}\n\n{}", output::rows(&table))

@@ -1,5 +1,7 @@
+//! `bngctl key`: API keys.
+
 use crate::error::CliError;
-use crate::format::{maybe, time};
+use crate::format::{or_dash, time};
 use crate::global::Global;
 use crate::output;
 use api::types::{ApiKeyInfo, ApiKeyRequest};
@@ -7,13 +9,13 @@ use clap::Subcommand;
 
 #[derive(Subcommand)]
 pub(crate) enum KeyCommand {
-    /// The API keys of all users, without their text.
+    /// List the API keys of all users, without their secrets.
     ///
     /// Example: bngctl key list
     List,
-    /// Make an API key of your own. Its text is printed now and never again.
+    /// Create an API key for yourself. Its secret is printed only once.
     ///
-    /// Programs send it as `Authorization: ApiKey`; bngctl takes it in BNGCTL_TOKEN.
+    /// Clients send it as `Authorization: ApiKey`; bngctl reads it from BNGCTL_TOKEN.
     ///
     /// Examples:
     ///   bngctl key create backup
@@ -21,20 +23,20 @@ pub(crate) enum KeyCommand {
     ///   bngctl key create visitor --expires-at $(date -d '+90 days' +%s)
     #[command(verbatim_doc_comment)]
     Create {
-        /// What it is for.
+        /// Name that describes the key's purpose.
         name: String,
-        /// A permission; repeat it. Everything that you may do when absent.
+        /// Permission to grant; repeatable. Default: all of your own.
         #[arg(long, value_name = "PERMISSION")]
         allow: Vec<String>,
-        /// When it expires, in seconds since 1970; never when absent.
+        /// Expiry time in Unix seconds; default: never.
         #[arg(long, value_name = "SECONDS")]
         expires_at: Option<u64>,
     },
-    /// Make an API key worthless.
+    /// Revoke an API key.
     ///
     /// Example: bngctl key revoke 0123456789abcdef
     Revoke {
-        /// Its id.
+        /// Key ID.
         id: String,
     },
 }
@@ -50,9 +52,9 @@ pub(crate) async fn run(global: &Global, command: KeyCommand) -> Result<(), CliE
             let permissions = (!allow.is_empty()).then_some(allow);
             let request = ApiKeyRequest { name, permissions, expires_at };
             let answer = client.create_api_key(&request).await?;
-            output::answer(json, &answer, |made| made.key.expose().to_owned())?;
+            output::answer(json, &answer, |created| created.key.expose().to_owned())?;
             if !json {
-                output::remark(format!("key {}: this text is not shown again", answer.data.id));
+                output::notice(format!("key {}: the secret is not shown again", answer.data.id));
             }
             Ok(())
         }
@@ -65,7 +67,8 @@ pub(crate) async fn run(global: &Global, command: KeyCommand) -> Result<(), CliE
 }
 
 fn table(keys: &[ApiKeyInfo]) -> String {
-    let mut table = output::table(&["ID", "NAME", "OWNER", "ALLOWS", "EXPIRES", "LAST SEEN"]);
+    let mut table = output::table(&["ID", "NAME", "OWNER", "PERMISSIONS", "EXPIRES", "LAST SEEN"])
+        .csv_title("PERMISSIONS", "ALLOWS");
     for key in keys {
         let allows = key.permissions.map(|set| set.names().join(","));
         table.add_row([
@@ -73,8 +76,8 @@ fn table(keys: &[ApiKeyInfo]) -> String {
             key.name.clone(),
             key.owner.clone(),
             allows.unwrap_or_else(|| "all of its owner".to_owned()),
-            maybe(key.expires_at.map(time)),
-            maybe(key.last_used_at.map(time)),
+            or_dash(key.expires_at.map(time)),
+            or_dash(key.last_used_at.map(time)),
         ]);
     }
     output::rows(&table)

@@ -1,3 +1,5 @@
+//! `bngctl lease`: DHCP leases.
+
 use crate::error::CliError;
 use crate::format::time;
 use crate::global::Global;
@@ -11,19 +13,19 @@ use std::net::Ipv4Addr;
 
 #[derive(Subcommand)]
 pub(crate) enum LeaseCommand {
-    /// DHCP leases, with when they end.
+    /// List DHCP leases with their expiry times.
     ///
     /// Example: bngctl lease list --limit 20
     List {
-        /// At most so many, 1 to 1000.
+        /// Maximum number of entries, 1 to 1000.
         #[arg(long, default_value_t = PageQuery::LIMIT_DEFAULT,
             value_parser = clap::value_parser!(u32).range(1..=i64::from(PageQuery::LIMIT_MAX)))]
         limit: u32,
-        /// Only leases of sessions with a larger id.
+        /// Start after this session ID.
         #[arg(long, value_name = "ID", value_parser = parse_id)]
         after: Option<SessionId>,
     },
-    /// End a lease. The client is refused when it renews, and asks anew.
+    /// Terminate a lease. The client's renewal is rejected and it requests a new lease.
     ///
     /// Example: bngctl lease end 100.65.0.9
     End {

@@ -1,7 +1,7 @@
-//! Packages and power of the machine below the node that answers.
+//! `bngctl machine`: package updates and reboot of the responding node's host.
 
 use crate::error::CliError;
-use crate::format::{time, yes};
+use crate::format::{time, yes_no};
 use crate::global::Global;
 use crate::output;
 use api::types::updates::{MachineJobList, MachineOrder, PowerRequest, UpdateStatus};
@@ -9,19 +9,19 @@ use clap::Subcommand;
 
 #[derive(Subcommand)]
 pub(crate) enum MachineCommand {
-    /// Packages that have a newer version.
+    /// List the available package updates.
     ///
     /// Example: bngctl machine updates
     Updates,
-    /// What the machine has done for the API.
+    /// List the jobs that the host has run for the API.
     ///
     /// Example: bngctl machine history
     History,
-    /// Drain the node, then reboot its machine. Refused unless the cluster can do without it.
+    /// Drain the node and reboot its host. Rejected unless the cluster can run without it.
     ///
     /// Example: bngctl --url https://10.255.0.2:8443 machine reboot
     Reboot {
-        /// Also when subscribers lose their service by it, or the cluster its majority.
+        /// Reboot even if subscribers lose service or the cluster loses its quorum.
         #[arg(long)]
         force: bool,
     },
@@ -33,10 +33,10 @@ pub(crate) async fn run(global: &Global, command: MachineCommand) -> Result<(), 
         MachineCommand::Updates => output::answer(json, &client.updates().await?, updates),
         MachineCommand::History => output::answer(json, &client.machine_jobs().await?, history),
         MachineCommand::Reboot { force } => {
-            let told = |order: &MachineOrder| {
+            let message = |order: &MachineOrder| {
                 format!("node {} is drained and reboots in a moment", order.node)
             };
-            output::answer(json, &client.reboot(PowerRequest { force }).await?, told)
+            output::answer(json, &client.reboot(PowerRequest { force }).await?, message)
         }
     }
 }
@@ -49,9 +49,11 @@ fn updates(status: &UpdateStatus) -> String {
 }
 
 fn history(all: &MachineJobList) -> String {
-    let mut table = output::table(&["WHEN", "WHAT", "DONE", "DETAILS"]);
+    let mut table = output::table(&["WHEN", "ACTION", "SUCCEEDED", "DETAILS"])
+        .csv_title("ACTION", "WHAT")
+        .csv_title("SUCCEEDED", "DONE");
     for job in &all.jobs {
-        table.add_row([&time(job.at), &job.action, yes(job.is_done), &job.details]);
+        table.add_row([&time(job.at), &job.action, yes_no(job.is_done), &job.details]);
     }
     output::rows(&table)
 }

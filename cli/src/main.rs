@@ -1,4 +1,4 @@
-//! `bngctl`: shows and changes a Tandem cluster through its API.
+//! `bngctl`: the command-line client of the Tandem API.
 
 mod args;
 mod audit;
@@ -24,6 +24,8 @@ mod policy;
 mod pool;
 mod profile;
 mod radius;
+#[cfg(test)]
+mod reference;
 mod role;
 mod service;
 mod session;
@@ -46,13 +48,13 @@ use std::process::ExitCode;
 async fn main() -> ExitCode {
     let cli = Cli::parse();
     match run(cli).await {
-        // Whoever reads our output had enough of it: not a failure.
+        // A closed pipe, as with `| head`, is not a failure.
         Ok(()) | Err(CliError::OutputClosed) => ExitCode::SUCCESS,
         Err(e) => {
             if let (Some(body), true) = (e.body(), e.wants_json()) {
                 let _closed = writeln!(std::io::stdout(), "{body}");
             }
-            output::remark(format!("bngctl: {e}"));
+            output::notice(format!("bngctl: {e}"));
             ExitCode::from(e.exit_code())
         }
     }
@@ -99,7 +101,8 @@ async fn run(cli: Cli) -> Result<(), CliError> {
         Command::Completions { shell } => system::completions(shell),
         Command::Man { dir } => system::man(&dir),
     };
-    let done =
-        done.and_then(|()| output::fault().map_or(Ok(()), |text| Err(CliError::Usage(text))));
+    let done = done.and_then(|()| {
+        output::take_column_error().map_or(Ok(()), |text| Err(CliError::Usage(text)))
+    });
     done.map_err(|e| e.in_json(json))
 }

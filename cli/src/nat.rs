@@ -1,6 +1,8 @@
-use crate::cluster::clock::apart;
+//! `bngctl nat`: CGNAT port blocks and subscriber lookup.
+
+use crate::cluster::clock::offset_text;
 use crate::error::CliError;
-use crate::format::{maybe, parse_time, time};
+use crate::format::{or_dash, parse_time, time};
 use crate::global::Global;
 use crate::output;
 use crate::session::parse_id;
@@ -10,27 +12,27 @@ use api::types::network::{CgnatSession, PageQuery};
 use clap::Subcommand;
 use std::net::Ipv4Addr;
 
-/// A cluster whose time is that far off is told of.
+/// Cluster time offset, in seconds, from which a lookup prints a warning.
 const OFFSET_MIN_S: i64 = 5;
 
 #[derive(Subcommand)]
 pub(crate) enum NatCommand {
-    /// Sessions behind NAT, with their public addresses and ports.
+    /// List CGNAT sessions with their public addresses and port blocks.
     ///
     /// Example: bngctl nat list --limit 20
     List {
-        /// At most so many, 1 to 1000.
+        /// Maximum number of entries, 1 to 1000.
         #[arg(long, default_value_t = PageQuery::LIMIT_DEFAULT,
             value_parser = clap::value_parser!(u32).range(1..=i64::from(PageQuery::LIMIT_MAX)))]
         limit: u32,
-        /// Only sessions with a larger id.
+        /// Start after this session ID.
         #[arg(long, value_name = "ID", value_parser = parse_id)]
         after: Option<SessionId>,
     },
-    /// Who has, or had, a public address and port.
+    /// Find the subscriber who has, or had, a public address and port.
     ///
-    /// The cluster remembers the last 65,536 sessions behind NAT that have ended; the remark below
-    /// the table says since when.
+    /// The cluster keeps the last 65,536 ended CGNAT sessions. A note below the table shows
+    /// how far back they reach.
     ///
     /// Examples:
     ///   bngctl nat lookup 203.0.113.17 40123
@@ -39,10 +41,9 @@ pub(crate) enum NatCommand {
     Lookup {
         /// The public address.
         address: Ipv4Addr,
-        /// The port; everybody behind the address when absent.
+        /// The public port; default: all subscribers behind the address.
         port: Option<u16>,
-        /// When: as times are printed here, with the zone of a local one, or in seconds since 1970;
-        /// now and ever when absent.
+        /// Time of use: ISO 8601 (UTC unless followed by an offset or zone name) or Unix seconds. Default: any time.
         #[arg(long, value_name = "TIME", value_parser = parse_time)]
         at: Option<u64>,
     },
@@ -61,19 +62,23 @@ pub(crate) async fn run(global: &Global, command: NatCommand) -> Result<(), CliE
             let answer = client.nat_holders(address, NatQuery { port, at }).await?;
             output::answer(global.json, &answer, |found| holders(&found.holders))?;
             if let Some(since) = answer.data.known_since {
-                output::remark(format!("sessions that ended before {} are forgotten", time(since)));
+                output::notice(format!(
+                    "sessions that ended before {} are not retained",
+                    time(since)
+                ));
             }
-            // A wrong answer here names the wrong person. A node that does not know the question is older.
+            // A wrong cluster time would identify the wrong subscriber, so warn. Older nodes lack this endpoint; ignore
+            // errors.
             let clock = client.clock().await.ok().and_then(|clock| clock.data.offset_s);
             if let Some(offset_s) = clock.filter(|s| s.abs() >= OFFSET_MIN_S) {
-                output::remark(format!(
-                    "careful: the cluster's time is {}, and all times here go by it (`bngctl cluster clock`)",
-                    apart(Some(-offset_s))
+                output::notice(format!(
+                    "warning: the cluster's time is {}, and all times shown are based on it (`bngctl cluster clock`)",
+                    offset_text(Some(-offset_s))
                 ));
             }
             if answer.data.holders.is_empty() && !global.json {
                 return Err(CliError::NotFound(format!(
-                    "nobody is known to have had {address} then"
+                    "no subscriber is known to have used {address} at that time"
                 )));
             }
             Ok(())
@@ -105,7 +110,7 @@ fn holders(holders: &[NatHolder]) -> String {
             h.private_ip.to_string(),
             format!("{}-{}", h.first_port, h.last_port),
             time(h.from),
-            maybe(h.until.map(time)),
+            or_dash(h.until.map(time)),
             h.id.to_string(),
         ]);
     }

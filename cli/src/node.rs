@@ -1,3 +1,5 @@
+//! `bngctl node`: drain, undrain and rejoin.
+
 use crate::cluster::{Bootstrap, resolve};
 use crate::error::CliError;
 use crate::global::Global;
@@ -8,44 +10,42 @@ use api::types::operations::{Drained, RejoinRequest};
 use clap::Subcommand;
 use std::time::Duration;
 
-/// How often the cluster is looked at while a node is drained.
+/// Polling interval while a node drains.
 const POLL: Duration = Duration::from_millis(200);
 
 #[derive(Subcommand)]
 pub(crate) enum NodeCommand {
-    /// Take a node out of service for maintenance: its groups and the lead go to others and do not
-    /// come back.
+    /// Drain a node for maintenance: move its groups and Raft leadership to other nodes.
     ///
-    /// It holds until `undrain`, also over restarts and changes of the leader. Only when no other
-    /// node can serve a group does the drained one go on. Waits for --timeout seconds at most until
-    /// nothing is left on the node.
+    /// The node stays drained until `undrain`, across restarts and leader changes. It serves a group only if no other
+    /// node can. The command waits at most --timeout seconds for the moves to finish.
     ///
     /// Example: bngctl node drain bng2 && ssh bng2 systemctl restart bngd && bngctl node undrain bng2
     Drain {
-        /// Its name or id.
+        /// Node name or ID.
         node: String,
         /// Do not wait until its groups have moved.
         #[arg(long)]
         no_wait: bool,
     },
-    /// End the maintenance of a node: it may own groups and lead again.
+    /// Return a drained node to service.
     ///
-    /// Groups move back by themselves only if they have `preempt`.
+    /// Only groups with `preempt` fail back automatically.
     ///
     /// Example: bngctl node undrain bng2
     Undrain {
-        /// Its name or id.
+        /// Node name or ID.
         node: String,
     },
-    /// Let this node come back when its store is damaged, or its storage key lost.
+    /// Rejoin the cluster after this node's store is damaged or its storage key is lost.
     ///
-    /// Run it on that node. The members take its former self out, and it joins under a new id and
-    /// copies everything from them. A token is needed only when the node is no member any more:
-    /// make it on a member with `bngctl cluster token --name NODE --replace`.
+    /// Run it on that node. The cluster removes the old membership, and the node joins with a new ID and replicates the
+    /// state again. A token is needed only if the node has already been removed: create it on a member with `bngctl
+    /// cluster token --name NODE --replace`.
     ///
     /// Example: bngctl node rejoin
     Rejoin {
-        /// A join token with `--replace`.
+        /// A join token created with `--replace`.
         #[arg(long)]
         token: Option<String>,
         #[command(flatten)]
@@ -60,12 +60,13 @@ pub(crate) async fn run(global: &Global, command: NodeCommand) -> Result<(), Cli
             let id = resolve(&client, &node).await?;
             let answer = client.drain(id, true).await?;
             if !no_wait {
-                wait_empty(&client, &answer.data, Duration::from_secs(global.timeout)).await?;
+                wait_drained(&client, &answer.data, Duration::from_secs(global.timeout)).await?;
             }
             output::answer(global.json, &answer, |done| {
-                let left = if no_wait { "hands over" } else { "is drained and has handed over" };
+                let left =
+                    if no_wait { "is handing over" } else { "is drained and has handed over" };
                 match done.owns.as_slice() {
-                    [] => format!("{} is drained; it owned no group", done.name),
+                    [] => format!("{} is drained; it was not active for any group", done.name),
                     groups => format!("{} {left} {}", done.name, groups.join(", ")),
                 }
             })
@@ -74,9 +75,7 @@ pub(crate) async fn run(global: &Global, command: NodeCommand) -> Result<(), Cli
             let client = global.client()?;
             let id = resolve(&client, &node).await?;
             let answer = client.drain(id, false).await?;
-            output::answer(global.json, &answer, |done| {
-                format!("{} may own groups and lead again", done.name)
-            })
+            output::answer(global.json, &answer, |done| format!("{} is back in service", done.name))
         }
         NodeCommand::Rejoin { token, bootstrap } => {
             let request = RejoinRequest { token: token.map(Secret::new) };
@@ -84,25 +83,27 @@ pub(crate) async fn run(global: &Global, command: NodeCommand) -> Result<(), Cli
             let answer = client.rejoin(&request, &bootstrap.token()?).await?;
             output::answer(global.json, &answer, |done| {
                 let (cluster, id) = (&done.cluster_id, done.node_id);
-                format!("back in cluster {cluster} as node {id}; it copies the log and then votes")
+                format!(
+                    "back in cluster {cluster} as node {id}; it becomes a voter after replicating the Raft log"
+                )
             })
         }
     }
 }
 
-/// Returns when the node owns no group and does not lead.
-async fn wait_empty(client: &Client, done: &Drained, limit: Duration) -> Result<(), CliError> {
+/// Waits until the node is neither active for a group nor the Raft leader.
+async fn wait_drained(client: &Client, done: &Drained, limit: Duration) -> Result<(), CliError> {
     let mut left = done.owns.clone();
-    let look = async {
+    let poll = async {
         loop {
             let now = client.cluster().await?.data;
             let owned = |name: &String| {
                 now.groups.iter().any(|g| g.name == *name && g.owner.as_ref() == Some(&done.name))
             };
-            for gone in left.extract_if(.., |group| !owned(group)) {
+            for moved in left.extract_if(.., |group| !owned(group)) {
                 let owner =
-                    now.groups.iter().find(|g| g.name == gone).and_then(|g| g.owner.clone());
-                output::remark(format!("{gone} went to {}", owner.unwrap_or_default()));
+                    now.groups.iter().find(|g| g.name == moved).and_then(|g| g.owner.clone());
+                output::notice(format!("{moved} moved to {}", owner.unwrap_or_default()));
             }
             if left.is_empty() && now.leader.as_ref() != Some(&done.name) {
                 return Ok::<_, CliError>(());
@@ -110,18 +111,18 @@ async fn wait_empty(client: &Client, done: &Drained, limit: Duration) -> Result<
             tokio::time::sleep(POLL).await;
         }
     };
-    if let Ok(result) = tokio::time::timeout(limit, look).await {
+    if let Ok(result) = tokio::time::timeout(limit, poll).await {
         return result;
     }
     let name = &done.name;
     Err(CliError::NotYet(if left.is_empty() {
         format!(
-            "{name} is drained but still leads: no other member can; see `bngctl cluster status`"
+            "{name} is drained but still the leader: no other member can take over; see `bngctl cluster status`"
         )
     } else {
         let groups = left.join(", ");
         format!(
-            "{name} is drained but still owns {groups}: nobody else can; see `bngctl group show`"
+            "{name} is drained but still active for {groups}: no other node is eligible; see `bngctl group show`"
         )
     }))
 }

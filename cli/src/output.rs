@@ -1,5 +1,7 @@
-//! The only place that writes to the output, so that a closed pipe is an error and no panic, and that no text of others, such as a
-//! comment or the name of a host, gives orders to the terminal.
+//! All terminal output: tables, CSV and plain text.
+//!
+//! Writing in one place turns a closed pipe into an error instead of a panic, and escapes control characters in
+//! untrusted text such as comments and host names.
 
 use crate::error::CliError;
 use api::Answer;
@@ -8,16 +10,16 @@ use std::fmt::Display;
 use std::io::Write;
 use std::sync::{Mutex, OnceLock, PoisonError};
 
-/// Whether a terminal would do something else with it than show it: move, colour, or turn the direction of what follows.
-fn is_order(c: char) -> bool {
+/// Returns whether a terminal would interpret `c` instead of displaying it: cursor movement, colour or text direction.
+fn is_terminal_control(c: char) -> bool {
     c.is_control()
         || matches!(c, '\u{61c}' | '\u{200e}' | '\u{200f}' | '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
 }
 
-fn written_out(text: &str, is_kept: impl Fn(char) -> bool) -> String {
+fn escape(text: &str, is_kept: impl Fn(char) -> bool) -> String {
     let mut out = String::with_capacity(text.len());
     for c in text.chars() {
-        if is_order(c) && !is_kept(c) {
+        if is_terminal_control(c) && !is_kept(c) {
             out.extend(c.escape_default());
         } else {
             out.push(c);
@@ -26,34 +28,34 @@ fn written_out(text: &str, is_kept: impl Fn(char) -> bool) -> String {
     out
 }
 
-/// One line of text for people: orders to the terminal are written out, as `\u{1b}`, and so are ends of lines.
+/// Escapes control characters, including line breaks, as in `\u{1b}`.
 pub(crate) fn plain(text: &str) -> String {
-    written_out(text, |_| false)
+    escape(text, |_| false)
 }
 
-/// The same for text of several lines.
+/// Like [`plain`], but keeps line breaks.
 pub(crate) fn plain_lines(text: &str) -> String {
-    written_out(text, |c| c == '\n')
+    escape(text, |c| c == '\n')
 }
 
-/// Prints the body of the answer with `--json`, else what `text` makes of it.
+/// Prints the response body with `--json`, otherwise the result of `format`.
 pub(crate) fn answer<T, D: Display>(
     json: bool,
     answer: &Answer<T>,
-    text: impl FnOnce(&T) -> D,
+    format: impl FnOnce(&T) -> D,
 ) -> Result<(), CliError> {
-    if json { line(&answer.body) } else { words(text(&answer.data)) }
+    if json { line(&answer.body) } else { text(format(&answer.data)) }
 }
 
-/// Prints text for people.
-pub(crate) fn words(text: impl Display) -> Result<(), CliError> {
+/// Prints human-readable text with control characters escaped.
+pub(crate) fn text(text: impl Display) -> Result<(), CliError> {
     line(plain_lines(&text.to_string()))
 }
 
-/// Prints one text as it is, for programs, and ends the line.
+/// Prints machine-readable text unescaped, followed by a newline.
 pub(crate) fn line(text: impl Display) -> Result<(), CliError> {
     let mut out = std::io::stdout().lock();
-    // Formatted first: a formatter turns the kind of an I/O error into a panic or nothing.
+    // Format first: writing through a formatter loses the I/O error's kind, or panics.
     let text = format!("{text}");
     out.write_all(text.trim_end().as_bytes())?;
     out.write_all(b"\n")?;
@@ -61,67 +63,82 @@ pub(crate) fn line(text: impl Display) -> Result<(), CliError> {
     Ok(())
 }
 
-/// Says how to get the next page of a list, if there is one.
+/// Prints a hint for fetching the next page, if there is one.
 pub(crate) fn more(next: Option<impl Display>) {
     if let Some(next) = next {
-        remark(format!("there are more: --after {next}"));
+        notice(format!("there are more: --after {next}"));
     }
 }
 
-/// Prints a remark that is not part of the output.
-pub(crate) fn remark(text: impl Display) {
+/// Prints a notice to standard error.
+pub(crate) fn notice(text: impl Display) {
     let _closed = writeln!(std::io::stderr(), "{}", plain_lines(&text.to_string()));
 }
 
-/// How lists are printed.
+/// Output options for lists.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Style {
-    /// As CSV.
+    /// Print CSV instead of a table.
     pub(crate) csv: bool,
     /// Only these columns, in this order; all when empty.
     pub(crate) columns: Vec<String>,
 }
 
 static STYLE: OnceLock<Style> = OnceLock::new();
-/// What the caller has wished of the last list and cannot have.
-static FAULT: Mutex<Option<String>> = Mutex::new(None);
-/// How wide the columns of the last table were.
+/// Error from an invalid `--columns` value, reported when the command ends.
+static COLUMN_ERROR: Mutex<Option<String>> = Mutex::new(None);
+/// Column widths of the previous page, to align the next one.
 static WIDTHS: Mutex<Vec<usize>> = Mutex::new(Vec::new());
 
-/// Sets how lists are printed, before there are any.
+/// Sets the list output options; call it once, before any output.
 pub(crate) fn set_style(style: Style) {
     let _is_first = STYLE.set(style);
 }
 
-/// A column that was asked for and that the list does not have.
-pub(crate) fn fault() -> Option<String> {
-    FAULT.lock().unwrap_or_else(PoisonError::into_inner).take()
+/// Takes the error about an unknown column, if there was one.
+pub(crate) fn take_column_error() -> Option<String> {
+    COLUMN_ERROR.lock().unwrap_or_else(PoisonError::into_inner).take()
 }
 
-/// Rows below a heading.
+/// A list with column titles.
 pub(crate) struct Table {
     heading: Vec<String>,
+    /// The titles that scripts rely on: the same as `heading`, except where set by [`Table::csv_title`].
+    csv_heading: Vec<String>,
     rows: Vec<Vec<String>>,
-    goes_on: bool,
+    is_continuation: bool,
 }
 
 impl Table {
-    /// Adds a row. A cell stays on its line, whatever is in it.
+    /// Gives the column `title` another title in CSV, which `--columns` accepts too. A renamed column keeps its released
+    /// title this way.
+    ///
+    /// # Panics
+    /// If the table has no column `title`.
+    pub(crate) fn csv_title(mut self, title: &str, csv_title: &str) -> Self {
+        let column = self.heading.iter().position(|heading| heading == title);
+        self.csv_heading[column.expect("the caller names one of its own columns")] =
+            csv_title.to_owned();
+        self
+    }
+
+    /// Adds a row, escaping control characters so that each cell stays on one line.
     pub(crate) fn add_row<T: Display>(&mut self, cells: impl IntoIterator<Item = T>) {
         self.rows.push(cells.into_iter().map(|cell| plain(&cell.to_string())).collect());
     }
 
-    /// Prints no heading: the table goes on with the one before.
-    pub(crate) fn continued(&mut self, goes_on: bool) {
-        self.goes_on = goes_on;
+    /// Marks the table as a continuation of the previous page, which omits the heading.
+    pub(crate) fn continued(&mut self, is_continuation: bool) {
+        self.is_continuation = is_continuation;
     }
 
-    /// The places of the columns that are wanted.
-    fn wanted(&self, style: &Style) -> Result<Vec<usize>, String> {
+    /// Returns the indexes of the columns selected by `--columns`, which accepts both titles of a column.
+    fn selected(&self, style: &Style) -> Result<Vec<usize>, String> {
         let key = |name: &str| name.to_lowercase().replace(['_', '-'], " ");
         let find = |name: &String| {
-            let at = self.heading.iter().position(|heading| key(heading) == key(name.trim()));
-            at.ok_or_else(|| {
+            let position =
+                |titles: &[String]| titles.iter().position(|title| key(title) == key(name.trim()));
+            position(&self.csv_heading).or_else(|| position(&self.heading)).ok_or_else(|| {
                 let all = self.heading.join(", ").to_lowercase();
                 format!("there is no column {name:?}; there are {all}")
             })
@@ -144,31 +161,34 @@ impl Table {
     }
 
     fn render(&self, style: &Style) -> Result<String, String> {
-        let wanted = self.wanted(style)?;
+        let selected = self.selected(style)?;
         let pick = |cells: &Vec<String>| -> Vec<String> {
-            wanted.iter().map(|at| cells.get(*at).cloned().unwrap_or_default()).collect()
+            selected.iter().map(|at| cells.get(*at).cloned().unwrap_or_default()).collect()
         };
         let (heading, mut rows) =
             (pick(&self.heading), self.rows.iter().map(pick).collect::<Vec<_>>());
         if style.csv {
-            return Ok(Self::csv((!self.goes_on).then_some(&heading), &rows));
+            return Ok(Self::csv(
+                (!self.is_continuation).then_some(&pick(&self.csv_heading)),
+                &rows,
+            ));
         }
         let mut widths = WIDTHS.lock().unwrap_or_else(PoisonError::into_inner);
         let mut table = comfy_table::Table::new();
         table.load_preset(presets::NOTHING).set_content_arrangement(ContentArrangement::Disabled);
-        if self.goes_on {
-            // The columns stand below those of the page before.
+        if self.is_continuation {
+            // Align the columns with the previous page.
             for (cell, width) in rows.first_mut().into_iter().flatten().zip(widths.iter()) {
                 *cell = format!("{cell:width$}");
             }
         } else {
             table.set_header(heading.clone());
         }
-        let wide = |at: usize| {
+        let width_of = |at: usize| {
             let cells = rows.iter().chain([&heading]).filter_map(|row| row.get(at));
             cells.map(|cell| cell.chars().count()).max().unwrap_or(0)
         };
-        *widths = (0..heading.len()).map(wide).collect();
+        *widths = (0..heading.len()).map(width_of).collect();
         table.add_rows(rows);
         for column in table.column_iter_mut() {
             column.set_padding((0, 2));
@@ -178,13 +198,13 @@ impl Table {
     }
 }
 
-/// A table with a heading and no lines: easy to read, cut and grep.
+/// Creates a borderless table, which is easy to read, cut and grep.
 pub(crate) fn table(heading: &[&str]) -> Table {
-    let heading = heading.iter().map(|name| (*name).to_owned()).collect();
-    Table { heading, rows: Vec::new(), goes_on: false }
+    let heading: Vec<_> = heading.iter().map(|name| (*name).to_owned()).collect();
+    Table { csv_heading: heading.clone(), heading, rows: Vec::new(), is_continuation: false }
 }
 
-/// Names and values below each other.
+/// Formats aligned name-value lines.
 pub(crate) fn pairs(pairs: &[(&str, String)]) -> String {
     let width = pairs.iter().map(|(name, _)| name.len()).max().unwrap_or(0);
     let lines: Vec<_> =
@@ -192,21 +212,21 @@ pub(crate) fn pairs(pairs: &[(&str, String)]) -> String {
     lines.join("\n")
 }
 
-/// Whether lists are printed for programs and spreadsheets.
+/// Returns whether `--csv` is set.
 pub(crate) fn is_csv() -> bool {
     STYLE.get().is_some_and(|style| style.csv)
 }
 
-/// A table as CSV, whatever the caller wants.
+/// Formats a table as CSV regardless of the output options.
 pub(crate) fn csv(table: &Table) -> String {
-    Table::csv((!table.goes_on).then_some(&table.heading), &table.rows)
+    Table::csv((!table.is_continuation).then_some(&table.csv_heading), &table.rows)
 }
 
-/// A table as the caller wants it, without blanks at the ends of its lines.
+/// Formats a table according to the output options, without trailing spaces.
 pub(crate) fn rows(table: &Table) -> String {
     let style = STYLE.get().cloned().unwrap_or_default();
-    table.render(&style).unwrap_or_else(|fault| {
-        *FAULT.lock().unwrap_or_else(PoisonError::into_inner) = Some(fault);
+    table.render(&style).unwrap_or_else(|error| {
+        *COLUMN_ERROR.lock().unwrap_or_else(PoisonError::into_inner) = Some(error);
         String::new()
     })
 }
@@ -216,7 +236,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn text_of_others_is_shown_and_not_obeyed() {
+    fn control_characters_in_untrusted_text_are_escaped() {
         let title = "\u{1b}]0;owned\u{7}";
         let mut list = table(&["NAME", "COMMENT"]);
         list.add_row(["ann", title]);
@@ -231,7 +251,23 @@ mod tests {
     }
 
     #[test]
-    fn a_list_for_a_spreadsheet_has_the_columns_that_were_asked_for() {
+    fn a_renamed_column_keeps_its_old_title_for_selection_and_in_csv() {
+        let mut list = table(&["NODE", "OUTAGE"]).csv_title("OUTAGE", "NO FENCE");
+        list.add_row(["bng1", "12 ms"]);
+        let render = |csv: bool, columns: &[&str]| {
+            let columns = columns.iter().map(|name| (*name).to_owned()).collect();
+            list.render(&Style { csv, columns }).unwrap()
+        };
+        for name in ["outage", "no fence", "no_fence", "NO-FENCE"] {
+            assert_eq!(render(false, &[name]), "OUTAGE\n12 ms", "{name}");
+            assert_eq!(render(true, &[name]), "no_fence\n12 ms", "{name}");
+        }
+        assert_eq!(render(true, &[]), "node,no_fence\nbng1,12 ms");
+        assert_eq!(csv(&list), "node,no_fence\nbng1,12 ms");
+    }
+
+    #[test]
+    fn csv_has_only_the_selected_columns() {
         let mut list = table(&["USER", "LAST SEEN", "NOTE"]);
         list.add_row(["ann", "today", "=1+1"]);
         list.add_row(["bob", "-", "a, \"b\""]);
@@ -239,8 +275,8 @@ mod tests {
         let style = Style { csv: true, columns: columns(&["note", "last-seen"]) };
         let text = "note,last_seen\n'=1+1,today\n\"a, \"\"b\"\"\",'-";
         assert_eq!(list.render(&style).unwrap(), text);
-        let fault = list.render(&Style { csv: false, columns: columns(&["colour"]) }).unwrap_err();
-        assert_eq!(fault, "there is no column \"colour\"; there are user, last seen, note");
+        let error = list.render(&Style { csv: false, columns: columns(&["colour"]) }).unwrap_err();
+        assert_eq!(error, "there is no column \"colour\"; there are user, last seen, note");
         list.continued(true);
         assert_eq!(
             list.render(&Style { csv: false, columns: columns(&["user"]) }).unwrap(),

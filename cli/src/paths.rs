@@ -1,4 +1,5 @@
-//! Paths of the configuration as arguments: any is taken, and shells complete those that need no name of yours.
+//! Argument parser for configuration paths. It accepts any text, and offers the paths without user-chosen keys for
+//! shell completion.
 
 use api::types::config;
 use clap::builder::{PossibleValue, StringValueParser, TypedValueParser};

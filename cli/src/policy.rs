@@ -1,5 +1,7 @@
+//! `bngctl policy`: static subscribers, bindings and bans.
+
 use crate::error::CliError;
-use crate::format::{maybe, rate, time, yes};
+use crate::format::{or_dash, rate, time, yes_no};
 use crate::global::Global;
 use crate::output;
 use api::ReadLevel;
@@ -11,44 +13,45 @@ use std::net::Ipv4Addr;
 
 #[derive(Subcommand)]
 pub(crate) enum PolicyCommand {
-    /// Static subscribers, and DHCP clients that are not allowed or have a rate of their own.
+    /// List static subscribers, and DHCP clients that are blocked or have their own rate.
     ///
     /// Example: bngctl policy list
     List,
-    /// Sources in an IPoE network that belong to no subscriber.
+    /// List unknown hosts: sources in an IPoE network that belong to no subscriber.
     ///
     /// Example: bngctl policy waiting
     Waiting,
-    /// Let an address in; an unknown one becomes a static subscriber.
+    /// Allow an address; an unknown one becomes a static subscriber.
     ///
     /// Example: bngctl policy allow 100.65.0.9
     Allow {
-        /// Its address.
+        /// IPv4 address of the subscriber.
         address: Ipv4Addr,
     },
-    /// Drop everything of a static subscriber or a DHCP client, over any number of leases.
+    /// Block all traffic of a static subscriber or DHCP client; persists across leases.
     ///
     /// Example: bngctl policy disallow 100.65.0.9
     Disallow {
-        /// Its address.
+        /// IPv4 address of the subscriber.
         address: Ipv4Addr,
     },
-    /// Forget a static subscriber.
+    /// Remove a static subscriber.
     ///
     /// Example: bngctl policy remove 100.65.0.9
     Remove {
-        /// Its address.
+        /// IPv4 address of the subscriber.
         address: Ipv4Addr,
     },
-    /// Bind an address to a MAC address, to a port with VLANs, or to both: packets from elsewhere
-    /// are dropped.
+    /// Bind an address to a MAC address, to a port and VLANs, or to both.
+    ///
+    /// Packets with that source address from anywhere else are dropped.
     ///
     /// Examples:
     ///   bngctl policy bind 100.65.0.9 02:00:00:00:00:01
     ///   bngctl policy bind 100.65.0.9 --line port1.200
     #[command(verbatim_doc_comment)]
     Bind {
-        /// Its address.
+        /// IPv4 address of the subscriber.
         address: Ipv4Addr,
         /// The only MAC address that may use it.
         #[arg(required_unless_present = "line")]
@@ -57,30 +60,30 @@ pub(crate) enum PolicyCommand {
         #[arg(long, value_name = "INTERFACE")]
         line: Option<Line>,
     },
-    /// Lift the binding of an address to a MAC address, or to a port.
+    /// Remove an address's MAC binding or, with --line, its port binding.
     ///
     /// Example: bngctl policy unbind 100.65.0.9 --line
     Unbind {
-        /// Its address.
+        /// IPv4 address of the subscriber.
         address: Ipv4Addr,
-        /// The binding to a port with VLANs.
+        /// Remove the port and VLAN binding instead of the MAC binding.
         #[arg(long)]
         line: bool,
     },
-    /// Change the rates of the session that has an address.
+    /// Set the rate limits of the session with this address.
     ///
     /// Example: bngctl policy shape 100.65.0.9 --down 100M --up 20M
     Shape {
-        /// Its address.
+        /// IPv4 address of the subscriber.
         address: Ipv4Addr,
-        /// Towards the subscriber, such as 100M; 0 for unlimited.
+        /// Download rate in bits per second, such as 100M; 0 is unlimited.
         #[arg(long, value_parser = parse_rate)]
         down: u64,
-        /// From the subscriber.
+        /// Upload rate in bits per second, such as 20M; 0 is unlimited.
         #[arg(long, value_parser = parse_rate)]
         up: u64,
     },
-    /// Bans in force.
+    /// List the active bans.
     ///
     /// Example: bngctl policy bans
     Bans,
@@ -90,7 +93,7 @@ pub(crate) enum PolicyCommand {
     Ban {
         /// An address, or a network.
         network: Ipv4Net,
-        /// Only its ICMP.
+        /// Drop only ICMP.
         #[arg(long)]
         icmp: bool,
     },
@@ -100,7 +103,7 @@ pub(crate) enum PolicyCommand {
     Unban {
         /// The network, as it was banned.
         network: Ipv4Net,
-        /// The ban of its ICMP.
+        /// Lift the ICMP-only ban.
         #[arg(long)]
         icmp: bool,
     },
@@ -121,11 +124,11 @@ pub(crate) async fn run(global: &Global, command: PolicyCommand) -> Result<(), C
         }
         PolicyCommand::Allow { address } => {
             let answer = client.allow(address, true).await?;
-            output::answer(global.json, &answer, said)
+            output::answer(global.json, &answer, summary)
         }
         PolicyCommand::Disallow { address } => {
             let answer = client.allow(address, false).await?;
-            output::answer(global.json, &answer, said)
+            output::answer(global.json, &answer, summary)
         }
         PolicyCommand::Remove { address } => {
             let answer = client.remove_static(address).await?;
@@ -140,7 +143,7 @@ pub(crate) async fn run(global: &Global, command: PolicyCommand) -> Result<(), C
                 (None, Some(answer)) => answer,
                 (line, _) => client.bind_line(address, line).await?,
             };
-            output::answer(global.json, &answer, said)
+            output::answer(global.json, &answer, summary)
         }
         PolicyCommand::Unbind { address, line } => {
             let answer = if line {
@@ -148,7 +151,7 @@ pub(crate) async fn run(global: &Global, command: PolicyCommand) -> Result<(), C
             } else {
                 client.bind(address, None).await?
             };
-            output::answer(global.json, &answer, said)
+            output::answer(global.json, &answer, summary)
         }
         PolicyCommand::Shape { address, down, up } => {
             let answer =
@@ -172,7 +175,7 @@ pub(crate) async fn run(global: &Global, command: PolicyCommand) -> Result<(), C
     }
 }
 
-fn said(s: &IpoeSubscriber) -> String {
+fn summary(s: &IpoeSubscriber) -> String {
     let mac = s.bound_mac.map(|mac| mac.to_string());
     let bound: Vec<_> = mac.into_iter().chain(s.bound_interface.clone()).collect();
     let bound = if bound.is_empty() {
@@ -191,7 +194,7 @@ fn scope_name(scope: BanScope) -> &'static str {
 }
 
 fn banned(done: &BanChanged) -> String {
-    let what = if done.banned { "banned" } else { "not banned any more" };
+    let what = if done.banned { "banned" } else { "unbanned" };
     format!("{} ({}) {what}", done.network, scope_name(done.scope))
 }
 
@@ -212,11 +215,11 @@ fn subscriber_table(subscribers: &[IpoeSubscriber]) -> String {
         table.add_row([
             s.ip_address.to_string(),
             s.session_type.to_string(),
-            yes(s.allowed).to_owned(),
+            yes_no(s.allowed).to_owned(),
             s.state.clone(),
-            maybe(s.mac_address),
-            yes(s.bound_mac.is_some() || s.bound_interface.is_some()).to_owned(),
-            maybe(s.interface.as_ref()),
+            or_dash(s.mac_address),
+            yes_no(s.bound_mac.is_some() || s.bound_interface.is_some()).to_owned(),
+            or_dash(s.interface.as_ref()),
             s.group.clone(),
             rate(s.rate_down),
             rate(s.rate_up),
@@ -226,7 +229,10 @@ fn subscriber_table(subscribers: &[IpoeSubscriber]) -> String {
 }
 
 fn waiting_table(sources: &[WaitingSource]) -> String {
-    let mut table = output::table(&["ADDRESS", "MAC", "INTERFACE", "GROUP", "FIRST", "LAST"]);
+    let mut table =
+        output::table(&["ADDRESS", "MAC", "INTERFACE", "GROUP", "FIRST SEEN", "LAST SEEN"])
+            .csv_title("FIRST SEEN", "FIRST")
+            .csv_title("LAST SEEN", "LAST");
     for s in sources {
         table.add_row([
             s.ip_address.to_string(),

@@ -1,3 +1,5 @@
+//! `bngctl pool`: address pools.
+
 use crate::error::CliError;
 use crate::format::rate;
 use crate::global::Global;
@@ -8,15 +10,15 @@ use clap::Subcommand;
 
 #[derive(Subcommand)]
 pub(crate) enum PoolCommand {
-    /// Address pools, with how full they are.
+    /// List the address pools with their utilisation.
     ///
     /// Example: bngctl pool list
     List,
-    /// Everything about one pool.
+    /// Show the details of a pool.
     ///
     /// Example: bngctl pool show homes
     Show {
-        /// Its name.
+        /// Pool name.
         pool: String,
     },
 }
@@ -35,7 +37,7 @@ pub(crate) async fn run(global: &Global, command: PoolCommand) -> Result<(), Cli
     }
 }
 
-/// Used parts of a whole in percent, rounded up: 100 means full or nearly so.
+/// Formats utilisation in percent, rounded up: 100% means full or nearly full.
 fn percent(used: u64, total: u64) -> String {
     if total == 0 { "-".to_owned() } else { format!("{}%", (used * 100).div_ceil(total)) }
 }

@@ -1,4 +1,4 @@
-//! What `login` leaves for the commands after it: token, nodes, whom to believe.
+//! The stored login: tokens, node URLs and TLS trust settings.
 
 use crate::error::CliError;
 use api::TlsTrust;
@@ -14,17 +14,17 @@ pub(crate) struct Profile {
     pub(crate) token: Secret,
     pub(crate) urls: Vec<String>,
     pub(crate) trust: TlsTrust,
-    /// What the next token is got with, once; absent while the cluster has no quorum to keep it.
+    /// Single-use refresh token; absent if the cluster had no quorum to store one.
     pub(crate) refresh: Option<Refresh>,
-    /// Whose login it is.
+    /// The logged-in user.
     pub(crate) username: Option<String>,
 }
 
-/// How a login goes on.
+/// A refresh token and the time when it is needed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Refresh {
     pub(crate) token: Secret,
-    /// When the access token ends, by this machine's clock.
+    /// Expiry time of the access token in Unix seconds, by the local clock.
     pub(crate) due_at: u64,
 }
 
@@ -36,7 +36,7 @@ fn path() -> Option<PathBuf> {
 }
 
 impl Profile {
-    /// What the last login left, if it did.
+    /// Loads the stored profile, if there is one.
     pub(crate) fn load() -> Result<Option<Self>, CliError> {
         let Some(path) = path() else { return Ok(None) };
         let text = match fs::read_to_string(&path) {
@@ -55,17 +55,17 @@ impl Profile {
         }
     }
 
-    /// Keeps it for the user alone. Returns where.
+    /// Saves the profile with mode 0600 and returns its path.
     pub(crate) fn save(&self) -> Result<PathBuf, CliError> {
         let path = path().ok_or_else(|| {
             CliError::Usage(
-                "neither HOME nor XDG_CONFIG_HOME is set: no place for the token".into(),
+                "neither HOME nor XDG_CONFIG_HOME is set: cannot store the token".into(),
             )
         })?;
         let dir = path.parent().unwrap_or(Path::new("/"));
         let failed = |e: std::io::Error| CliError::file(&path, e);
         fs::DirBuilder::new().recursive(true).mode(0o700).create(dir).map_err(failed)?;
-        // A new file with its mode from the start: at no moment can others open it.
+        // Create the file with its final mode, so that it is never readable by others.
         let new = path.with_extension(format!("new.{}", std::process::id()));
         let mut file = fs::OpenOptions::new()
             .write(true)
@@ -82,8 +82,8 @@ impl Profile {
         Ok(path)
     }
 
-    /// Keeps other commands of this user from doing the same: a refresh token is good once. The
-    /// lock ends with the file.
+    /// Takes the lock that serialises token refreshes, since a refresh token is single-use. Dropping the file releases
+    /// it.
     pub(crate) fn lock() -> Option<fs::File> {
         let path = path()?.with_extension("lock");
         let file = fs::OpenOptions::new()
@@ -97,7 +97,7 @@ impl Profile {
         Some(file)
     }
 
-    /// Forgets the last login, if there was one.
+    /// Deletes the stored profile, if there is one.
     pub(crate) fn forget() -> Result<(), CliError> {
         let Some(path) = path() else { return Ok(()) };
         match fs::remove_file(&path) {
@@ -154,7 +154,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_profile_survives_its_file() {
+    fn a_profile_round_trips() {
         for trust in [
             TlsTrust::System,
             TlsTrust::Insecure,

@@ -1,5 +1,7 @@
+//! `bngctl radius`: server status, batch users and accounting records.
+
 use crate::error::CliError;
-use crate::format::{maybe, time, yes};
+use crate::format::{or_dash, time, yes_no};
 use crate::global::Global;
 use crate::output;
 use api::types::radius::{
@@ -10,42 +12,42 @@ use clap::{Args, Subcommand};
 
 #[derive(Subcommand)]
 pub(crate) enum RadiusCommand {
-    /// The RADIUS servers of subscribers, and the accounting records that wait for them.
+    /// Show the status of the RADIUS servers and of the accounting queue.
     ///
     /// Example: bngctl radius status
     Status,
-    /// Users of batches.
+    /// List the users created in batches.
     ///
     /// Example: bngctl radius users --limit 100
     Users {
         #[command(flatten)]
         page: Page,
-        /// Only names after this one.
+        /// Start after this username.
         #[arg(long, value_name = "NAME")]
         after: Option<String>,
     },
-    /// Let a user in again.
+    /// Enable a user.
     ///
     /// Example: bngctl radius enable wifi1
     Enable {
-        /// Its name.
+        /// Username.
         username: String,
     },
-    /// Keep a user out; a session that is up goes on.
+    /// Disable a user; an active session is not disconnected.
     ///
     /// Example: bngctl radius disable wifi1
     Disable {
-        /// Its name.
+        /// Username.
         username: String,
     },
     /// Remove a user.
     ///
     /// Example: bngctl radius remove wifi1
     Remove {
-        /// Its name.
+        /// Username.
         username: String,
     },
-    /// Batches of users.
+    /// List the user batches.
     ///
     /// Example: bngctl radius batches
     Batches,
@@ -53,32 +55,32 @@ pub(crate) enum RadiusCommand {
     ///
     /// Example: bngctl radius remove-batch guests
     RemoveBatch {
-        /// Its name.
+        /// Batch name.
         name: String,
     },
-    /// Sessions that RADIUS servers reported, the newest first.
+    /// List the sessions that RADIUS servers have reported, newest first.
     ///
     /// Example: bngctl radius accounting --user ann --open
     Accounting {
         #[command(flatten)]
         page: Page,
-        /// Which page.
+        /// Page number, from 1.
         #[arg(long, default_value_t = 1)]
         page_number: u32,
-        /// Only of this user.
+        /// Only this user.
         #[arg(long, value_name = "NAME")]
         user: Option<String>,
-        /// Only those that go on.
+        /// Only open sessions.
         #[arg(long)]
         open: bool,
     },
-    /// Outcomes of authentications that RADIUS servers told, the newest first.
+    /// List the authentication results that RADIUS servers have reported, newest first.
     ///
     /// Example: bngctl radius post-auth --limit 20
     PostAuth {
         #[command(flatten)]
         page: Page,
-        /// Only what is older than this.
+        /// Show only entries older than this one.
         #[arg(long, value_name = "ID")]
         before: Option<String>,
     },
@@ -86,7 +88,7 @@ pub(crate) enum RadiusCommand {
 
 #[derive(Args)]
 pub(crate) struct Page {
-    /// At most so many, 1 to 1000.
+    /// Maximum number of entries, 1 to 1000.
     #[arg(long, default_value_t = 50,
         value_parser = clap::value_parser!(u32).range(1..=i64::from(RadiusUserQuery::LIMIT_MAX)))]
     limit: u32,
@@ -146,7 +148,7 @@ pub(crate) async fn run(global: &Global, command: RadiusCommand) -> Result<(), C
 
 fn more(global: &Global, flag: &str, next: Option<String>) {
     if let Some(next) = next.filter(|_| !global.json) {
-        output::remark(format!("there is more: {flag} {next}"));
+        output::notice(format!("there is more: {flag} {next}"));
     }
 }
 
@@ -154,7 +156,7 @@ async fn activate(global: &Global, username: &str, is_active: bool) -> Result<()
     let request = RadiusUserUpdate { is_active };
     let answer = global.client()?.update_radius_user(username, &request).await?;
     output::answer(global.json, &answer, |done| {
-        let what = if done.user.is_active { "may come in" } else { "is kept out" };
+        let what = if done.user.is_active { "is enabled" } else { "is disabled" };
         format!("{} {what}", done.user.username)
     })
 }
@@ -163,7 +165,7 @@ fn status_text(status: &RadiusStatus) -> String {
     let mut table = output::table(&["NODE", "PURPOSE", "SERVER", "STATE"]);
     for node in &status.nodes {
         let Some(servers) = &node.servers else {
-            table.add_row([node.node.as_str(), "-", "-", "the node does not answer"]);
+            table.add_row([node.node.as_str(), "-", "-", "the node does not respond"]);
             continue;
         };
         for server in servers {
@@ -172,9 +174,9 @@ fn status_text(status: &RadiusStatus) -> String {
         }
     }
     let waiting = match status.oldest_at {
-        None => "no accounting record waits".to_owned(),
+        None => "no accounting records queued".to_owned(),
         Some(at) => {
-            format!("{} accounting records wait, the oldest since {}", status.waiting, time(at))
+            format!("{} accounting records queued, the oldest since {}", status.waiting, time(at))
         }
     };
     let lost = match status.lost {
@@ -189,8 +191,8 @@ fn user_table(users: &[RadiusUserInfo]) -> String {
     for RadiusUserInfo { user, batch, expiration_date, .. } in users {
         table.add_row([
             user.username.clone(),
-            yes(user.is_active).to_owned(),
-            maybe(expiration_date.as_ref()),
+            yes_no(user.is_active).to_owned(),
+            or_dash(expiration_date.as_ref()),
             batch.clone(),
             user.email.clone(),
         ]);
@@ -206,9 +208,9 @@ fn batch_table(batches: &[RadiusBatchInfo]) -> String {
             batch.name.clone(),
             batch.strategy.clone(),
             batch.users.to_string(),
-            maybe(batch.expiration_date.as_ref()),
+            or_dash(batch.expiration_date.as_ref()),
             time(batch.created_at),
-            yes(batch.is_complete).to_owned(),
+            yes_no(batch.is_complete).to_owned(),
         ]);
     }
     output::rows(&table)
@@ -221,14 +223,14 @@ fn session_table(sessions: &[AccountingRecord]) -> String {
     for session in sessions {
         table.add_row([
             session.unique_id.clone(),
-            maybe(session.attributes.username.as_ref()),
-            maybe(session.attributes.framed_ip_address.as_ref()),
-            maybe(session.attributes.nas_ip_address.as_ref()),
-            maybe(session.start_time.as_ref()),
-            maybe(session.stop_time.as_ref()),
-            maybe(session.usage.session_time),
-            maybe(session.usage.input_octets),
-            maybe(session.usage.output_octets),
+            or_dash(session.attributes.username.as_ref()),
+            or_dash(session.attributes.framed_ip_address.as_ref()),
+            or_dash(session.attributes.nas_ip_address.as_ref()),
+            or_dash(session.start_time.as_ref()),
+            or_dash(session.stop_time.as_ref()),
+            or_dash(session.usage.session_time),
+            or_dash(session.usage.input_octets),
+            or_dash(session.usage.output_octets),
         ]);
     }
     output::rows(&table)
@@ -241,8 +243,8 @@ fn outcome_table(outcomes: &[PostAuthEntry]) -> String {
             time(*at),
             outcome.username.clone(),
             outcome.reply.clone(),
-            maybe(outcome.called_station_id.as_ref()),
-            maybe(outcome.calling_station_id.as_ref()),
+            or_dash(outcome.called_station_id.as_ref()),
+            or_dash(outcome.calling_station_id.as_ref()),
         ]);
     }
     output::rows(&table)

@@ -1,5 +1,7 @@
+//! `bngctl role`: roles and permissions.
+
 use crate::error::CliError;
-use crate::format::yes;
+use crate::format::yes_no;
 use crate::global::Global;
 use crate::output;
 use api::types::{RoleCreate, RoleInfo, RoleUpdate};
@@ -7,42 +9,42 @@ use clap::Subcommand;
 
 #[derive(Subcommand)]
 pub(crate) enum RoleCommand {
-    /// All roles and what they allow.
+    /// List all roles with their permissions.
     ///
     /// Example: bngctl role list
     List,
-    /// What a role can allow.
+    /// List all permissions.
     ///
     /// Example: bngctl role permissions
     Permissions,
-    /// Make a role.
+    /// Create a role.
     ///
     /// Example: bngctl role add noc --allow subscribers:read --allow cluster:write
     Add {
-        /// Its name.
+        /// Role name.
         name: String,
-        /// A permission; repeat it.
+        /// Permission to grant; repeatable.
         #[arg(long, value_name = "PERMISSION", required = true)]
         allow: Vec<String>,
-        /// What it is for.
+        /// Free-text description.
         #[arg(long, default_value = "")]
         description: String,
     },
-    /// Change what a role allows; it holds for the next request of its users.
+    /// Replace a role's permissions; takes effect with its users' next request.
     ///
     /// Example: bngctl role allow noc subscribers:read subscribers:write
     Allow {
-        /// Its name.
+        /// Role name.
         name: String,
-        /// All that it allows from now on.
+        /// The complete new list of permissions.
         #[arg(required = true)]
         permissions: Vec<String>,
     },
-    /// Remove a role that nobody has.
+    /// Remove a role that no user has.
     ///
     /// Example: bngctl role remove noc
     Remove {
-        /// Its name.
+        /// Role name.
         name: String,
     },
 }
@@ -60,11 +62,11 @@ pub(crate) async fn run(global: &Global, command: RoleCommand) -> Result<(), Cli
         }),
         RoleCommand::Add { name, allow, description } => {
             let request = RoleCreate { name, permissions: allow, description };
-            output::answer(json, &client.create_role(&request).await?, said)
+            output::answer(json, &client.create_role(&request).await?, summary)
         }
         RoleCommand::Allow { name, permissions } => {
             let request = RoleUpdate { permissions: Some(permissions), ..RoleUpdate::default() };
-            output::answer(json, &client.update_role(&name, &request).await?, said)
+            output::answer(json, &client.update_role(&name, &request).await?, summary)
         }
         RoleCommand::Remove { name } => {
             output::answer(json, &client.delete_role(&name).await?, |done| {
@@ -74,7 +76,7 @@ pub(crate) async fn run(global: &Global, command: RoleCommand) -> Result<(), Cli
     }
 }
 
-fn said(role: &RoleInfo) -> String {
+fn summary(role: &RoleInfo) -> String {
     format!("role {} allows {}", role.name, role.permissions.names().join(", "))
 }
 
@@ -83,13 +85,13 @@ fn table(roles: &[RoleInfo]) -> String {
     for role in roles {
         let allowed = role.permissions.names();
         let shown = if allowed.len() > 4 {
-            format!("{} of them", allowed.len())
+            format!("{} permissions", allowed.len())
         } else {
             allowed.join(",")
         };
         table.add_row([
             role.name.clone(),
-            yes(role.builtin).to_owned(),
+            yes_no(role.builtin).to_owned(),
             shown,
             role.description.clone(),
         ]);

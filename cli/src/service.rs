@@ -1,5 +1,7 @@
+//! `bngctl service`, `time` and `dns`: status and control of the managed services.
+
 use crate::error::CliError;
-use crate::format::{maybe, time as at, yes};
+use crate::format::{or_dash, time as at, yes_no};
 use crate::global::Global;
 use crate::output;
 use api::types::dns::{Blocklist, BlocklistOutcome, DnsStats, DnsStatus};
@@ -13,65 +15,65 @@ const DNS: &[&str] = &["dns", "resolver"];
 
 #[derive(Subcommand)]
 pub(crate) enum ServiceCommand {
-    /// What runs on each data node, and what is missing there.
+    /// List the managed services of each data node with their state.
     ///
     /// Example: bngctl service list
     List,
-    /// Run one on every data node.
+    /// Start a service on every data node.
     ///
     /// Example: bngctl service start bgp
     Start {
-        /// As the list has it.
+        /// Service name, as in `service list`.
         name: String,
     },
-    /// Start one anew on every data node, on all at once.
+    /// Restart a service on all data nodes at the same time.
     ///
     /// Example: bngctl service restart ipsec
     Restart {
-        /// As the list has it.
+        /// Service name, as in `service list`.
         name: String,
     },
-    /// End one on every data node.
+    /// Stop a service on every data node.
     ///
     /// Example: bngctl service stop ipsec
     Stop {
-        /// As the list has it.
+        /// Service name, as in `service list`.
         name: String,
     },
-    /// What one has said on the node that answers.
+    /// Show a service's log on the responding node.
     ///
     /// Example: bngctl service logs bgp --lines 50
     Logs {
-        /// As the list has it.
+        /// Service name, as in `service list`.
         name: String,
         #[command(flatten)]
-        which: LogArgs,
+        log_args: LogArgs,
     },
 }
 
 #[derive(Subcommand)]
 pub(crate) enum TimeCommand {
-    /// Whether the service runs on the node that answers, and how right its clock is.
+    /// Show the NTP status and clock offset of the responding node.
     ///
     /// Example: bngctl time status
     Status,
-    /// The servers that the nodes ask, and what the node that answers makes of them.
+    /// List the NTP sources with their state on the responding node.
     ///
     /// Example: bngctl time sources
     Sources,
-    /// Run the service on every data node.
+    /// Start NTP on every data node.
     ///
     /// Example: bngctl time start
     Start,
-    /// Start it anew on every data node.
+    /// Restart NTP on every data node.
     ///
     /// Example: bngctl time restart
     Restart,
-    /// End it on every data node.
+    /// Stop NTP on every data node.
     ///
     /// Example: bngctl time stop
     Stop,
-    /// What it has said on the node that answers.
+    /// Show the NTP log of the responding node.
     ///
     /// Example: bngctl time logs --lines 50
     Logs(LogArgs),
@@ -79,44 +81,44 @@ pub(crate) enum TimeCommand {
 
 #[derive(Subcommand)]
 pub(crate) enum DnsCommand {
-    /// Whether the service runs on the node that answers, and what it was asked.
+    /// Show the resolver status and query statistics of the responding node.
     ///
     /// Example: bngctl dns status
     Status,
-    /// What is blocked, and whether the lists came.
+    /// List the blocklists with their download status.
     ///
     /// Example: bngctl dns blocklists
     Blocklists,
-    /// Fetch all block lists now.
+    /// Download all blocklists now.
     ///
     /// Example: bngctl dns refresh
     Refresh,
-    /// Run the service on every data node.
+    /// Start the resolver on every data node.
     ///
     /// Example: bngctl dns start
     Start,
-    /// Start it anew on every data node.
+    /// Restart the resolver on every data node.
     ///
     /// Example: bngctl dns restart
     Restart,
-    /// End it on every data node.
+    /// Stop the resolver on every data node.
     ///
     /// Example: bngctl dns stop
     Stop,
-    /// What it has said on the node that answers.
+    /// Show the resolver log of the responding node.
     ///
     /// Example: bngctl dns logs --lines 50
     Logs(LogArgs),
 }
 
-/// Which lines of a log.
+/// Selection of log lines.
 #[derive(Args)]
 pub(crate) struct LogArgs {
-    /// At most so many, the newest, 1 to 1000.
+    /// Number of most recent lines, 1 to 1000.
     #[arg(long, default_value_t = ServiceLogQuery::LINES_DEFAULT,
         value_parser = clap::value_parser!(u32).range(1..=i64::from(ServiceLogQuery::LINES_MAX)))]
     lines: u32,
-    /// Only those with this text.
+    /// Only lines that contain this text.
     #[arg(long, value_name = "TEXT")]
     search: Option<String>,
 }
@@ -132,8 +134,8 @@ pub(crate) async fn run(global: &Global, command: ServiceCommand) -> Result<(), 
             switch(json, &client, &["services", &name], "restart").await
         }
         ServiceCommand::Stop { name } => switch(json, &client, &["services", &name], "stop").await,
-        ServiceCommand::Logs { name, which } => {
-            logs(json, &client, &["services", &name], which).await
+        ServiceCommand::Logs { name, log_args } => {
+            logs(json, &client, &["services", &name], log_args).await
         }
     }
 }
@@ -165,7 +167,7 @@ pub(crate) async fn dns(global: &Global, command: DnsCommand) -> Result<(), CliE
                 return output::line(&status.body);
             }
             let stats = client.dns_stats(ReadLevel::Local).await?;
-            output::words(dns_text(&status.data, &stats.data))
+            output::text(dns_text(&status.data, &stats.data))
         }
         DnsCommand::Blocklists => {
             let answer = client.blocklists(ReadLevel::Local).await?;
@@ -212,10 +214,11 @@ fn switched(done: &ServiceSwitched) -> String {
 }
 
 fn list_table(list: &ServiceList) -> String {
-    let mut table = output::table(&["NODE", "SERVICE", "PROGRAM", "VERSION", "ON", "STATE"]);
+    let mut table = output::table(&["NODE", "SERVICE", "PROGRAM", "VERSION", "ENABLED", "STATE"])
+        .csv_title("ENABLED", "ON");
     for node in &list.nodes {
         let Some(services) = &node.services else {
-            table.add_row([node.node.as_str(), "-", "-", "-", "-", "the node does not answer"]);
+            table.add_row([node.node.as_str(), "-", "-", "-", "-", "the node does not respond"]);
             continue;
         };
         for service in services {
@@ -226,13 +229,13 @@ fn list_table(list: &ServiceList) -> String {
                 None => "not installed",
             };
             let version = if service.version.is_empty() { "-" } else { &service.version };
-            let on = yes(service.enabled);
+            let enabled = yes_no(service.enabled);
             table.add_row([
                 node.node.as_str(),
                 &service.name,
                 &service.program,
                 version,
-                on,
+                enabled,
                 state,
             ]);
         }
@@ -246,28 +249,31 @@ fn time_text(status: &TimeStatus) -> String {
         None if status.running => format!("chrony {} runs", status.version),
         None => "off".to_owned(),
     };
-    let ahead = status.offset_ms.map(|ms| format!("{ms:.3} ms"));
+    let offset = status.offset_ms.map(|ms| format!("{ms:.3} ms"));
     output::pairs(&[
         ("node", status.node.clone()),
         ("state", state),
         ("sources", status.sources_count.to_string()),
-        ("goes by", maybe(status.reference.as_ref())),
-        ("stratum", maybe(status.stratum)),
-        ("clock is ahead by", maybe(ahead)),
+        ("reference", or_dash(status.reference.as_ref())),
+        ("stratum", or_dash(status.stratum)),
+        ("offset", or_dash(offset)),
     ])
 }
 
 fn source_table(sources: &[TimeSource]) -> String {
-    let mut table = output::table(&["ID", "ADDRESS", "NTS", "ON", "STATE", "STRATUM", "AHEAD BY"]);
+    let mut table =
+        output::table(&["ID", "ADDRESS", "NTS", "ENABLED", "STATE", "STRATUM", "OFFSET"])
+            .csv_title("ENABLED", "ON")
+            .csv_title("OFFSET", "AHEAD BY");
     for source in sources {
         table.add_row([
             source.id.clone(),
             source.address.clone(),
-            yes(source.nts).to_owned(),
-            yes(source.enabled).to_owned(),
-            maybe(source.state.as_ref()),
-            maybe(source.stratum),
-            maybe(source.offset_ms.map(|ms| format!("{ms:.3} ms"))),
+            yes_no(source.nts).to_owned(),
+            yes_no(source.enabled).to_owned(),
+            or_dash(source.state.as_ref()),
+            or_dash(source.stratum),
+            or_dash(source.offset_ms.map(|ms| format!("{ms:.3} ms"))),
         ]);
     }
     output::rows(&table)
@@ -282,37 +288,40 @@ fn dns_text(status: &DnsStatus, stats: &DnsStats) -> String {
     output::pairs(&[
         ("node", status.node.clone()),
         ("state", state),
-        ("questions", status.queries_total.to_string()),
-        ("answered at once", format!("{} %", stats.cache.hit_rate_pct)),
-        ("without an answer", stats.failed.to_string()),
+        ("queries", status.queries_total.to_string()),
+        ("cache hit rate", format!("{} %", stats.cache.hit_rate_pct)),
+        ("failed queries", stats.failed.to_string()),
         ("blocked names", stats.rpz.rules.to_string()),
     ])
 }
 
 fn blocklist_table(lists: &[Blocklist]) -> String {
-    let mut table = output::table(&["ID", "NAME", "ON", "NAMES", "CHANGED", "PROBLEM"]);
+    let mut table = output::table(&["ID", "NAME", "ENABLED", "NAMES", "CHANGED", "PROBLEM"])
+        .csv_title("ENABLED", "ON");
     for list in lists {
         table.add_row([
             list.id.clone(),
             list.config.name.clone(),
-            yes(list.config.enabled).to_owned(),
+            yes_no(list.config.enabled).to_owned(),
             list.rule_count.to_string(),
-            maybe(list.last_updated.map(at)),
-            maybe(list.last_error.as_ref()),
+            or_dash(list.last_updated.map(at)),
+            or_dash(list.last_error.as_ref()),
         ]);
     }
     output::rows(&table)
 }
 
 fn outcome_table(outcomes: &[BlocklistOutcome]) -> String {
-    let mut table = output::table(&["ID", "CAME", "NAMES", "OCTETS", "PROBLEM"]);
+    let mut table = output::table(&["ID", "DOWNLOADED", "NAMES", "BYTES", "PROBLEM"])
+        .csv_title("DOWNLOADED", "CAME")
+        .csv_title("BYTES", "OCTETS");
     for outcome in outcomes {
         table.add_row([
             outcome.source_id.clone(),
-            yes(outcome.ok).to_owned(),
+            yes_no(outcome.ok).to_owned(),
             outcome.rule_count.to_string(),
             outcome.bytes.to_string(),
-            maybe(outcome.error.as_ref()),
+            or_dash(outcome.error.as_ref()),
         ]);
     }
     output::rows(&table)

@@ -1,7 +1,9 @@
+//! `bngctl session`: lists, shows, disconnects and rate-limits subscriber sessions.
+
 mod past;
 
 use crate::error::CliError;
-use crate::format::{maybe, octets, pace, rate, time};
+use crate::format::{bytes, measured_rate, or_dash, rate, time};
 use crate::global::Global;
 use crate::output;
 use api::model::{GroupService, MacAddr, SessionId, parse_rate};
@@ -29,31 +31,31 @@ impl From<Service> for GroupService {
     }
 }
 
-/// What a list of sessions may be ordered by.
+/// Sort order of a session list.
 #[derive(Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub(crate) enum Order {
-    /// Octets towards the subscriber, most first.
+    /// Downloaded bytes, highest first.
     Down,
-    /// Octets from the subscriber, most first.
+    /// Uploaded bytes, highest first.
     Up,
-    /// What they carry just now, both ways together, most first.
+    /// Current traffic in both directions, highest first.
     Rate,
     /// Newest first.
     Since,
-    /// By user.
+    /// By username.
     User,
 }
 
 #[derive(Args)]
 pub(crate) struct ListArgs {
-    /// Only sessions that this may mean: an address with or without a public port, a network, a MAC
-    /// address, the beginning of a name, a part of a line's name.
+    /// Search text: an address with an optional public port, a network, a MAC address, a username prefix or part of a
+    /// circuit ID.
     #[arg(value_name = "TEXT")]
     search: Option<String>,
-    /// Order all of them; --limit is then how many are printed.
+    /// Sort all sessions, then print the first --limit of them.
     #[arg(long, value_name = "ORDER", conflicts_with_all = ["after", "all"])]
     sort: Option<Order>,
-    /// Only sessions of this kind.
+    /// Only sessions of this type.
     #[arg(long = "type", value_name = "TYPE")]
     service: Option<Service>,
     /// Only sessions of this user.
@@ -62,28 +64,27 @@ pub(crate) struct ListArgs {
     /// Only the session with this IPv4 or IPv6 address.
     #[arg(long)]
     ip: Option<IpAddr>,
-    /// Only sessions of this Ethernet address.
+    /// Only sessions with this MAC address.
     #[arg(long)]
     mac: Option<MacAddr>,
-    /// At most so many, 1 to 1000.
+    /// Maximum number of entries, 1 to 1000.
     #[arg(long, default_value_t = SubscriberQuery::LIMIT_DEFAULT,
         value_parser = clap::value_parser!(u32).range(1..=i64::from(SubscriberQuery::LIMIT_MAX)))]
     limit: u32,
-    /// Only sessions with a larger id.
+    /// Start after this session ID.
     #[arg(long, value_name = "ID", value_parser = parse_id)]
     after: Option<SessionId>,
-    /// Page after page until the last; --limit is the size of a page. With --json, one body per
-    /// page.
+    /// Fetch all pages; --limit is the page size. With --json, prints one body per page.
     #[arg(long)]
     all: bool,
-    /// Answer from the asked node, without the leader: also without a quorum.
+    /// Read the node's local state, which works without a quorum but may be stale.
     #[arg(long)]
     local: bool,
 }
 
 #[derive(Subcommand)]
 pub(crate) enum SessionCommand {
-    /// Sessions, in order of their ids.
+    /// List sessions, sorted by ID.
     ///
     /// Examples:
     ///   bngctl session list --type pppoe --limit 20
@@ -93,65 +94,65 @@ pub(crate) enum SessionCommand {
     ///   bngctl session list --all --json
     #[command(verbatim_doc_comment)]
     List(ListArgs),
-    /// Everything about one session.
+    /// Show the details of a session.
     ///
     /// Examples:
     ///   bngctl session show 42
     ///   bngctl session show alice@example.net
     #[command(verbatim_doc_comment)]
     Show {
-        /// Its id, or what `session list` finds it by alone.
+        /// Session ID, or a search text as in `session list` that matches one session.
         #[arg(value_name = "SESSION")]
         id: String,
-        /// Answer from the asked node, without the leader: also without a quorum.
+        /// Read the node's local state, which works without a quorum but may be stale.
         #[arg(long)]
         local: bool,
     },
-    /// Sessions that have ended, the newest first: why, when, and what they had carried.
+    /// List ended sessions with their termination reason and traffic, newest first.
     ///
-    /// The last 20 of each customer are kept.
+    /// The last 20 sessions of each customer are kept.
     ///
     /// Examples:
     ///   bngctl session past alice@example.net
     ///   bngctl session past --since '2026-12-24 18:00 Europe/Berlin'
     #[command(verbatim_doc_comment)]
     Past(PastArgs),
-    /// The last 24 hours of a customer's line, five minutes at a time: traffic, the time of
-    /// echoes, and their loss.
+    /// Show 24 hours of a customer's line in 5-minute steps: traffic, LCP echo round-trip time and loss.
     ///
     /// Example: bngctl session line alice@example.net
     Line {
-        /// Its name in accounting, or the MAC address of a DHCP client.
+        /// Accounting username, or the MAC address of a DHCP client.
         #[arg(value_name = "USER")]
         username: String,
     },
-    /// Ports and VLANs where many sessions were lost together, and how many are back.
+    /// List access outages: ports and VLANs that lost many sessions at once.
     ///
     /// Example: bngctl session disturbances
     Disturbances(DisturbanceArgs),
-    /// End a session. Who may still come in is back at once: `bngctl subscriber disable` keeps
-    /// somebody out.
+    /// Disconnect a session.
+    ///
+    /// The subscriber can reconnect at once; use `bngctl subscriber disable` to prevent that.
     ///
     /// Examples:
     ///   bngctl session disconnect 42
     ///   bngctl session disconnect alice@example.net
     #[command(verbatim_doc_comment)]
     Disconnect {
-        /// Its id, or what `session list` finds it by alone.
+        /// Session ID, or a search text as in `session list` that matches one session.
         #[arg(value_name = "SESSION")]
         id: String,
     },
-    /// Change the rates of a session.
+    /// Set the rate limits of a session.
     ///
     /// Example: bngctl session rate 42 --down 100M --up 20M
     Rate {
-        /// Its id, or what `session list` finds it by alone.
+        /// Session ID, or a search text as in `session list` that matches one session.
         #[arg(value_name = "SESSION")]
         id: String,
-        /// Towards the subscriber: bits per second, with k, M or G, or `unlimited`.
+        /// Download rate in bits per second with the suffix k, M or G, or `unlimited`.
         #[arg(long, value_parser = parse_rate)]
         down: u64,
-        /// From the subscriber.
+        /// Upload rate, in the same format.
         #[arg(long, value_parser = parse_rate)]
         up: u64,
     },
@@ -194,7 +195,7 @@ pub(crate) async fn run(global: &Global, command: SessionCommand) -> Result<(), 
     }
 }
 
-/// The one session that a text means.
+/// Resolves a session ID or search text to exactly one session.
 async fn resolve(client: &Client, text: &str, level: ReadLevel) -> Result<SessionId, CliError> {
     if let Ok(id) = parse_id(text) {
         return Ok(id);
@@ -202,26 +203,26 @@ async fn resolve(client: &Client, text: &str, level: ReadLevel) -> Result<Sessio
     let search = Some(text.to_owned());
     let query = SubscriberQuery { search, limit: Some(10), ..SubscriberQuery::default() };
     let found = client.subscribers(&query, level).await?.data.sessions;
-    // A name in full is meant before those that it begins.
+    // An exact username match wins over prefix matches.
     let mut exact = found.iter().filter(|s| s.username.eq_ignore_ascii_case(text));
     if let (Some(one), None) = (exact.next(), exact.next()) {
         return Ok(one.id);
     }
     match &found[..] {
         [one] => Ok(one.id),
-        [] => Err(CliError::NotFound(format!("no session is found by {text:?}"))),
+        [] => Err(CliError::NotFound(format!("no session matches {text:?}"))),
         several => {
             let each =
                 |s: &SubscriberSummary| format!("\n  {}  {}  {}", s.id, s.username, s.ip_address);
             let all: String = several.iter().map(each).collect();
             Err(CliError::Usage(format!(
-                "{text:?} means several sessions; name one by its id:{all}"
+                "{text:?} matches several sessions; select one by ID:{all}"
             )))
         }
     }
 }
 
-/// Prints the first sessions of all in an order.
+/// Fetches all matching sessions, sorts them and prints the first `limit`.
 async fn sorted(
     global: &Global,
     mut query: SubscriberQuery,
@@ -243,7 +244,7 @@ async fn sorted(
     match order {
         Order::Down => all.sort_by_key(|s| Reverse(s.bytes_out)),
         Order::Up => all.sort_by_key(|s| Reverse(s.bytes_in)),
-        // The node has ordered them.
+        // Already sorted by the node.
         Order::Rate => {}
         Order::Since => all.sort_by_key(|s| Reverse(s.started_at)),
         Order::User => all.sort_by(|a, b| a.username.cmp(&b.username)),
@@ -252,7 +253,7 @@ async fn sorted(
     if global.json {
         output::line(serde_json::json!({ "sessions": all }))
     } else {
-        output::words(table(&all, false))
+        output::text(table(&all, false))
     }
 }
 
@@ -281,19 +282,19 @@ async fn list(global: &Global, args: ListArgs) -> Result<(), CliError> {
     loop {
         let answer = client.subscribers(&query, level(args.local)).await?;
         let more = answer.data.next;
-        // A last page that is empty needs no heading of its own.
+        // Skip an empty last page.
         if global.json || query.after == args.after || answer.data.count > 0 {
-            let goes_on = query.after != args.after;
-            output::answer(global.json, &answer, |list| table(&list.sessions, goes_on))?;
+            let is_continuation = query.after != args.after;
+            output::answer(global.json, &answer, |list| table(&list.sessions, is_continuation))?;
         }
         match more {
-            // A node that does not move the cursor on would keep us here for ever.
+            // Stop if the cursor does not advance, to avoid an endless loop.
             Some(next) if args.all && query.after.is_none_or(|after| next > after) => {
                 query.after = Some(next);
             }
             Some(next) => {
                 if !args.all {
-                    output::remark(format!("there may be more: --after {next}, or --all"));
+                    output::notice(format!("there may be more: --after {next}, or --all"));
                 }
                 return Ok(());
             }
@@ -302,7 +303,7 @@ async fn list(global: &Global, args: ListArgs) -> Result<(), CliError> {
     }
 }
 
-fn table(sessions: &[SubscriberSummary], goes_on: bool) -> String {
+fn table(sessions: &[SubscriberSummary], is_continuation: bool) -> String {
     let mut table = output::table(&[
         "ID",
         "TYPE",
@@ -320,7 +321,7 @@ fn table(sessions: &[SubscriberSummary], goes_on: bool) -> String {
         "DOWN NOW",
         "UP NOW",
     ]);
-    table.continued(goes_on);
+    table.continued(is_continuation);
     for s in sessions {
         table.add_row([
             s.id.to_string(),
@@ -334,20 +335,20 @@ fn table(sessions: &[SubscriberSummary], goes_on: bool) -> String {
             rate(s.rate_up),
             s.state.clone(),
             time(s.started_at),
-            octets(s.bytes_out),
-            octets(s.bytes_in),
-            pace(s.bps_out),
-            pace(s.bps_in),
+            bytes(s.bytes_out),
+            bytes(s.bytes_in),
+            measured_rate(s.bps_out),
+            measured_rate(s.bps_in),
         ]);
     }
     output::rows(&table)
 }
 
-/// Who holds it to its rates, and what that counts.
+/// Formats the session's shaper and overhead profile.
 fn shaper(s: &SubscriberDetail) -> String {
     match (&s.shaper, &s.overhead_profile) {
-        (Some(shaper), Some(line)) => format!("{shaper}, packets count as on {line}"),
-        (shaper, _) => maybe(shaper.as_ref()),
+        (Some(shaper), Some(line)) => format!("{shaper}, overhead profile {line}"),
+        (shaper, _) => or_dash(shaper.as_ref()),
     }
 }
 
@@ -355,7 +356,7 @@ fn show(s: &SubscriberDetail) -> String {
     let nat = s.nat.map(|n| {
         let full = match s.refused_packets {
             0 => String::new(),
-            packets => format!(", full for {packets} packets"),
+            packets => format!(", {packets} packets dropped (block full)"),
         };
         format!("{} ports {}-{}{full}", n.public, n.first_port, n.last_port)
     });
@@ -370,19 +371,19 @@ fn show(s: &SubscriberDetail) -> String {
         ("state", s.state.clone()),
         ("user", s.username.clone()),
         ("address", s.ip_address.to_string()),
-        ("gateway", maybe(s.gateway)),
+        ("gateway", or_dash(s.gateway)),
         ("pool", s.pool.clone()),
-        ("nat", maybe(nat)),
+        ("nat", or_dash(nat)),
         ("mac", s.mac_address.to_string()),
         ("interface", s.access_interface.clone()),
         ("vlans", vlans),
         ("group", s.group.clone()),
-        ("node", maybe(s.node.as_ref())),
+        ("node", or_dash(s.node.as_ref())),
         ("rate", format!("{} down, {} up", rate(s.rate_down_bps), rate(s.rate_up_bps))),
         ("shaper", shaper(s)),
-        ("forwarding", maybe(s.forwarding.as_ref())),
-        ("from subscriber", format!("{} octets, {} packets", s.bytes_in, s.packets_in)),
-        ("to subscriber", format!("{} octets, {} packets", s.bytes_out, s.packets_out)),
+        ("forwarding", or_dash(s.forwarding.as_ref())),
+        ("from subscriber", format!("{} bytes, {} packets", s.bytes_in, s.packets_in)),
+        ("to subscriber", format!("{} bytes, {} packets", s.bytes_out, s.packets_out)),
         ("since", time(s.started_at)),
         ("accounting id", s.acct_session_id.clone()),
     ];
@@ -398,20 +399,21 @@ fn show(s: &SubscriberDetail) -> String {
     let line = [("circuit id", &s.circuit_id), ("remote id", &s.remote_id)];
     all.extend(line.into_iter().filter_map(|(what, name)| Some((what, name.clone()?))));
     all.extend(s.router_mac.map(|mac| ("behind router", mac.to_string())));
-    if let Some(given) = &s.authorisation {
-        let limits = [("session", given.session_timeout_s), ("idle", given.idle_timeout_s)];
+    if let Some(authorisation) = &s.authorisation {
+        let limits =
+            [("session", authorisation.session_timeout_s), ("idle", authorisation.idle_timeout_s)];
         let limits = limits.iter().filter_map(|(what, s)| Some(format!("{what} {} s", (*s)?)));
-        all.push(("accounted as", given.username.clone()));
-        all.push(("timeouts", maybe(limits.reduce(|a, b| format!("{a}, {b}")))));
+        all.push(("accounted as", authorisation.username.clone()));
+        all.push(("timeouts", or_dash(limits.reduce(|a, b| format!("{a}, {b}")))));
     }
     if let Some(ipv6) = &s.ipv6 {
-        all.push(("ipv6 link", maybe(ipv6.link)));
-        all.push(("ipv6 address", maybe(ipv6.address)));
-        all.push(("ipv6 delegated", maybe(ipv6.delegated)));
+        all.push(("ipv6 link", or_dash(ipv6.link)));
+        all.push(("ipv6 address", or_dash(ipv6.address)));
+        all.push(("ipv6 delegated", or_dash(ipv6.delegated)));
         if let Some(at) = ipv6.lease_expires_at {
             all.push(("ipv6 until", time(at)));
         }
     }
-    all.push(("revision", format!("{} (made at {})", s.modified_revision, s.created_revision)));
+    all.push(("revision", format!("{} (created at {})", s.modified_revision, s.created_revision)));
     output::pairs(&all)
 }

@@ -1,5 +1,7 @@
+//! `bngctl subscriber`: local users, CSV import and export, usage and refused logins.
+
 use crate::error::CliError;
-use crate::format::{hours, maybe, octets, rate, time};
+use crate::format::{bytes, hours, or_dash, rate, time};
 use crate::global::Global;
 use crate::login::new_password;
 use crate::output;
@@ -18,38 +20,38 @@ use std::path::{Path, PathBuf};
 
 #[derive(Subcommand)]
 pub(crate) enum SubscriberCommand {
-    /// Customers of the cluster, by name.
+    /// List customers, sorted by name.
     ///
     /// Examples:
     ///   bngctl subscriber list
     ///   bngctl subscriber list gold --state suspended
     #[command(verbatim_doc_comment)]
     List {
-        /// Only those that have this in their name, address, plan or note.
+        /// Search text for the name, address, plan or note.
         #[arg(value_name = "TEXT")]
         search: Option<String>,
-        /// Only those in this state.
+        /// Only customers in this state: `active` or `suspended`.
         #[arg(long)]
         state: Option<UserState>,
-        /// At most so many, 1 to 1000.
+        /// Maximum number of entries, 1 to 1000.
         #[arg(long, default_value_t = LocalUserQuery::LIMIT_DEFAULT,
             value_parser = clap::value_parser!(u32).range(1..=i64::from(LocalUserQuery::LIMIT_MAX)))]
         limit: u32,
-        /// Only names after this one.
+        /// Start after this username.
         #[arg(long, value_name = "NAME")]
         after: Option<String>,
     },
-    /// What one of them gets. Sessions are shown by `bngctl session show NAME`.
+    /// Show a customer's settings. For sessions, use `bngctl session show NAME`.
     ///
     /// Example: bngctl subscriber show alice@example.net
     Show {
-        /// Its name.
+        /// Username.
         name: String,
     },
-    /// Add one, or change it: what is not named stays as it is. It holds from the next login on.
+    /// Add or update a customer; changes apply from the next login.
     ///
-    /// The password of a new one who dials in is asked for; the first line of the input when that
-    /// is no terminal.
+    /// Settings that are not given are kept. The password of a new PPPoE user is prompted
+    /// for, or read as the first line of standard input.
     ///
     /// Examples:
     ///   bngctl subscriber set alice@example.net --down 100M --up 20M --plan gold
@@ -58,112 +60,111 @@ pub(crate) enum SubscriberCommand {
     ///   bngctl subscriber set alice@example.net --without address
     #[command(verbatim_doc_comment)]
     Set(SetArgs),
-    /// Remove one. A session that is up goes on: `bngctl session disconnect` ends it.
+    /// Remove a customer. An active session continues until `bngctl session disconnect`.
     ///
     /// Example: bngctl subscriber remove alice@example.net
     Remove {
-        /// Its name.
+        /// Username.
         name: String,
     },
-    /// Keep one out, and end its sessions.
+    /// Suspend a customer and disconnect all their sessions.
     ///
-    /// It need not be known here: a customer of a RADIUS server stays out as well. The name may be
-    /// a PPP user, the MAC address of a DHCP client, or the line that it logs in by.
+    /// This also works for customers that only a RADIUS server knows. The name is a PPP username, or the MAC address or
+    /// circuit ID with which a DHCP client authenticates.
     ///
     /// Example: bngctl subscriber disable alice@example.net
     Disable {
-        /// Its name.
+        /// Username.
         name: String,
     },
-    /// Let one in again.
+    /// Reactivate a suspended customer.
     ///
     /// Example: bngctl subscriber enable alice@example.net
     Enable {
-        /// Its name.
+        /// Username.
         name: String,
     },
-    /// Add and change all customers of a CSV file, or none of them.
+    /// Add and update customers from a CSV file, all or nothing.
     ///
-    /// A row of titles says what its columns hold: username, password, rate_down, rate_up, address,
-    /// pool, plan, state, note, in any order. What the file has no column for stays as it is, and
-    /// so do customers that it does not name.
+    /// The header row names the columns, in any order: username, password, rate_down,
+    /// rate_up, address, pool, plan, state, note. Fields without a column and customers
+    /// that are not in the file are unchanged.
     ///
     /// Examples:
     ///   bngctl subscriber import customers.csv --dry-run
     ///   bngctl subscriber import customers.csv
     #[command(verbatim_doc_comment)]
     Import {
-        /// The file, as a spreadsheet saves it; `-` for the input.
+        /// CSV file, or `-` for standard input.
         file: PathBuf,
-        /// Only say what would happen.
+        /// Report the result without changing anything.
         #[arg(long)]
         dry_run: bool,
     },
-    /// Print all customers as CSV, for `import` or a spreadsheet. Passwords are not in it.
+    /// Export all customers as CSV, without passwords.
     ///
     /// Example: bngctl subscriber export > customers.csv
     Export,
-    /// What customers have carried, day by day, over all their sessions.
+    /// Show daily traffic per customer, across all sessions.
     ///
-    /// Days are those of `system.timezone`; the last 63 on which a customer has carried anything
-    /// are kept.
+    /// Days follow `system.timezone`. The last 63 days with traffic are kept per customer.
     ///
     /// Examples:
     ///   bngctl subscriber usage alice@example.net
     ///   bngctl subscriber usage --from 2026-12-01 --to 2026-12-31 --total --csv
     #[command(verbatim_doc_comment)]
     Usage {
-        /// Only of this customer.
+        /// Only this customer.
         name: Option<String>,
-        /// The first day, such as 2026-12-01.
+        /// First day, such as 2026-12-01; default: the oldest retained day.
         #[arg(long, value_name = "DAY")]
         from: Option<String>,
-        /// The last day.
+        /// Last day; default: today.
         #[arg(long, value_name = "DAY")]
         to: Option<String>,
-        /// One row for each customer, who has carried most first.
+        /// Print one total per customer, highest traffic first.
         #[arg(long)]
         total: bool,
     },
-    /// Subscribers that were refused last, with the reason.
+    /// List recently refused logins with their reasons.
     ///
     /// Example: bngctl subscriber refused alice
     Refused {
-        /// Only those that have this in their name, MAC address or line.
+        /// Search text for the username, MAC address or circuit ID.
         #[arg(value_name = "TEXT")]
         search: Option<String>,
-        /// At most so many, 1 to 1000.
+        /// Maximum number of entries, 1 to 1000.
         #[arg(long, default_value_t = 20, value_parser = clap::value_parser!(u32).range(1..=1000))]
         limit: u32,
     },
 }
 
-/// What may be taken away again.
+/// A customer setting that can be cleared.
 #[derive(Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub(crate) enum Part {
-    /// Its own rates: those of the pool hold.
+    /// Individual rates; the pool defaults then apply.
     Rate,
-    /// Its fixed address: each session gets a free one.
+    /// Fixed address; addresses are then assigned dynamically.
     Address,
-    /// Its pool: any of the group will do.
+    /// Pool; any pool of the group is then used.
     Pool,
-    /// The name of its plan.
+    /// Service plan.
     Plan,
-    /// What colleagues have noted.
+    /// Operator's note.
     Note,
 }
 
 #[derive(Args)]
 pub(crate) struct SetArgs {
-    /// Name in the PPP login; of a DHCP client, its MAC address.
+    /// PPP username, or the MAC address of a DHCP client.
     name: String,
-    /// Give it a new password.
+    /// Prompt for a new password.
     #[arg(long)]
     password: bool,
-    /// Towards the subscriber, such as 100M, or `unlimited`.
+    /// Download rate in bits per second, such as 100M, or `unlimited`.
     #[arg(long, value_name = "RATE", value_parser = parse_rate)]
     down: Option<u64>,
-    /// From the subscriber. One direction alone can be changed where both have a rate.
+    /// Upload rate. Give both rates unless the customer already has individual rates.
     #[arg(long, value_name = "RATE", value_parser = parse_rate)]
     up: Option<u64>,
     /// A fixed address, inside a pool.
@@ -172,13 +173,13 @@ pub(crate) struct SetArgs {
     /// A pool other than the group's first.
     #[arg(long, value_name = "NAME")]
     pool: Option<String>,
-    /// What it has bought, for lists and bills.
+    /// Service plan, for lists and billing.
     #[arg(long, value_name = "WORDS")]
     plan: Option<String>,
-    /// Words for colleagues.
+    /// Operator's note.
     #[arg(long, value_name = "WORDS")]
     note: Option<String>,
-    /// Take these away.
+    /// Clear these settings; comma-separated.
     #[arg(long, value_name = "PART", value_delimiter = ',')]
     without: Vec<Part>,
 }
@@ -211,7 +212,7 @@ pub(crate) async fn run(global: &Global, command: SubscriberCommand) -> Result<(
             output::answer(json, &answer, changed)
         }
         SubscriberCommand::Import { file, dry_run } => {
-            let answer = client.import_users(octets_of(&file)?, dry_run).await?;
+            let answer = client.import_users(read_input(&file)?, dry_run).await?;
             output::answer(json, &answer, imported)
         }
         SubscriberCommand::Export => export(json, &client).await,
@@ -227,29 +228,31 @@ pub(crate) async fn run(global: &Global, command: SubscriberCommand) -> Result<(
     }
 }
 
-fn octets_of(file: &Path) -> Result<Vec<u8>, CliError> {
+fn read_input(file: &Path) -> Result<Vec<u8>, CliError> {
     if file.as_os_str() != "-" {
         return std::fs::read(file).map_err(|error| CliError::file(file, error));
     }
     let mut all = Vec::new();
-    std::io::stdin().read_to_end(&mut all).map_err(|error| CliError::file("the input", error))?;
+    std::io::stdin()
+        .read_to_end(&mut all)
+        .map_err(|error| CliError::file("standard input", error))?;
     Ok(all)
 }
 
 async fn set(json: bool, client: &Client, args: SetArgs) -> Result<(), CliError> {
-    let known = match client.local_user(&args.name).await {
+    let existing = match client.local_user(&args.name).await {
         Ok(answer) => Some(answer.data),
         Err(error) if error.code() == Some("not_found") => None,
         Err(error) => return Err(error.into()),
     };
     let is_host = args.name.parse::<api::model::MacAddr>().is_ok();
-    let password = match known {
+    let password = match existing {
         Some(_) if !args.password => None,
-        // Nobody asks a DHCP client for one.
+        // DHCP clients need no password.
         None if is_host && !args.password => None,
         Some(_) | None => Some(new_password(&args.name)?),
     };
-    let mut kept = known.unwrap_or_default();
+    let mut kept = existing.unwrap_or_default();
     let (mut plan, mut note) = (args.plan, args.note);
     for part in args.without {
         match part {
@@ -262,7 +265,7 @@ async fn set(json: bool, client: &Client, args: SetArgs) -> Result<(), CliError>
     }
     let (down, up) = (args.down.or(kept.rate_down), args.up.or(kept.rate_up));
     if down.is_some() != up.is_some() {
-        let message = format!("{} has no rates of its own: name both --down and --up", args.name);
+        let message = format!("{} has no individual rates: give both --down and --up", args.name);
         return Err(CliError::Usage(message));
     }
     let request = LocalUserRequest {
@@ -277,7 +280,7 @@ async fn set(json: bool, client: &Client, args: SetArgs) -> Result<(), CliError>
     };
     let answer = client.put_local_user(&args.name, &request).await?;
     output::answer(json, &answer, |user| {
-        format!("{}\n\nThis holds from the next login on.", show(user))
+        format!("{}\n\nChanges apply from the next login.", show(user))
     })
 }
 
@@ -288,10 +291,10 @@ fn table(users: &[LocalUser]) -> String {
         table.add_row([
             user.username.clone(),
             user.state.to_string(),
-            maybe(user.rate_down.map(rate)),
-            maybe(user.rate_up.map(rate)),
-            maybe(user.address),
-            maybe(user.pool.as_ref()),
+            or_dash(user.rate_down.map(rate)),
+            or_dash(user.rate_up.map(rate)),
+            or_dash(user.address),
+            or_dash(user.pool.as_ref()),
             user.plan.clone(),
             user.note.clone(),
         ]);
@@ -305,14 +308,16 @@ fn show(user: &LocalUser) -> String {
     let mut all = vec![
         ("user", user.username.clone()),
         ("state", user.state.to_string()),
-        ("rate", rates.unwrap_or_else(|| "that of the pool".to_owned())),
-        ("address", maybe(user.address)),
-        ("pool", maybe(user.pool.as_ref())),
+        ("rate", rates.unwrap_or_else(|| "pool default".to_owned())),
+        ("address", or_dash(user.address)),
+        ("pool", or_dash(user.pool.as_ref())),
     ];
-    let words = [("plan", &user.plan), ("note", &user.note)];
-    all.extend(words.into_iter().filter(|(_, text)| !text.is_empty()).map(|(k, v)| (k, v.clone())));
-    let came = [("batch", &user.batch), ("last day", &user.last_day)];
-    all.extend(came.into_iter().filter_map(|(what, text)| Some((what, text.clone()?))));
+    let labels = [("plan", &user.plan), ("note", &user.note)];
+    all.extend(
+        labels.into_iter().filter(|(_, text)| !text.is_empty()).map(|(k, v)| (k, v.clone())),
+    );
+    let batch_info = [("batch", &user.batch), ("last day", &user.last_day)];
+    all.extend(batch_info.into_iter().filter_map(|(what, text)| Some((what, text.clone()?))));
     output::pairs(&all)
 }
 
@@ -324,19 +329,19 @@ fn changed(done: &StateChanged) -> String {
         (UserState::Suspended, n) => {
             format!("{username} is suspended; its {n} sessions have ended")
         }
-        (UserState::Active, _) => format!("{username} may come in"),
+        (UserState::Active, _) => format!("{username} is active"),
     }
 }
 
 fn imported(report: &ImportReport) -> String {
     let ImportReport { added, changed, unchanged, dry_run, encoding, unused } = report;
-    let begin = if *dry_run { "nothing was written; it would be " } else { "" };
-    let mut text = format!("{begin}{added} added, {changed} changed, {unchanged} as they were");
+    let prefix = if *dry_run { "nothing was written; dry run: " } else { "" };
+    let mut text = format!("{prefix}{added} added, {changed} changed, {unchanged} unchanged");
     if encoding != "UTF-8" {
-        text.push_str(&format!("\nread as {encoding}: look at a name with an accent"));
+        text.push_str(&format!("\nread as {encoding}: check names with accented letters"));
     }
     if !unused.is_empty() {
-        text.push_str(&format!("\ncolumns that mean nothing here: {}", unused.join(", ")));
+        text.push_str(&format!("\nignored columns: {}", unused.join(", ")));
     }
     text
 }
@@ -411,8 +416,8 @@ async fn usage(
     }
     let what = if total { "DAYS" } else { "DAY" };
     let mut table = output::table(&["USER", what, "RECEIVED", "SENT", "ONLINE"]);
-    // A bill needs each octet.
-    let count = |n: u64| if output::is_csv() { n.to_string() } else { octets(n) };
+    // CSV is used for billing, so print exact counts.
+    let count = |n: u64| if output::is_csv() { n.to_string() } else { bytes(n) };
     for day in &days {
         table.add_row([
             day.username.clone(),
@@ -422,10 +427,10 @@ async fn usage(
             if output::is_csv() { day.seconds.to_string() } else { hours(day.seconds) },
         ]);
     }
-    output::words(output::rows(&table))
+    output::text(output::rows(&table))
 }
 
-/// One row for each customer, with the number of its days in the place of the day.
+/// Sums usage per customer; `day` then holds the number of days.
 fn totals(days: Vec<UsageDay>) -> Vec<UsageDay> {
     let mut all: BTreeMap<String, (u64, UsageDay)> = BTreeMap::new();
     for day in days {
@@ -450,8 +455,18 @@ fn totals(days: Vec<UsageDay>) -> Vec<UsageDay> {
 }
 
 fn refused(all: &[RefusedLogin]) -> String {
-    let mut table =
-        output::table(&["WHEN", "TIMES", "USER", "MAC", "INTERFACE", "LINE", "REASON", "NODE"]);
+    let mut table = output::table(&[
+        "WHEN",
+        "ATTEMPTS",
+        "USER",
+        "MAC",
+        "INTERFACE",
+        "CIRCUIT ID",
+        "REASON",
+        "NODE",
+    ])
+    .csv_title("ATTEMPTS", "TIMES")
+    .csv_title("CIRCUIT ID", "LINE");
     for login in all {
         table.add_row([
             time(login.at),

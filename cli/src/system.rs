@@ -1,3 +1,5 @@
+//! `bngctl version`, shell completions and man pages.
+
 use crate::args::Cli;
 use crate::error::CliError;
 use crate::global::Global;
@@ -23,7 +25,7 @@ pub(crate) fn completions(shell: Shell) -> Result<(), CliError> {
     output::line(String::from_utf8_lossy(&script))
 }
 
-/// One page for bngctl and one for each of its commands.
+/// Writes one man page for `bngctl` and one for each command.
 pub(crate) fn man(dir: &Path) -> Result<(), CliError> {
     clap_mangen::generate_to(Cli::command(), dir).map_err(|e| CliError::file(dir, e))
 }

@@ -1,7 +1,7 @@
-//! A live view of the cluster.
+//! `bngctl top`: a live view of the cluster.
 
 use crate::error::CliError;
-use crate::format::maybe;
+use crate::format::or_dash;
 use crate::global::Global;
 use crate::{group, output};
 use api::Client;
@@ -14,13 +14,14 @@ use std::time::Duration;
 use tokio::sync::mpsc;
 use tokio::time::Instant;
 
-/// What ends the view: q, Escape, and Ctrl-C, which is a character while the terminal is raw.
-const ENDS: [u8; 3] = [b'q', 0x1b, 0x03];
+/// Keys that quit: q, Escape and Ctrl-C, which arrives as a byte in raw mode.
+const QUIT_KEYS: [u8; 3] = [b'q', 0x1b, 0x03];
 
-/// Shows groups, owners, fences, sessions, traffic, the leader and revisions as they change; q ends it.
+/// Show a live view of nodes, groups, sessions and traffic; press q to quit.
 ///
-/// Traffic is that of the access ports of each data node. With --json, each look is one line: the body of `cluster status`, whose octets
-/// only grow.
+/// Traffic is measured on the access ports of each data node, in bits per second. With
+/// --json, each sample is one line: the body of `cluster status`, with cumulative byte
+/// counters.
 ///
 /// Examples:
 ///   bngctl top
@@ -29,18 +30,17 @@ const ENDS: [u8; 3] = [b'q', 0x1b, 0x03];
 #[derive(Args)]
 #[command(verbatim_doc_comment)]
 pub(crate) struct TopArgs {
-    /// Print one frame and end, for scripts. Without --json it takes an interval, because rates
-    /// need two looks.
+    /// Print one frame and exit. Without --json this takes one interval, because rates need two samples.
     #[arg(long)]
     once: bool,
-    /// Seconds between two looks.
+    /// Seconds between samples, 1 to 60.
     #[arg(long, value_name = "SECONDS", default_value_t = 1,
         value_parser = clap::value_parser!(u64).range(1..=60))]
     interval: u64,
 }
 
-/// One look.
-struct Look {
+/// The cluster status at one point in time.
+struct Sample {
     at: Instant,
     status: ClusterStatus,
 }
@@ -49,22 +49,22 @@ pub(crate) async fn run(global: &Global, args: TopArgs) -> Result<(), CliError> 
     let client = global.client()?;
     let interval = Duration::from_secs(args.interval);
     if global.json {
-        return documents(&client, args.once, interval).await;
+        return print_json_samples(&client, args.once, interval).await;
     }
-    let look = async || -> Result<Look, CliError> {
+    let sample = async || -> Result<Sample, CliError> {
         let status = client.cluster().await?.data;
-        Ok(Look { at: Instant::now(), status })
+        Ok(Sample { at: Instant::now(), status })
     };
-    let mut before = look().await?;
+    let mut before = sample().await?;
     if args.once {
         tokio::time::sleep_until(before.at + interval).await;
-        return output::words(frame(&before, &look().await?));
+        return output::text(frame(&before, &sample().await?));
     }
     if !std::io::stdout().is_terminal() {
-        let text = "the output is no terminal: use --once, or --json";
+        let text = "the output is not a terminal: use --once, or --json";
         return Err(CliError::Usage(text.to_owned()));
     }
-    let _restored_at_the_end = Screen::take()?;
+    let _screen = Screen::take()?;
     let mut keys = keys();
     let mut text = frame(&before, &before);
     loop {
@@ -73,8 +73,8 @@ pub(crate) async fn run(global: &Global, args: TopArgs) -> Result<(), CliError> 
             _ = keys.recv() => return Ok(()),
             () = tokio::time::sleep(interval) => {}
         }
-        // A cluster in trouble is what this is for: say so and go on.
-        match look().await {
+        // This view is most needed when the cluster is in trouble: show errors and continue.
+        match sample().await {
             Ok(now) => {
                 text = frame(&before, &now);
                 before = now;
@@ -84,8 +84,12 @@ pub(crate) async fn run(global: &Global, args: TopArgs) -> Result<(), CliError> 
     }
 }
 
-/// Prints each look as one line of JSON.
-async fn documents(client: &Client, once: bool, interval: Duration) -> Result<(), CliError> {
+/// Prints each sample as one line of JSON.
+async fn print_json_samples(
+    client: &Client,
+    once: bool,
+    interval: Duration,
+) -> Result<(), CliError> {
     output::line(client.cluster().await?.body)?;
     if once {
         return Ok(());
@@ -94,13 +98,13 @@ async fn documents(client: &Client, once: bool, interval: Duration) -> Result<()
         tokio::time::sleep(interval).await;
         match client.cluster().await {
             Ok(now) => output::line(now.body)?,
-            // The next node may answer, or this one again.
-            Err(error) => output::remark(format!("bngctl: {error}")),
+            // Keep polling: this node or another may respond next time.
+            Err(error) => output::notice(format!("bngctl: {error}")),
         }
     }
 }
 
-/// The terminal while the view has it.
+/// Guard that holds the terminal in raw mode on the alternate screen.
 struct Screen;
 
 impl Screen {
@@ -119,18 +123,18 @@ impl Drop for Screen {
     }
 }
 
-/// Tells of the first key that ends the view. A thread of its own: a read of the terminal cannot be given up.
+/// Returns a channel that fires on the first quit key. It uses a thread, because a terminal read cannot be cancelled.
 fn keys() -> mpsc::Receiver<()> {
-    let (tell, told) = mpsc::channel(1);
+    let (sender, receiver) = mpsc::channel(1);
     std::thread::spawn(move || {
-        for octet in std::io::stdin().lock().bytes() {
-            if octet.is_ok_and(|octet| ENDS.contains(&octet)) {
+        for byte in std::io::stdin().lock().bytes() {
+            if byte.is_ok_and(|byte| QUIT_KEYS.contains(&byte)) {
                 break;
             }
         }
-        let _gone_already = tell.blocking_send(());
+        let _closed = sender.blocking_send(());
     });
-    told
+    receiver
 }
 
 fn draw(text: &str) -> Result<(), CliError> {
@@ -145,7 +149,7 @@ fn draw(text: &str) -> Result<(), CliError> {
     Ok(())
 }
 
-/// Bits per second, with one digit after the point.
+/// Formats bits per second with one decimal.
 fn speed(bps: u64) -> String {
     for (unit, suffix) in [(1_000_000_000, "G"), (1_000_000, "M"), (1000, "k")] {
         if bps >= unit {
@@ -155,23 +159,23 @@ fn speed(bps: u64) -> String {
     bps.to_string()
 }
 
-/// What a counter of octets grew by, per second; `-` when it is not known, or began anew.
-fn rate(before: Option<u64>, now: Option<u64>, took: Duration) -> String {
-    let ms = u64::try_from(took.as_millis()).unwrap_or(u64::MAX);
+/// Formats the bit rate between two byte counts; `-` if one is unknown or the counter was reset.
+fn rate(before: Option<u64>, now: Option<u64>, elapsed: Duration) -> String {
+    let ms = u64::try_from(elapsed.as_millis()).unwrap_or(u64::MAX);
     let grown = before.zip(now).and_then(|(before, now)| now.checked_sub(before));
-    maybe(grown.filter(|_| ms > 0).map(|octets| speed(octets.saturating_mul(8000) / ms)))
+    or_dash(grown.filter(|_| ms > 0).map(|delta| speed(delta.saturating_mul(8000) / ms)))
 }
 
-fn frame(before: &Look, now: &Look) -> String {
+fn frame(before: &Sample, now: &Sample) -> String {
     let s = &now.status;
     let sessions: u64 =
         s.groups.iter().map(|g| g.sessions.pppoe + g.sessions.dhcp + g.sessions.statics).sum();
-    let leader = maybe(s.leader.as_ref());
+    let leader = or_dash(s.leader.as_ref());
     let head = format!(
         "cluster {}  leader {leader}  term {}  revision {}  sessions {sessions}",
         s.cluster_id, s.term, s.revision
     );
-    let took = now.at.duration_since(before.at);
+    let elapsed = now.at.duration_since(before.at);
     let mut nodes =
         output::table(&["NODE", "ROLE", "RAFT", "STATE", "LAG", "FROM ACCESS", "TO ACCESS"]);
     for n in &s.nodes {
@@ -185,9 +189,9 @@ fn frame(before: &Look, now: &Look) -> String {
             .to_owned(),
             n.raft_state.to_string(),
             state(n).to_owned(),
-            maybe(n.lag),
-            rate(old.and_then(|old| old.octets_in), n.octets_in, took),
-            rate(old.and_then(|old| old.octets_out), n.octets_out, took),
+            or_dash(n.lag),
+            rate(old.and_then(|old| old.octets_in), n.octets_in, elapsed),
+            rate(old.and_then(|old| old.octets_out), n.octets_out, elapsed),
         ]);
     }
     format!("{head}\n\n{}\n\n{}", output::rows(&nodes), group::group_table(&s.groups))
@@ -206,7 +210,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_rate_is_what_was_added_and_nothing_when_a_counter_began_anew() {
+    fn a_rate_is_the_counter_delta_and_unknown_after_a_reset() {
         let second = Duration::from_secs(1);
         let rows = [
             (Some(0), Some(125), "1.0k"),

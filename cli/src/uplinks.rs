@@ -1,7 +1,7 @@
-//! Several ways out.
+//! `bngctl uplink`: multi-WAN gateway health and flows.
 
 use crate::error::CliError;
-use crate::format::maybe;
+use crate::format::or_dash;
 use crate::global::Global;
 use crate::output;
 use api::types::uplinks::{UplinkFlowList, UplinkStatus};
@@ -9,11 +9,11 @@ use clap::Subcommand;
 
 #[derive(Subcommand)]
 pub(crate) enum UplinkCommand {
-    /// How each data node finds the gateways, and which groups use them.
+    /// Show each gateway's health on each data node, and the groups that use it.
     ///
     /// Example: bngctl uplink status
     Status,
-    /// Flows of subscribers with the gateways that they take.
+    /// List subscriber flows with their gateways.
     ///
     /// Example: bngctl uplink flows
     Flows,
@@ -29,7 +29,9 @@ pub(crate) async fn run(global: &Global, command: UplinkCommand) -> Result<(), C
 
 fn status(all: &UplinkStatus) -> String {
     let mut table =
-        output::table(&["NODE", "GATEWAY", "STATE", "TIME", "LOSS", "CARRIES", "PROBLEM"]);
+        output::table(&["NODE", "GATEWAY", "STATE", "RTT", "LOSS", "USED BY", "PROBLEM"])
+            .csv_title("RTT", "TIME")
+            .csv_title("USED BY", "CARRIES");
     for node in &all.nodes {
         for (id, health) in &node.gateways {
             let groups = node.groups.iter().filter(|(_, active)| active.contains(id));
@@ -38,10 +40,10 @@ fn status(all: &UplinkStatus) -> String {
                 node.node.clone(),
                 id.clone(),
                 health.state.label().to_owned(),
-                maybe(health.rtt_ms.map(|ms| format!("{ms:.1} ms"))),
-                maybe(health.loss_pct.map(|loss| format!("{loss:.0} %"))),
-                maybe(groups),
-                maybe(health.problem.as_ref()),
+                or_dash(health.rtt_ms.map(|ms| format!("{ms:.1} ms"))),
+                or_dash(health.loss_pct.map(|loss| format!("{loss:.0} %"))),
+                or_dash(groups),
+                or_dash(health.problem.as_ref()),
             ]);
         }
         if let Some(problem) = &node.problem {
@@ -52,12 +54,11 @@ fn status(all: &UplinkStatus) -> String {
 }
 
 fn flows(all: &UplinkFlowList) -> String {
-    let mut table = output::table(&["PROTOCOL", "FROM", "TO", "BY", "GATEWAYS"]);
+    let mut table = output::table(&["PROTOCOL", "FROM", "TO", "ROUTED BY", "GATEWAYS"])
+        .csv_title("ROUTED BY", "BY");
     for flow in &all.flows {
-        let (by, gateways) = (
-            flow.way.by.as_deref().unwrap_or("routes of the machine"),
-            flow.way.gateways.join(","),
-        );
+        let (by, gateways) =
+            (flow.way.by.as_deref().unwrap_or("host routes"), flow.way.gateways.join(","));
         table.add_row([
             flow.protocol.clone(),
             flow.src.to_string(),

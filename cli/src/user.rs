@@ -1,5 +1,7 @@
+//! `bngctl user`: API users.
+
 use crate::error::CliError;
-use crate::format::{maybe, time, yes};
+use crate::format::{or_dash, time, yes_no};
 use crate::global::Global;
 use crate::login::new_password;
 use crate::output;
@@ -9,11 +11,13 @@ use clap::Subcommand;
 
 #[derive(Subcommand)]
 pub(crate) enum UserCommand {
-    /// All users, by name.
+    /// List all API users.
     ///
     /// Example: bngctl user list
     List,
-    /// Add a user. Its password is asked for; the first line of the input when that is no terminal.
+    /// Add an API user.
+    ///
+    /// The password is prompted for, or read as the first line of standard input.
     ///
     /// Examples:
     ///   bngctl user add oli --role operator
@@ -22,21 +26,21 @@ pub(crate) enum UserCommand {
     Add {
         /// Login name.
         name: String,
-        /// What it may do: admin, engineer, operator, viewer, or a role of your own.
+        /// Role: admin, engineer, operator, viewer, support or a custom role.
         #[arg(long, default_value = "viewer")]
         role: String,
-        /// A bcrypt or argon2id hash brought along, instead of a password.
+        /// Import this bcrypt or argon2id hash instead of setting a password.
         #[arg(long, value_name = "HASH")]
         password_hash: Option<String>,
     },
-    /// Give a user a new password; all its logins end.
+    /// Set a user's password and revoke all their logins.
     ///
     /// Example: bngctl user passwd oli < password.txt
     Passwd {
         /// Login name.
         name: String,
     },
-    /// Give a user another role; it holds for its next request.
+    /// Change a user's role; takes effect with their next request.
     ///
     /// Example: bngctl user role oli engineer
     Role {
@@ -45,7 +49,7 @@ pub(crate) enum UserCommand {
         /// The new role.
         role: String,
     },
-    /// Remove a user with its keys and tokens.
+    /// Remove a user with their API keys and tokens.
     ///
     /// Example: bngctl user remove oli
     Remove {
@@ -76,7 +80,7 @@ pub(crate) async fn run(global: &Global, command: UserCommand) -> Result<(), Cli
             let password = Some(new_password(&name)?);
             let request = UserUpdate { password, ..UserUpdate::default() };
             output::answer(json, &client.update_user(&name, &request).await?, |user| {
-                format!("user {} has a new password; its logins have ended", user.username)
+                format!("user {} has a new password; existing logins are revoked", user.username)
             })
         }
         UserCommand::Role { name, role } => {
@@ -94,14 +98,15 @@ pub(crate) async fn run(global: &Global, command: UserCommand) -> Result<(), Cli
 }
 
 fn table(users: &[UserInfo]) -> String {
-    let mut table = output::table(&["USER", "ROLE", "ENABLED", "SECOND FACTOR", "ADDED"]);
+    let mut table = output::table(&["USER", "ROLE", "ENABLED", "2FA", "ADDED"])
+        .csv_title("2FA", "SECOND FACTOR");
     for user in users {
         table.add_row([
             user.username.clone(),
             user.role.to_string(),
-            yes(user.enabled).to_owned(),
-            yes(user.totp_enabled).to_owned(),
-            maybe(user.created_at.map(time)),
+            yes_no(user.enabled).to_owned(),
+            yes_no(user.totp_enabled).to_owned(),
+            or_dash(user.created_at.map(time)),
         ]);
     }
     output::rows(&table)

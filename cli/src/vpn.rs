@@ -1,7 +1,7 @@
-//! Tunnels of WireGuard with their peers, and those of IPsec to other sites.
+//! `bngctl vpn`: WireGuard tunnels and peers, and site-to-site IPsec.
 
 use crate::error::CliError;
-use crate::format::{maybe, octets, yes};
+use crate::format::{bytes, or_dash, yes_no};
 use crate::global::Global;
 use crate::output;
 use api::types::config::{IpsecTunnelConfig, PeerConfig, TunnelConfig};
@@ -10,89 +10,89 @@ use clap::Subcommand;
 
 #[derive(Subcommand)]
 pub(crate) enum VpnCommand {
-    /// The tunnels.
+    /// List the WireGuard tunnels.
     ///
     /// Example: bngctl vpn list
     List,
-    /// Make a tunnel, with a key of its own. Peers dial `vpn.address` of the configuration.
+    /// Create a WireGuard tunnel with a new key. Peers connect to the configured `vpn.address`.
     ///
     /// Example: bngctl vpn add 10.10.0.1/24 --route 100.64.0.0/15
     Add {
-        /// The gateway's address within it, with the prefix length of its network.
+        /// The gateway's address inside the tunnel, with prefix length.
         address: String,
-        /// Its UDP port.
+        /// UDP listen port.
         #[arg(long, default_value_t = 51820)]
         port: u16,
-        /// A network that peers reach through it; may be repeated.
+        /// Network that peers route through the tunnel; repeatable.
         #[arg(long, value_name = "NETWORK")]
         route: Vec<String>,
     },
-    /// Which node has a tunnel, and who is connected.
+    /// Show the node that terminates a tunnel and its connected peers.
     ///
     /// Example: bngctl vpn status wg0
     Status {
-        /// Its device.
+        /// Tunnel device, such as wg0.
         tunnel: String,
     },
-    /// Who may connect.
+    /// List the peers of a tunnel.
     ///
     /// Example: bngctl vpn peers wg0
     Peers {
-        /// Its device.
+        /// Tunnel device, such as wg0.
         tunnel: String,
     },
-    /// Let a peer connect, with the next free address.
+    /// Add a peer with the next free address.
     ///
     /// Example: bngctl vpn allow wg0 "Ann's laptop"
     Allow {
-        /// The device of the tunnel.
+        /// Tunnel device, such as wg0.
         tunnel: String,
-        /// Words about the peer.
+        /// Description of the peer.
         name: String,
-        /// Its public key. Without it the cluster makes a pair, and keeps both halves.
+        /// The peer's public key. Without it, the cluster generates and stores a key pair.
         #[arg(long)]
         key: Option<String>,
     },
-    /// Print the file that a peer needs, for wg-quick or an app.
+    /// Print a peer's configuration file for wg-quick or a WireGuard app.
     ///
     /// Example: bngctl vpn file wg0 3f2a6c0d9e1b7a55 > tandem.conf
     File {
-        /// The device of the tunnel.
+        /// Tunnel device, such as wg0.
         tunnel: String,
-        /// Id of the peer.
+        /// Peer ID.
         peer: String,
     },
-    /// Take a peer's right away.
+    /// Remove a peer.
     ///
     /// Example: bngctl vpn revoke wg0 3f2a6c0d9e1b7a55
     Revoke {
-        /// The device of the tunnel.
+        /// Tunnel device, such as wg0.
         tunnel: String,
-        /// Id of the peer.
+        /// Peer ID.
         peer: String,
     },
-    /// The tunnels of IPsec, and whether they are up.
+    /// List the IPsec tunnels with their state.
     ///
     /// Example: bngctl vpn sites
     Sites,
-    /// Make a tunnel of IPsec to another site, with a key of its own.
+    /// Create a site-to-site IPsec tunnel with a new pre-shared key.
     ///
     /// Example: bngctl vpn add-site 198.51.100.7 --local 100.64.0.0/16 --remote 192.168.7.0/24
     AddSite {
-        /// The address of its gateway.
+        /// Address of the remote gateway.
         address: std::net::Ipv4Addr,
-        /// A network on this side; may be repeated.
+        /// Local network; repeatable.
         #[arg(long, value_name = "NETWORK")]
         local: Vec<String>,
-        /// A network on its side; may be repeated.
+        /// Remote network; repeatable.
         #[arg(long, value_name = "NETWORK")]
         remote: Vec<String>,
     },
-    /// Print the file that a site needs, for strongSwan's swanctl.
+    /// Print the remote site's configuration file for strongSwan's swanctl.
     ///
     /// Example: bngctl vpn site-file 3f2a6c0d9e1b7a55 > tandem.conf
     SiteFile {
-        /// Id of the tunnel.
+        /// Tunnel ID.
         id: String,
     },
 }
@@ -105,9 +105,9 @@ pub(crate) async fn run(global: &Global, command: VpnCommand) -> Result<(), CliE
         }
         VpnCommand::Add { address, port, route } => {
             let tunnel = TunnelConfig { split_routes: route, ..TunnelConfig::new(address, port) };
-            let made = client.create_tunnel(&tunnel).await?;
-            output::answer(json, &made, |made| {
-                format!("tunnel {} has the key {}", made.id, made.public_key)
+            let created = client.create_tunnel(&tunnel).await?;
+            output::answer(json, &created, |created| {
+                format!("tunnel {} has the key {}", created.id, created.public_key)
             })
         }
         VpnCommand::Status { tunnel } => {
@@ -148,7 +148,7 @@ pub(crate) async fn run(global: &Global, command: VpnCommand) -> Result<(), CliE
                 &client.create_ipsec_tunnel(&new).await?,
                 |IpsecTunnel { id, .. }| {
                     format!(
-                        "tunnel {id} is made; the file for its other end: bngctl vpn site-file {id}"
+                        "tunnel {id} created; configuration for the remote end: bngctl vpn site-file {id}"
                     )
                 },
             )
@@ -159,18 +159,20 @@ pub(crate) async fn run(global: &Global, command: VpnCommand) -> Result<(), CliE
             })
         }
         VpnCommand::Revoke { tunnel, peer } => {
-            let gone = client.delete_peer(&tunnel, &peer).await?;
-            output::answer(json, &gone, |gone| format!("peer {} can connect no more", gone.id))
+            let deleted = client.delete_peer(&tunnel, &peer).await?;
+            output::answer(json, &deleted, |deleted| format!("peer {} revoked", deleted.id))
         }
     }
 }
 
 fn tunnels(all: &[Tunnel]) -> String {
-    let mut table = output::table(&["DEVICE", "ON", "ADDRESS", "PORT", "PEERS", "KEY", "NAME"]);
+    let mut table =
+        output::table(&["DEVICE", "ENABLED", "ADDRESS", "PORT", "PEERS", "KEY", "NAME"])
+            .csv_title("ENABLED", "ON");
     for Tunnel { id, public_key, tunnel, peer_count } in all {
         table.add_row([
             id.clone(),
-            yes(tunnel.enabled).to_owned(),
+            yes_no(tunnel.enabled).to_owned(),
             tunnel.address.clone(),
             tunnel.listen_port.to_string(),
             peer_count.to_string(),
@@ -189,11 +191,11 @@ fn sites(all: &[IpsecTunnel]) -> String {
             id.clone(),
             config.remote_addr.to_string(),
             config.remote_networks.join(","),
-            yes(state.is_up).to_owned(),
-            maybe(state.node.as_ref()),
-            octets(state.bytes_in),
-            octets(state.bytes_out),
-            maybe(state.problem.as_ref()),
+            yes_no(state.is_up).to_owned(),
+            or_dash(state.node.as_ref()),
+            bytes(state.bytes_in),
+            bytes(state.bytes_out),
+            or_dash(state.problem.as_ref()),
         ]);
     }
     output::rows(&table)
@@ -214,22 +216,27 @@ fn peers(all: &[Peer]) -> String {
 
 fn status(status: &TunnelStatus) -> String {
     let Some(node) = &status.node else {
-        let off = "it is off, or nobody serves its group";
-        return format!("no node has it: {}", status.problem.as_deref().unwrap_or(off));
+        let off = "it is disabled, or its group has no active node";
+        return format!(
+            "no node terminates the tunnel: {}",
+            status.problem.as_deref().unwrap_or(off)
+        );
     };
-    let mut table = output::table(&["NODE", "ADDRESSES", "FROM", "HANDSHAKE", "RECEIVED", "SENT"]);
+    let mut table =
+        output::table(&["NODE", "ADDRESSES", "ENDPOINT", "HANDSHAKE", "RECEIVED", "SENT"])
+            .csv_title("ENDPOINT", "FROM");
     for peer in &status.peers {
         table.add_row([
             node.clone(),
             peer.allowed_ips.clone(),
-            maybe(peer.endpoint),
-            maybe(peer.handshake_s_ago.map(|s| format!("{s} s ago"))),
-            octets(peer.bytes_out),
-            octets(peer.bytes_in),
+            or_dash(peer.endpoint),
+            or_dash(peer.handshake_s_ago.map(|s| format!("{s} s ago"))),
+            bytes(peer.bytes_out),
+            bytes(peer.bytes_in),
         ]);
     }
     if status.peers.is_empty() {
-        format!("{node} has it, without peers")
+        format!("{node} terminates the tunnel; it has no peers")
     } else {
         output::rows(&table)
     }

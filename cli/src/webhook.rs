@@ -1,3 +1,5 @@
+//! `bngctl webhook`: webhooks and dead letters.
+
 use crate::error::CliError;
 use crate::format::time;
 use crate::global::Global;
@@ -8,47 +10,47 @@ use clap::Subcommand;
 
 #[derive(Subcommand)]
 pub(crate) enum WebhookCommand {
-    /// All webhooks, how far each is, and whether it takes events.
+    /// List the webhooks with their stream position and delivery status.
     ///
     /// Example: bngctl webhook list
     List,
-    /// Post events to a URL from now on. The secret is printed this once.
+    /// Add a webhook. Its signing secret is printed only once.
     ///
     /// Examples:
     ///   bngctl webhook add https://crm.example.net/tandem --event session.up,session.down
     #[command(verbatim_doc_comment)]
     Add {
-        /// Where to.
+        /// Target URL, http or https.
         #[arg(value_name = "URL")]
         target: String,
-        /// Which events: session.up, session.changed, session.down.
+        /// Event types: session.up, session.changed, session.down. Repeatable or comma-separated.
         #[arg(long = "event", value_name = "EVENT", value_delimiter = ',', required = true)]
         events: Vec<EventKind>,
     },
-    /// End a webhook.
+    /// Remove a webhook.
     ///
     /// Example: bngctl webhook remove a1b2c3d4
     Remove {
-        /// Its id.
+        /// Webhook ID.
         id: String,
     },
-    /// Deliveries that were given up, newest first.
+    /// List abandoned deliveries (dead letters), newest first.
     ///
     /// Example: bngctl webhook dead-letters --limit 20
     DeadLetters {
-        /// At most so many, 1 to 100.
+        /// Maximum number of entries, 1 to 100.
         #[arg(long, default_value_t = DeadLetterQuery::LIMIT_DEFAULT,
             value_parser = clap::value_parser!(u32).range(1..=i64::from(DeadLetterQuery::LIMIT_MAX)))]
         limit: u32,
-        /// Only older ones than this.
+        /// Show only entries older than this one.
         #[arg(long, value_name = "ID")]
         before: Option<String>,
     },
-    /// Take a dead letter off the list.
+    /// Delete a dead letter.
     ///
     /// Example: bngctl webhook dismiss 7-1
     Dismiss {
-        /// Its id.
+        /// Dead letter ID.
         id: String,
     },
 }
@@ -60,8 +62,8 @@ pub(crate) async fn run(global: &Global, command: WebhookCommand) -> Result<(), 
         WebhookCommand::Add { target, events } => {
             let request = WebhookRequest { url: target, events, secret: None };
             let answer = client.webhook_add(&request).await?;
-            output::answer(global.json, &answer, |made| {
-                format!("webhook {}, secret {}", made.id, made.secret.expose())
+            output::answer(global.json, &answer, |created| {
+                format!("webhook {}, secret {}", created.id, created.secret.expose())
             })
         }
         WebhookCommand::Remove { id } => {
@@ -70,11 +72,11 @@ pub(crate) async fn run(global: &Global, command: WebhookCommand) -> Result<(), 
         }
         WebhookCommand::DeadLetters { limit, before } => {
             let query = DeadLetterQuery { limit: Some(limit), before };
-            output::answer(global.json, &client.dead_letters(&query).await?, letters)
+            output::answer(global.json, &client.dead_letters(&query).await?, dead_letter_table)
         }
         WebhookCommand::Dismiss { id } => {
             let answer = client.dead_letter_delete(&id).await?;
-            output::answer(global.json, &answer, |done| format!("dead letter {} is gone", done.id))
+            output::answer(global.json, &answer, |done| format!("dead letter {} deleted", done.id))
         }
     }
 }
@@ -102,7 +104,7 @@ fn table(list: &WebhookList) -> String {
     output::rows(&table)
 }
 
-fn letters(list: &DeadLetterList) -> String {
+fn dead_letter_table(list: &DeadLetterList) -> String {
     let mut table =
         output::table(&["ID", "WEBHOOK", "GIVEN UP", "TRIES", "EVENT", "SESSION", "ERROR"]);
     for letter in &list.dead_letters {

@@ -1,3 +1,5 @@
+//! Client calls for users, API keys and the audit log.
+
 use super::{Answer, Call, Client, ClientError};
 use crate::types::{
     ApiKeyCreated, ApiKeyList, ApiKeyRequest, AuditList, AuditQuery, Deleted, LogoutRequest,
@@ -5,10 +7,10 @@ use crate::types::{
 };
 use reqwest::{Method, Url};
 
-/// Users, keys and the audit trail. Every method fails with [`ClientError`] as described there.
-#[allow(clippy::missing_errors_doc, reason = "said once, above")]
+/// Users, API keys and the audit log. All methods fail with [`ClientError`].
+#[allow(clippy::missing_errors_doc, reason = "documented on the impl block")]
 impl Client {
-    /// `POST /api/v1/auth/logout`: the token of this client is worth nothing afterwards.
+    /// `POST /api/v1/auth/logout`: revokes this client's token.
     pub async fn logout(&self) -> Result<Answer<serde_json::Value>, ClientError> {
         let path = ["api", "v1", "auth", "logout"];
         self.enveloped(Call::new(Method::POST, &path).json(&LogoutRequest::default())).await

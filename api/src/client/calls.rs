@@ -1,4 +1,6 @@
-use super::{Answer, Call, Client, ClientError, Credential, query_of};
+//! Client calls for login, sessions, cluster membership and redundancy groups.
+
+use super::{Answer, Call, Client, ClientError, Credential, query_string};
 use crate::ReadLevel;
 use crate::types::{
     AdmitRequest, AdmitResponse, ChallengeAnswer, ClusterStatus, Disconnected, FailoverRequest,
@@ -11,10 +13,10 @@ use model::{NodeId, Secret, SessionId};
 use reqwest::Method;
 use serde::de::DeserializeOwned;
 
-/// `?…` of a list of sessions.
+/// Builds the query string of a session list.
 fn list_query(query: &SubscriberQuery) -> Option<String> {
     let SubscriberQuery { service, limit, after, username, ip, ipv6, mac, search, order } = query;
-    query_of(&[
+    query_string(&[
         ("type", service.map(|service| service.label().to_owned())),
         ("limit", limit.map(|n| n.to_string())),
         ("after", after.map(|id| id.to_string())),
@@ -27,14 +29,15 @@ fn list_query(query: &SubscriberQuery) -> Option<String> {
     ])
 }
 
-/// Every method fails with [`ClientError`] as described there.
-#[allow(clippy::missing_errors_doc, reason = "said once, above")]
+/// Login, health, sessions, cluster membership and groups. All methods fail with [`ClientError`].
+#[allow(clippy::missing_errors_doc, reason = "documented on the impl block")]
 impl Client {
-    /// `POST /api/v1/auth/login`. Does not change this client; see [`Client::with_token`].
-    /// [`ClientError::CodeNeeded`] when the user has a second factor.
+    /// `POST /api/v1/auth/login`. Does not change this client; see [`Client::with_token`]. Fails with
+    /// [`ClientError::CodeNeeded`] if the user has 2FA.
     pub async fn login(&self, request: &LoginRequest) -> Result<Answer<TokenAnswer>, ClientError> {
         let call = Call::new(Method::POST, &["api", "v1", "auth", "login"]).json(request);
-        let answer: Answer<LoginAnswer> = self.flat(call.credential(Credential::None)).await?;
+        let answer: Answer<LoginAnswer> =
+            self.unenveloped(call.credential(Credential::None)).await?;
         match answer.data {
             LoginAnswer::Tokens(data) => {
                 Ok(Answer { data: *data, revision: answer.revision, body: answer.body })
@@ -51,21 +54,24 @@ impl Client {
         request: &TotpLoginRequest,
     ) -> Result<Answer<TokenAnswer>, ClientError> {
         let call = Call::new(Method::POST, &["api", "v1", "auth", "totp", "login"]).json(request);
-        self.flat(call.credential(Credential::None)).await
+        self.unenveloped(call.credential(Credential::None)).await
     }
 
     /// `POST /api/v1/auth/refresh`. Does not change this client; see [`Client::with_token`].
     pub async fn refresh(&self, token: &Secret) -> Result<Answer<TokenAnswer>, ClientError> {
         let request = RefreshRequest { refresh_token: token.clone() };
         let call = Call::new(Method::POST, &["api", "v1", "auth", "refresh"]).json(&request);
-        self.flat(call.credential(Credential::None)).await
+        self.unenveloped(call.credential(Credential::None)).await
     }
 
-    async fn flat<T: DeserializeOwned>(&self, call: Call<'_>) -> Result<Answer<T>, ClientError> {
+    async fn unenveloped<T: DeserializeOwned>(
+        &self,
+        call: Call<'_>,
+    ) -> Result<Answer<T>, ClientError> {
         let raw = self.send(call).await?;
         match serde_json::from_str(&raw.body) {
             Ok(data) => Ok(Answer { data, revision: raw.revision, body: raw.body }),
-            Err(e) => Err(raw.foreign(&e)),
+            Err(e) => Err(raw.unexpected_body(&e)),
         }
     }
 

@@ -1,9 +1,11 @@
+//! Client calls for the cluster time.
+
 use super::{Answer, Call, Client, ClientError};
 use crate::types::clock::ClockInfo;
 use reqwest::Method;
 
-/// The cluster's time. Every method fails with [`ClientError`] as described there.
-#[allow(clippy::missing_errors_doc, reason = "said once, above")]
+/// Cluster time. All methods fail with [`ClientError`].
+#[allow(clippy::missing_errors_doc, reason = "documented on the impl block")]
 impl Client {
     /// `GET /api/v1/cluster/clock`.
     pub async fn clock(&self) -> Result<Answer<ClockInfo>, ClientError> {

@@ -1,3 +1,5 @@
+//! Client calls for the configuration.
+
 use super::{Answer, Call, Client, ClientError};
 use crate::types::config::{
     ArchiveList, CommitRequest, CommitResponse, CompareResponse, ConfigView, DeleteRequest,
@@ -8,8 +10,8 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 
-/// The configuration. Every method fails with [`ClientError`] as described there.
-#[allow(clippy::missing_errors_doc, reason = "said once, above")]
+/// Configuration. All methods fail with [`ClientError`].
+#[allow(clippy::missing_errors_doc, reason = "documented on the impl block")]
 impl Client {
     async fn read_config<T: DeserializeOwned>(
         &self,

@@ -1,4 +1,6 @@
-use super::{Answer, Call, Client, ClientError, name_of, query_of, receive, transport};
+//! Client calls for webhooks, and a reconnecting reader of the subscriber event stream.
+
+use super::{Answer, Call, Client, ClientError, display_url, query_string, receive, transport};
 use crate::types::event::{EventId, EventQuery, Resync, StreamItem, SubscriberEvent};
 use crate::types::webhook::{
     DeadLetterList, DeadLetterQuery, WebhookCreated, WebhookDeleted, WebhookList, WebhookRequest,
@@ -8,21 +10,21 @@ use std::collections::VecDeque;
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// A node that has sent nothing for so long is gone: it sends its place every 15 seconds.
-const SILENT: Duration = Duration::from_secs(40);
-/// How long a node may take to begin: one that hangs costs no more before the next is asked.
-const BEGIN_MAX: Duration = Duration::from_secs(10);
-/// The stream itself has no end.
+/// Silence after which a node counts as dead; a live one sends its position every 15 seconds.
+const IDLE_TIMEOUT: Duration = Duration::from_secs(40);
+/// Time allowed for the response headers, so that a hung node delays failover only this long.
+const HEADER_TIMEOUT: Duration = Duration::from_secs(10);
+/// Effectively unlimited: the stream never ends by itself.
 const STREAM_TIMEOUT: Duration = Duration::from_secs(365 * 24 * 3600);
-/// Pause before all nodes are tried again.
+/// Delay before trying all nodes again.
 const RECONNECT_PAUSE: Duration = Duration::from_millis(500);
-/// How long no node may answer.
+/// Time after which reconnecting is given up.
 const RECONNECT_MAX: Duration = Duration::from_secs(60);
-/// The longest event, in octets.
-const EVENT_OCTETS_MAX: usize = 1 << 20;
+/// Maximum size of an event, in bytes.
+const EVENT_BYTES_MAX: usize = 1 << 20;
 
-/// Webhooks. Every method fails with [`ClientError`] as described there.
-#[allow(clippy::missing_errors_doc, reason = "said once, above")]
+/// Webhooks and events. All methods fail with [`ClientError`].
+#[allow(clippy::missing_errors_doc, reason = "documented on the impl block")]
 impl Client {
     /// `GET /api/v1/webhooks`.
     pub async fn webhooks(&self) -> Result<Answer<WebhookList>, ClientError> {
@@ -50,7 +52,7 @@ impl Client {
     ) -> Result<Answer<DeadLetterList>, ClientError> {
         let path = ["api", "v1", "webhooks", "dead-letters"];
         let mut call = Call::new(Method::GET, &path);
-        call.query = query_of(&[
+        call.query = query_string(&[
             ("limit", query.limit.map(|n| n.to_string())),
             ("before", query.before.clone()),
         ]);
@@ -69,24 +71,24 @@ impl Client {
     /// `GET /api/v1/events/subscribers`, from [`EventQuery::last_event_id`] or from now on.
     #[must_use]
     pub fn follow_events(&self, query: EventQuery) -> EventFollower {
-        let seen = query.last_event_id;
-        EventFollower { client: self.clone(), query, seen, next: 0, open: None }
+        let position = query.last_event_id;
+        EventFollower { client: self.clone(), query, position, next: 0, open: None }
     }
 }
 
-/// Follows events from node to node: when one dies, another goes on at the same place.
+/// Reader of the event stream. If a node fails, it resumes at the same position on another.
 #[derive(Debug)]
 pub struct EventFollower {
     client: Client,
     query: EventQuery,
-    seen: Option<EventId>,
-    /// Index of the node that is asked first.
+    position: Option<EventId>,
+    /// Index of the node to try first.
     next: usize,
-    open: Option<Open>,
+    open: Option<OpenStream>,
 }
 
 #[derive(Debug)]
-struct Open {
+struct OpenStream {
     url: String,
     response: Response,
     parser: Parser,
@@ -94,16 +96,16 @@ struct Open {
 }
 
 impl EventFollower {
-    /// The place up to which everything was returned.
+    /// Returns the position of the last item returned.
     #[must_use]
     pub fn position(&self) -> Option<EventId> {
-        self.seen
+        self.position
     }
 
-    /// Waits for the next item. Connects again by itself.
+    /// Waits for the next item, reconnecting as needed.
     ///
     /// # Errors
-    /// A refusal, or that no node was reachable for a minute.
+    /// If a node rejects the request, or none is reachable for a minute.
     pub async fn next(&mut self) -> Result<StreamItem, ClientError> {
         let mut open = match self.open.take() {
             Some(open) => open,
@@ -111,7 +113,7 @@ impl EventFollower {
         };
         loop {
             if let Some(item) = open.ready.pop_front() {
-                self.seen = Some(match &item {
+                self.position = Some(match &item {
                     StreamItem::Event(event) => event.id,
                     StreamItem::Position(id) => *id,
                     StreamItem::Resync(resync) => resync.from,
@@ -119,55 +121,55 @@ impl EventFollower {
                 self.open = Some(open);
                 return Ok(item);
             }
-            match tokio::time::timeout(SILENT, open.response.chunk()).await {
+            match tokio::time::timeout(IDLE_TIMEOUT, open.response.chunk()).await {
                 Ok(Ok(Some(chunk))) => {
                     open.ready = open.parser.push(&chunk).map_err(|cause| {
                         ClientError::Foreign { url: open.url.clone(), status: 200, cause }
                     })?;
                 }
-                // The node went away, or is silent: another one knows what comes next.
+                // The node closed the stream or went silent: resume on another.
                 Ok(Ok(None) | Err(_)) | Err(_) => open = self.connect().await?,
             }
         }
     }
 
-    async fn connect(&mut self) -> Result<Open, ClientError> {
-        let give_up = Instant::now() + RECONNECT_MAX;
+    async fn connect(&mut self) -> Result<OpenStream, ClientError> {
+        let deadline = Instant::now() + RECONNECT_MAX;
         loop {
             let failed = match self.connect_once().await {
                 Ok(open) => return Ok(open),
                 Err(failed) => failed,
             };
-            if !passes(&failed) || Instant::now() >= give_up {
+            if !is_retryable(&failed) || Instant::now() >= deadline {
                 return Err(failed);
             }
             tokio::time::sleep(RECONNECT_PAUSE).await;
         }
     }
 
-    async fn connect_once(&mut self) -> Result<Open, ClientError> {
+    async fn connect_once(&mut self) -> Result<OpenStream, ClientError> {
         let mut tried = Vec::new();
         for _ in 0..self.client.urls.len() {
             let base = &self.client.urls[self.next];
             let outcome = self.connect_to(base).await;
-            let name = name_of(base);
-            // When this one goes away, it is the last to be asked again.
+            let name = display_url(base);
+            // If this node fails later, it is tried last.
             self.next = (self.next + 1) % self.client.urls.len();
             match outcome {
                 Err(ClientError::Unreachable { tried: one }) => tried.extend(one),
-                Err(e) if passes(&e) => tried.push((name, e.to_string())),
+                Err(e) if is_retryable(&e) => tried.push((name, e.to_string())),
                 other => return other,
             }
         }
         Err(ClientError::Unreachable { tried })
     }
 
-    async fn connect_to(&self, base: &Url) -> Result<Open, ClientError> {
+    async fn connect_to(&self, base: &Url) -> Result<OpenStream, ClientError> {
         let EventQuery { events, service, username, group, session, last_event_id: _ } =
             &self.query;
         let path = ["api", "v1", "events", "subscribers"];
         let mut call = Call::new(Method::GET, &path);
-        call.query = query_of(&[
+        call.query = query_string(&[
             ("events", events.clone()),
             ("type", service.map(|service| service.label().to_owned())),
             ("username", username.clone()),
@@ -175,33 +177,33 @@ impl EventFollower {
             ("session", session.map(|id| id.to_string())),
         ]);
         let mut request = self.client.request(base, &call).timeout(STREAM_TIMEOUT);
-        if let Some(seen) = self.seen {
-            request = request.header("Last-Event-ID", seen.to_string());
+        if let Some(position) = self.position {
+            request = request.header("Last-Event-ID", position.to_string());
         }
-        let url = name_of(base);
-        let sent = tokio::time::timeout(BEGIN_MAX, request.send()).await;
+        let url = display_url(base);
+        let sent = tokio::time::timeout(HEADER_TIMEOUT, request.send()).await;
         let response = sent
             .map_err(|_| ClientError::Timeout { url: url.clone() })?
             .map_err(|e| transport(&url, &e))?;
         if !response.status().is_success() {
             let status = response.status().as_u16();
-            let cause = "an answer that is neither a stream nor an error".to_owned();
+            let cause = "the response is neither a stream nor an error".to_owned();
             return Err(match receive(url.clone(), response).await {
                 Err(refused) => refused,
                 Ok(_) => ClientError::Foreign { url, status, cause },
             });
         }
-        Ok(Open { url, response, parser: Parser::default(), ready: VecDeque::new() })
+        Ok(OpenStream { url, response, parser: Parser::default(), ready: VecDeque::new() })
     }
 }
 
-/// Whether another node, or the same one later, may begin all the same.
-fn passes(failed: &ClientError) -> bool {
+/// Returns whether another node, or the same one later, may accept the request.
+fn is_retryable(failed: &ClientError) -> bool {
     match failed {
         ClientError::Unreachable { .. }
         | ClientError::Broken { .. }
         | ClientError::Timeout { .. } => true,
-        // It knows no leader, or is far behind.
+        // The node has no leader or is far behind.
         ClientError::Api { status, .. } => matches!(status, 503 | 504),
         ClientError::NoUrl
         | ClientError::Url { .. }
@@ -211,7 +213,7 @@ fn passes(failed: &ClientError) -> bool {
     }
 }
 
-/// Reads `text/event-stream` (HTML, section 9.2.6) as the API writes it.
+/// Parser for the subset of `text/event-stream` (HTML, section 9.2.6) that the API sends.
 #[derive(Debug, Default)]
 struct Parser {
     buffer: Vec<u8>,
@@ -224,21 +226,21 @@ impl Parser {
         while let Some(end) = self.buffer.windows(2).position(|two| two == b"\n\n") {
             let rest = self.buffer.split_off(end + 2);
             let block = std::mem::replace(&mut self.buffer, rest);
-            items.extend(item(&String::from_utf8_lossy(&block))?);
+            items.extend(parse_item(&String::from_utf8_lossy(&block))?);
         }
-        if self.buffer.len() > EVENT_OCTETS_MAX {
-            return Err(format!("an event of more than {EVENT_OCTETS_MAX} octets"));
+        if self.buffer.len() > EVENT_BYTES_MAX {
+            return Err(format!("an event exceeds {EVENT_BYTES_MAX} bytes"));
         }
         Ok(items)
     }
 }
 
-fn item(block: &str) -> Result<Option<StreamItem>, String> {
+fn parse_item(block: &str) -> Result<Option<StreamItem>, String> {
     let field = |name: &str| {
         let line = block.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(':'))?;
         Some(line.strip_prefix(' ').unwrap_or(line))
     };
-    let bad = |e: &dyn std::error::Error| format!("a part of the stream cannot be read: {e}");
+    let bad = |e: &dyn std::error::Error| format!("cannot parse the event stream: {e}");
     match (field("event"), field("id"), field("data")) {
         (Some("resync"), _, Some(data)) => {
             let resync: Resync = serde_json::from_str(data).map_err(|e| bad(&e))?;
@@ -249,7 +251,7 @@ fn item(block: &str) -> Result<Option<StreamItem>, String> {
             Ok(Some(StreamItem::Event(Box::new(event))))
         }
         (None, Some(id), None) => Ok(Some(StreamItem::Position(id.parse().map_err(|e| bad(&e))?))),
-        // Comments, and what later versions may add.
+        // Ignore comments and anything that later versions add.
         _ => Ok(None),
     }
 }
@@ -259,7 +261,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn blocks_are_read_however_they_are_cut() {
+    fn events_parse_across_any_chunk_boundary() {
         let text = b"id: 7\n\n: words\n\nevent: resync\nid: 9\ndata: {\"from\":\"9\",\"message\":\"m\"}\n\nid: 9.1\n\n";
         let id = |text: &str| text.parse::<EventId>().unwrap();
         let want = [

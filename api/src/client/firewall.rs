@@ -1,4 +1,6 @@
-use super::{Answer, Call, Client, ClientError, query_of};
+//! Client calls for the firewall.
+
+use super::{Answer, Call, Client, ClientError, query_string};
 use crate::types::firewall::{
     AliasList, CountryLookup, LoggedList, NatItem, NatList, NatRequest, Rule, RuleHitList,
     RuleList, RuleRequest, ScheduleList,
@@ -8,8 +10,8 @@ use serde::de::DeserializeOwned;
 use serde_json::Value;
 use std::net::IpAddr;
 
-/// The packet filter. Every method fails with [`ClientError`] as described there.
-#[allow(clippy::missing_errors_doc, reason = "said once, above")]
+/// Firewall. All methods fail with [`ClientError`].
+#[allow(clippy::missing_errors_doc, reason = "documented on the impl block")]
 impl Client {
     async fn list<T: DeserializeOwned>(&self, kind: &str) -> Result<Answer<T>, ClientError> {
         self.enveloped(Call::new(Method::GET, &["api", "v1", kind])).await
@@ -20,7 +22,7 @@ impl Client {
         self.list("rules").await
     }
 
-    /// `GET /api/v1/rules/hits`, or with `nat` as kind the same of translations.
+    /// `GET /api/v1/{kind}/hits`, where `kind` is `rules` or `nat`.
     pub async fn hits(&self, kind: &str) -> Result<Answer<RuleHitList>, ClientError> {
         self.enveloped(Call::new(Method::GET, &["api", "v1", kind, "hits"])).await
     }
@@ -28,7 +30,7 @@ impl Client {
     /// `GET /api/v1/blocked`.
     pub async fn logged_packets(&self, limit: u32) -> Result<Answer<LoggedList>, ClientError> {
         let mut call = Call::new(Method::GET, &["api", "v1", "blocked"]);
-        call.query = query_of(&[("limit", Some(limit.to_string()))]);
+        call.query = query_string(&[("limit", Some(limit.to_string()))]);
         self.enveloped(call).await
     }
 
@@ -58,7 +60,7 @@ impl Client {
         self.enveloped(Call::new(Method::POST, &["api", "v1", "rules"]).json(request)).await
     }
 
-    /// `DELETE /api/v1/rules/{id}`. The answer has no data.
+    /// `DELETE /api/v1/rules/{id}`. The response has no data.
     pub async fn delete_rule(&self, id: &str) -> Result<Answer<Value>, ClientError> {
         self.enveloped(Call::new(Method::DELETE, &["api", "v1", "rules", id])).await
     }

@@ -1,4 +1,6 @@
-use super::{Answer, Call, Client, ClientError, query_of};
+//! Client calls for local users.
+
+use super::{Answer, Call, Client, ClientError, query_string};
 use crate::types::Deleted;
 use crate::types::local_user::{
     ImportReport, LocalUser, LocalUserList, LocalUserQuery, LocalUserRequest, RefusedList,
@@ -8,8 +10,8 @@ use reqwest::Method;
 
 const USERS: [&str; 4] = ["api", "v1", "subscribers", "users"];
 
-/// Users that the cluster itself lets in. Every method fails with [`ClientError`] as described there.
-#[allow(clippy::missing_errors_doc, reason = "said once, above")]
+/// Local users. All methods fail with [`ClientError`].
+#[allow(clippy::missing_errors_doc, reason = "documented on the impl block")]
 impl Client {
     /// `GET /api/v1/subscribers/users`, one page.
     pub async fn local_users(
@@ -18,7 +20,7 @@ impl Client {
     ) -> Result<Answer<LocalUserList>, ClientError> {
         let limit = query.limit.map(|n| n.to_string());
         let mut call = Call::new(Method::GET, &USERS);
-        call.query = query_of(&[
+        call.query = query_string(&[
             ("limit", limit),
             ("after", query.after.clone()),
             ("search", query.search.clone()),
@@ -72,14 +74,14 @@ impl Client {
     ) -> Result<Answer<RefusedList>, ClientError> {
         let limit = query.limit.map(|n| n.to_string());
         let mut call = Call::new(Method::GET, &["api", "v1", "subscribers", "refused"]);
-        call.query = query_of(&[("limit", limit), ("search", query.search.clone())]);
+        call.query = query_string(&[("limit", limit), ("search", query.search.clone())]);
         self.enveloped(call).await
     }
 
     /// `GET /api/v1/subscribers/usage`, one page.
     pub async fn usage(&self, query: &UsageQuery) -> Result<Answer<UsageList>, ClientError> {
         let mut call = Call::new(Method::GET, &["api", "v1", "subscribers", "usage"]);
-        call.query = query_of(&[
+        call.query = query_string(&[
             ("username", query.username.clone()),
             ("from", query.from.clone()),
             ("to", query.to.clone()),

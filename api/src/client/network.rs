@@ -1,3 +1,5 @@
+//! Client calls for routes, BGP and DHCP reservations.
+
 use super::{Answer, Call, Client, ClientError};
 use crate::ReadLevel;
 use crate::types::dhcp::{DhcpReservation, DhcpReservationRequest};
@@ -7,8 +9,8 @@ use reqwest::Method;
 
 const ROUTES: [&str; 3] = ["api", "v1", "routes"];
 
-/// Routes and reservations. Every method fails with [`ClientError`] as described there.
-#[allow(clippy::missing_errors_doc, reason = "said once, above")]
+/// Routes and DHCP reservations. All methods fail with [`ClientError`].
+#[allow(clippy::missing_errors_doc, reason = "documented on the impl block")]
 impl Client {
     /// `GET /api/v1/routing/bgp/summary`.
     pub async fn bgp(&self) -> Result<Answer<BgpStatus>, ClientError> {

@@ -1,4 +1,8 @@
-use super::{Answer, Call, Client, ClientError, Credential, name_of, query_of, receive, transport};
+//! Client calls for cluster maintenance, backups, pools, leases, CGNAT and roles.
+
+use super::{
+    Answer, Call, Client, ClientError, Credential, display_url, query_string, receive, transport,
+};
 use crate::BACKUP_KEY_HEADER;
 use crate::ReadLevel;
 use crate::types::address::{LeaseList, NatHolders, NatQuery, PoolInfo, PoolList};
@@ -15,28 +19,28 @@ use sha2::{Digest as _, Sha256};
 use std::net::Ipv4Addr;
 use std::time::Duration;
 
-/// How long a backup may travel, in either direction.
+/// Timeout for downloading or uploading a backup.
 const BACKUP_TIMEOUT: Duration = Duration::from_secs(600);
-/// Octets of a backup that are read from its file at once.
-const CHUNK_OCTETS: usize = 256 << 10;
+/// Chunk size for reading a backup file, in bytes.
+const CHUNK_BYTES: usize = 256 << 10;
 
-/// A backup on its way here. What [`BackupDownload::next`] gives, one after the other, is the file.
+/// A backup download in progress. The chunks from [`BackupDownload::next`] make up the file.
 #[derive(Debug)]
 pub struct BackupDownload {
-    /// What its first line says.
+    /// The backup's header.
     pub info: BackupInfo,
     url: String,
     response: Response,
     first: Option<Vec<u8>>,
     digest: Sha256,
-    octets: u64,
+    received: u64,
 }
 
 impl BackupDownload {
-    /// The next octets; `None` when all have come and are what the first line says.
+    /// Returns the next chunk, or `None` once the data is complete and matches the header's size and checksum.
     ///
     /// # Errors
-    /// [`ClientError`]; what was received until then is no backup.
+    /// [`ClientError`]; the data received so far is then not a valid backup.
     pub async fn next(&mut self) -> Result<Option<Vec<u8>>, ClientError> {
         if let Some(first) = self.first.take() {
             return Ok(Some(first));
@@ -44,23 +48,25 @@ impl BackupDownload {
         let chunk = self.response.chunk().await.map_err(|e| transport(&self.url, &e))?;
         if let Some(chunk) = chunk {
             self.digest.update(&chunk);
-            self.octets += chunk.len() as u64;
+            self.received += chunk.len() as u64;
             return Ok(Some(chunk.to_vec()));
         }
         let digest = hex::encode(std::mem::take(&mut self.digest).finalize());
-        if self.octets == self.info.octets && digest == self.info.sha256 {
+        if self.received == self.info.octets && digest == self.info.sha256 {
             return Ok(None);
         }
-        let cause = format!("{} of {} octets arrived whole", self.octets, self.info.octets);
+        let cause = format!(
+            "the backup is incomplete or corrupt: received {} of {} bytes",
+            self.received, self.info.octets
+        );
         Err(ClientError::Broken { url: self.url.clone(), cause })
     }
 }
 
-/// Maintenance of the cluster, pools, leases, NAT, roles and settings of logins. Every method fails with [`ClientError`]
-/// as described there.
-#[allow(clippy::missing_errors_doc, reason = "said once, above")]
+/// Cluster maintenance, pools, leases, CGNAT, roles and authentication settings. All methods fail with [`ClientError`].
+#[allow(clippy::missing_errors_doc, reason = "documented on the impl block")]
 impl Client {
-    /// The answer of any `GET`, as text; for support bundles. `path` has no query.
+    /// Returns the body of any `GET` as text, for support bundles. `path` must not have a query.
     pub async fn text(&self, path: &str) -> Result<String, ClientError> {
         let path: Vec<&str> = path.split('/').filter(|part| !part.is_empty()).collect();
         Ok(self.send(Call::new(Method::GET, &path)).await?.body)
@@ -95,15 +101,15 @@ impl Client {
         let call = Call::new(Method::POST, &path).json(&BackupRequest { key });
         let mut tried = Vec::new();
         for base in self.urls.iter() {
-            let url = name_of(base);
+            let url = display_url(base);
             match self.request(base, &call).timeout(BACKUP_TIMEOUT).send().await {
                 Ok(response) if response.status().is_success() => {
                     return download(url, response).await;
                 }
                 Ok(response) => match receive(url.clone(), response).await {
-                    Err(e) if e.is_passed_on() => tried.push((url, e.to_string())),
+                    Err(e) if e.allows_next_node() => tried.push((url, e.to_string())),
                     Err(e) => return Err(e),
-                    Ok(_) => tried.push((url, "an answer that is none".to_owned())),
+                    Ok(_) => tried.push((url, "unexpected response".to_owned())),
                 },
                 Err(e) => {
                     let error = transport(&url, &e);
@@ -127,13 +133,13 @@ impl Client {
         let mut call = Call::new(Method::POST, &path).credential(Credential::Bootstrap(bootstrap));
         call.query = force.then(|| "force=true".to_owned());
         let Some(base) = self.urls.first() else { return Err(ClientError::NoUrl) };
-        let octets = crate::octets_of(file, CHUNK_OCTETS);
+        let stream = crate::octets_of(file, CHUNK_BYTES);
         let request = self
             .request(base, &call)
             .header(BACKUP_KEY_HEADER, key.expose().trim())
             .timeout(BACKUP_TIMEOUT)
-            .body(reqwest::Body::wrap_stream(octets));
-        let url = name_of(base);
+            .body(reqwest::Body::wrap_stream(stream));
+        let url = display_url(base);
         let response = request.send().await.map_err(|e| transport(&url, &e))?;
         receive(url, response).await?.enveloped()
     }
@@ -168,7 +174,7 @@ impl Client {
         self.enveloped(Call::new(Method::GET, &["api", "v1", "pools", name])).await
     }
 
-    /// `DELETE /api/v1/dhcp/v4/leases/{ip}`: the client has to ask anew.
+    /// `DELETE /api/v1/dhcp/v4/leases/{ip}`: the DHCP client must request a new lease.
     pub async fn end_lease(&self, address: Ipv4Addr) -> Result<Answer<Deleted>, ClientError> {
         let path = ["api", "v1", "dhcp", "v4", "leases", &address.to_string()];
         self.enveloped(Call::new(Method::DELETE, &path)).await
@@ -194,7 +200,7 @@ impl Client {
     ) -> Result<Answer<T>, ClientError> {
         let mut call = Call::new(Method::GET, path);
         let (limit, after) = (query.limit, query.after);
-        call.query = query_of(&[
+        call.query = query_string(&[
             ("limit", limit.map(|n| n.to_string())),
             ("after", after.map(|id| id.to_string())),
         ]);
@@ -210,7 +216,7 @@ impl Client {
         let address = address.to_string();
         let path = ["api", "v1", "cgnat", "holders", &address];
         let mut call = Call::new(Method::GET, &path);
-        call.query = query_of(&[
+        call.query = query_string(&[
             ("port", query.port.map(|n| n.to_string())),
             ("at", query.at.map(|n| n.to_string())),
         ]);
@@ -263,11 +269,11 @@ impl Client {
     }
 }
 
-/// Reads the first line.
+/// Reads the backup's header line and starts the download.
 async fn download(url: String, mut response: Response) -> Result<BackupDownload, ClientError> {
     let mut first = Vec::new();
     let end = loop {
-        if let Some(end) = first.iter().position(|octet| *octet == b'\n') {
+        if let Some(end) = first.iter().position(|byte| *byte == b'\n') {
             break end;
         }
         let chunk = response.chunk().await.map_err(|e| transport(&url, &e))?;
@@ -276,7 +282,7 @@ async fn download(url: String, mut response: Response) -> Result<BackupDownload,
                 first.extend_from_slice(&chunk);
             }
             Some(_) | None => {
-                let (status, cause) = (response.status().as_u16(), "no first line".to_owned());
+                let (status, cause) = (response.status().as_u16(), "no backup header".to_owned());
                 return Err(ClientError::Foreign { url, status, cause });
             }
         }
@@ -284,6 +290,13 @@ async fn download(url: String, mut response: Response) -> Result<BackupDownload,
     let info = BackupInfo::parse(&String::from_utf8_lossy(&first[..end])).map_err(|cause| {
         ClientError::Foreign { url: url.clone(), status: response.status().as_u16(), cause }
     })?;
-    let (digest, octets) = (Sha256::new_with_prefix(&first[end + 1..]), first.len() - end - 1);
-    Ok(BackupDownload { info, url, response, first: Some(first), digest, octets: octets as u64 })
+    let (digest, received) = (Sha256::new_with_prefix(&first[end + 1..]), first.len() - end - 1);
+    Ok(BackupDownload {
+        info,
+        url,
+        response,
+        first: Some(first),
+        digest,
+        received: received as u64,
+    })
 }

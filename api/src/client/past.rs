@@ -1,4 +1,6 @@
-use super::{Answer, Call, Client, ClientError, query_of};
+//! Client calls for session, outage and takeover history.
+
+use super::{Answer, Call, Client, ClientError, query_string};
 use crate::ReadLevel;
 use crate::types::past::{
     DisturbanceList, DisturbanceQuery, LineHistory, PastList, PastQuery, TakeoverList,
@@ -6,13 +8,13 @@ use crate::types::past::{
 };
 use reqwest::Method;
 
-/// What has been. Every method fails with [`ClientError`] as described there.
-#[allow(clippy::missing_errors_doc, reason = "said once, above")]
+/// Session, outage and takeover history. All methods fail with [`ClientError`].
+#[allow(clippy::missing_errors_doc, reason = "documented on the impl block")]
 impl Client {
     /// `GET /api/v1/subscribers/past`, one page.
     pub async fn past_sessions(&self, query: &PastQuery) -> Result<Answer<PastList>, ClientError> {
         let mut call = Call::new(Method::GET, &["api", "v1", "subscribers", "past"]);
-        call.query = query_of(&[
+        call.query = query_string(&[
             ("username", query.username.clone()),
             ("since", query.since.map(|s| s.to_string())),
             ("limit", query.limit.map(|n| n.to_string())),
@@ -28,7 +30,7 @@ impl Client {
         level: ReadLevel,
     ) -> Result<Answer<LineHistory>, ClientError> {
         let mut call = Call::new(Method::GET, &["api", "v1", "subscribers", "line"]);
-        call.query = query_of(&[("username", Some(username.to_owned()))]);
+        call.query = query_string(&[("username", Some(username.to_owned()))]);
         self.enveloped(call.level(level)).await
     }
 
@@ -38,7 +40,7 @@ impl Client {
         query: &DisturbanceQuery,
     ) -> Result<Answer<DisturbanceList>, ClientError> {
         let mut call = Call::new(Method::GET, &["api", "v1", "subscribers", "disturbances"]);
-        call.query = query_of(&[("since", query.since.map(|s| s.to_string()))]);
+        call.query = query_string(&[("since", query.since.map(|s| s.to_string()))]);
         self.enveloped(call).await
     }
 
@@ -48,7 +50,7 @@ impl Client {
         query: &TakeoverQuery,
     ) -> Result<Answer<TakeoverList>, ClientError> {
         let mut call = Call::new(Method::GET, &["api", "v1", "groups", "takeovers"]);
-        call.query = query_of(&[
+        call.query = query_string(&[
             ("group", query.group.clone()),
             ("limit", query.limit.map(|n| n.to_string())),
         ]);

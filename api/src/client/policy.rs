@@ -1,3 +1,5 @@
+//! Client calls for the IPoE access policy.
+
 use super::{Answer, Call, Client, ClientError};
 use crate::ReadLevel;
 use crate::types::policy::{
@@ -11,9 +13,8 @@ use std::net::Ipv4Addr;
 
 const SUBSCRIBERS: [&str; 4] = ["api", "v1", "policy", "subscribers"];
 
-/// Static subscribers, bans, and who waits. Every method fails with [`ClientError`] as described
-/// there.
-#[allow(clippy::missing_errors_doc, reason = "said once, above")]
+/// Static subscribers, bans and unknown hosts. All methods fail with [`ClientError`].
+#[allow(clippy::missing_errors_doc, reason = "documented on the impl block")]
 impl Client {
     /// `GET /api/v1/policy/subscribers`.
     pub async fn ipoe_subscribers(

@@ -1,4 +1,6 @@
-use super::{Answer, Call, Client, ClientError, query_of};
+//! Client calls for RADIUS status, users and records.
+
+use super::{Answer, Call, Client, ClientError, query_string};
 use crate::types::radius::{
     PostAuthList, PostAuthQuery, RadiusBatchList, RadiusRemoved, RadiusSessionList,
     RadiusSessionQuery, RadiusStatus, RadiusUserInfo, RadiusUserList, RadiusUserQuery,
@@ -8,9 +10,8 @@ use reqwest::Method;
 
 const RADIUS: [&str; 3] = ["api", "v1", "radius"];
 
-/// Users and records that RADIUS servers share. Every method fails with [`ClientError`] as described
-/// there.
-#[allow(clippy::missing_errors_doc, reason = "said once, above")]
+/// RADIUS status, users and records. All methods fail with [`ClientError`].
+#[allow(clippy::missing_errors_doc, reason = "documented on the impl block")]
 impl Client {
     /// `GET /api/v1/radius/status`.
     pub async fn radius_status(&self) -> Result<Answer<RadiusStatus>, ClientError> {
@@ -26,7 +27,7 @@ impl Client {
         let path = [RADIUS.as_slice(), &["users"]].concat();
         let limit = query.limit.map(|n| n.to_string());
         let mut call = Call::new(Method::GET, &path);
-        call.query = query_of(&[("limit", limit), ("after", query.after.clone())]);
+        call.query = query_string(&[("limit", limit), ("after", query.after.clone())]);
         self.enveloped(call).await
     }
 
@@ -72,7 +73,7 @@ impl Client {
         let path = [RADIUS.as_slice(), &["accounting"]].concat();
         let RadiusSessionQuery { username, is_open, page, limit } = query;
         let mut call = Call::new(Method::GET, &path);
-        call.query = query_of(&[
+        call.query = query_string(&[
             ("username", username.clone()),
             ("is_open", is_open.map(|open| open.to_string())),
             ("page", page.map(|n| n.to_string())),
@@ -89,7 +90,7 @@ impl Client {
         let path = [RADIUS.as_slice(), &["post-auth"]].concat();
         let limit = query.limit.map(|n| n.to_string());
         let mut call = Call::new(Method::GET, &path);
-        call.query = query_of(&[("limit", limit), ("before", query.before.clone())]);
+        call.query = query_string(&[("limit", limit), ("before", query.before.clone())]);
         self.enveloped(call).await
     }
 }

@@ -1,12 +1,14 @@
-use super::{Answer, Call, Client, ClientError, query_of};
+//! Client calls for managed services.
+
+use super::{Answer, Call, Client, ClientError, query_string};
 use crate::ReadLevel;
 use crate::types::dns::{BlocklistList, BlocklistOutcomes, DnsStats, DnsStatus};
 use crate::types::ntp::{TimeSourceList, TimeStatus};
 use crate::types::service::{ServiceList, ServiceLog, ServiceLogQuery, ServiceSwitched};
 use reqwest::Method;
 
-/// Daemons beside `bngd`. Every method fails with [`ClientError`] as described there.
-#[allow(clippy::missing_errors_doc, reason = "said once, above")]
+/// Managed services. All methods fail with [`ClientError`].
+#[allow(clippy::missing_errors_doc, reason = "documented on the impl block")]
 impl Client {
     /// `GET /api/v1/services`.
     pub async fn services(&self) -> Result<Answer<ServiceList>, ClientError> {
@@ -32,7 +34,7 @@ impl Client {
         let path = [&["api", "v1"][..], service, &["logs"]].concat();
         let mut call = Call::new(Method::GET, &path);
         let lines = query.lines.map(|n| n.to_string());
-        call.query = query_of(&[("lines", lines), ("search", query.search.clone())]);
+        call.query = query_string(&[("lines", lines), ("search", query.search.clone())]);
         self.enveloped(call).await
     }
 

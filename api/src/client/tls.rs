@@ -1,4 +1,6 @@
-use super::{ClientError, TlsTrust, chain};
+//! TLS certificate verification of the client: system roots, a CA file or a pinned fingerprint.
+
+use super::{ClientError, TlsTrust, root_cause};
 use rustls::client::WebPkiServerVerifier;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::client::verify_server_cert_signed_by_trust_anchor;
@@ -12,7 +14,7 @@ use rustls::{
 use sha2::{Digest, Sha256};
 use std::sync::Arc;
 
-/// Sets whom the HTTP client believes.
+/// Configures certificate verification on the HTTP client.
 pub(super) fn apply(
     builder: reqwest::ClientBuilder,
     trust: &TlsTrust,
@@ -20,7 +22,7 @@ pub(super) fn apply(
     let provider = Arc::new(ring::default_provider());
     let verifier: Arc<dyn ServerCertVerifier> = match trust {
         TlsTrust::System => {
-            // reqwest takes the process-wide provider here. An error means that one is set already.
+            // reqwest uses the process-wide provider here. An error means that one is already installed.
             let _already_set = CryptoProvider::install_default(ring::default_provider());
             return Ok(builder);
         }
@@ -36,7 +38,7 @@ pub(super) fn apply(
             }
             let verifier =
                 WebPkiServerVerifier::builder_with_provider(Arc::new(roots), provider.clone());
-            verifier.build().map_err(|e| ClientError::Tls(chain(&e)))?
+            verifier.build().map_err(|e| ClientError::Tls(root_cause(&e)))?
         }
         TlsTrust::Fingerprint { sha256 } => {
             let sha256 = parse_fingerprint(sha256)?;
@@ -57,12 +59,12 @@ fn parse_fingerprint(text: &str) -> Result<[u8; 32], ClientError> {
     let digits: String = text.chars().filter(|c| *c != ':' && !c.is_whitespace()).collect();
     let mut sha256 = [0; 32];
     hex::decode_to_slice(&digits, &mut sha256).map_err(|_| {
-        ClientError::Tls(format!("{text:?} is not a SHA-256 of 64 hexadecimal digits"))
+        ClientError::Tls(format!("{text:?} is not a SHA-256 fingerprint of 64 hexadecimal digits"))
     })?;
     Ok(sha256)
 }
 
-/// Believes a chain that ends in the certificate with this SHA-256; anything when there is none.
+/// Accepts a chain that ends in the certificate with this SHA-256 fingerprint, or any chain if there is none.
 #[derive(Debug)]
 struct Pinned {
     sha256: Option<[u8; 32]>,
@@ -80,7 +82,7 @@ impl ServerCertVerifier for Pinned {
     ) -> Result<ServerCertVerified, Error> {
         let Some(sha256) = self.sha256 else { return Ok(ServerCertVerified::assertion()) };
         let is_pinned = |cert: &CertificateDer<'_>| Sha256::digest(cert.as_ref())[..] == sha256;
-        // The handshake signature, checked below, proves that the peer holds the key of this one.
+        // The handshake signature, checked below, proves that the peer holds this certificate's key.
         if is_pinned(end_entity) {
             return Ok(ServerCertVerified::assertion());
         }

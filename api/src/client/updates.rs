@@ -1,9 +1,11 @@
+//! Client calls for host updates and reboot.
+
 use super::{Answer, Call, Client, ClientError};
 use crate::types::updates::{MachineJobList, MachineOrder, PowerRequest, UpdateStatus};
 use reqwest::Method;
 
-/// Packages and power of the machine that answers. Every method fails with [`ClientError`] as described there.
-#[allow(clippy::missing_errors_doc, reason = "said once, above")]
+/// Updates and reboot of the responding node's host. All methods fail with [`ClientError`].
+#[allow(clippy::missing_errors_doc, reason = "documented on the impl block")]
 impl Client {
     /// `GET /api/v1/updates/status`.
     pub async fn updates(&self) -> Result<Answer<UpdateStatus>, ClientError> {

@@ -1,9 +1,11 @@
+//! Client calls for multi-WAN.
+
 use super::{Answer, Call, Client, ClientError};
 use crate::types::uplinks::{PreviewRequest, UplinkFlowList, UplinkStatus};
 use reqwest::Method;
 
-/// Several ways out. Every method fails with [`ClientError`] as described there.
-#[allow(clippy::missing_errors_doc, reason = "said once, above")]
+/// Multi-WAN. All methods fail with [`ClientError`].
+#[allow(clippy::missing_errors_doc, reason = "documented on the impl block")]
 impl Client {
     /// `GET /api/v1/multiwan/status`.
     pub async fn uplinks(&self) -> Result<Answer<UplinkStatus>, ClientError> {

@@ -1,3 +1,5 @@
+//! Client calls for WireGuard and IPsec tunnels.
+
 use super::{Answer, Call, Client, ClientError};
 use crate::types::Deleted;
 use crate::types::config::{IpsecTunnelConfig, PeerConfig, TunnelConfig};
@@ -7,8 +9,8 @@ use crate::types::vpn::{
 };
 use reqwest::Method;
 
-/// Tunnels. Every method fails with [`ClientError`] as described there.
-#[allow(clippy::missing_errors_doc, reason = "said once, above")]
+/// WireGuard and IPsec tunnels. All methods fail with [`ClientError`].
+#[allow(clippy::missing_errors_doc, reason = "documented on the impl block")]
 impl Client {
     /// `GET /api/v1/vpn/ipsec`.
     pub async fn ipsec_tunnels(&self) -> Result<Answer<IpsecTunnelList>, ClientError> {

@@ -1,16 +1,16 @@
-//! Addresses: pools, leases, and who was behind a public one.
+//! Address pools, DHCP leases and CGNAT subscriber lookup.
 
 use model::{GroupService, MacAddr, SessionId};
 use serde::{Deserialize, Serialize};
 use std::net::Ipv4Addr;
 use utoipa::{IntoParams, ToSchema};
 
-/// An address pool and how full it is.
+/// An address pool and its utilisation.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct PoolInfo {
-    /// Its name.
+    /// Name.
     pub name: String,
-    /// The group that hands it out.
+    /// Redundancy group that serves the pool.
     pub group: String,
     /// `pppoe` or `dhcp`.
     #[schema(value_type = String, example = "pppoe")]
@@ -20,25 +20,25 @@ pub struct PoolInfo {
     pub range: String,
     /// Prefix length of the network.
     pub prefix_len: u8,
-    /// The gateway.
+    /// Gateway address.
     #[schema(value_type = String, format = Ipv4)]
     pub gateway: Ipv4Addr,
     /// DNS servers.
     #[schema(value_type = Vec<String>)]
     pub dns: Vec<Ipv4Addr>,
-    /// Length of a lease, in seconds.
+    /// DHCP lease time in seconds.
     pub lease_s: u32,
-    /// Rate towards subscribers without one of their own, in bits per second, 0 for unlimited.
+    /// Default download rate in bits per second; 0 is unlimited.
     pub rate_down: u64,
-    /// Rate from them.
+    /// Default upload rate in bits per second; 0 is unlimited.
     pub rate_up: u64,
-    /// Addresses in the range.
+    /// Number of addresses in the range.
     pub total: u64,
-    /// Addresses that anybody may get now.
+    /// Number of addresses available for dynamic assignment.
     pub free: u64,
-    /// Sessions that draw from it.
+    /// Number of sessions that use the pool.
     pub sessions: u64,
-    /// Its port blocks; absent without NAT.
+    /// CGNAT port block usage; absent without NAT.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub nat: Option<super::network::CgnatPool>,
 }
@@ -46,64 +46,64 @@ pub struct PoolInfo {
 /// All pools.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct PoolList {
-    /// By name.
+    /// Pools, sorted by name.
     pub pools: Vec<PoolInfo>,
-    /// How many.
+    /// Number of entries.
     pub count: usize,
 }
 
 /// A DHCP lease.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct LeaseInfo {
-    /// Its session.
+    /// Session ID.
     #[schema(value_type = u64)]
     pub id: SessionId,
-    /// The address.
+    /// Leased address.
     #[schema(value_type = String, format = Ipv4)]
     pub ip_address: Ipv4Addr,
-    /// Who has it.
+    /// MAC address of the client.
     #[schema(value_type = String)]
     pub mac_address: MacAddr,
-    /// What the client calls itself.
+    /// Host name sent by the client.
     pub hostname: String,
-    /// When it ends, in seconds since 1970, unless it is renewed.
+    /// Expiry time (Unix seconds) unless the lease is renewed.
     pub expires_at: u64,
-    /// Access port and tags.
+    /// Access port and VLAN tags.
     pub interface: String,
-    /// Its group.
+    /// Redundancy group.
     pub group: String,
-    /// Its pool.
+    /// Address pool.
     pub pool: String,
 }
 
 /// DHCP leases.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct LeaseList {
-    /// In order of their sessions.
+    /// Leases, sorted by session ID.
     pub leases: Vec<LeaseInfo>,
-    /// How many are on this page.
+    /// Number of leases on this page.
     pub count: usize,
-    /// Pass it as `after` to get the next page.
+    /// Cursor for the next page; pass it as `after`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(value_type = Option<u64>)]
     pub next: Option<SessionId>,
 }
 
-/// Whom somebody outside has seen.
+/// CGNAT lookup: finds the subscriber behind a public address and port.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, IntoParams)]
 #[serde(deny_unknown_fields)]
 #[into_params(parameter_in = Query)]
 pub struct NatQuery {
-    /// The port; everybody behind the address when absent.
+    /// Public port; all subscribers behind the address if absent.
     pub port: Option<u16>,
-    /// When, in seconds since 1970; now and ever when absent.
+    /// Time of use (Unix seconds); all current and past assignments if absent.
     pub at: Option<u64>,
 }
 
-/// Who had a port block, and when.
+/// The assignment of a CGNAT port block to a subscriber.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct NatHolder {
-    /// The session.
+    /// Session ID.
     #[schema(value_type = u64)]
     pub id: SessionId,
     /// PPP user, or the MAC address for DHCP.
@@ -111,31 +111,31 @@ pub struct NatHolder {
     /// The subscriber's MAC address.
     #[schema(value_type = String)]
     pub mac_address: MacAddr,
-    /// The address behind the public one.
+    /// Private address of the subscriber.
     #[schema(value_type = String, format = Ipv4)]
     pub private_ip: Ipv4Addr,
     /// First port of the block.
     pub first_port: u16,
     /// Last port of the block.
     pub last_port: u16,
-    /// Since when, in seconds since 1970.
+    /// Start of the assignment (Unix seconds).
     pub from: u64,
-    /// Until when; absent while it lasts.
+    /// End of the assignment (Unix seconds); absent while it is active.
     pub until: Option<u64>,
 }
 
-/// The answer to [`NatQuery`].
+/// Result of a CGNAT lookup.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct NatHolders {
-    /// The newest first, at most 1000.
+    /// Assignments, newest first; at most 1000.
     pub holders: Vec<NatHolder>,
-    /// How many.
+    /// Number of entries.
     pub count: usize,
-    /// Sessions that ended before this are not known any more; absent while all are.
+    /// Records of sessions that ended before this time (Unix seconds) have been discarded; absent if none have.
     pub known_since: Option<u64>,
 }
 
 impl NatHolders {
-    /// The longest answer.
+    /// Maximum number of assignments in a response.
     pub const MAX: usize = 1000;
 }

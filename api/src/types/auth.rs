@@ -1,3 +1,5 @@
+//! API authentication: login, tokens and 2FA.
+
 mod admin;
 mod audit;
 mod settings;
@@ -22,32 +24,31 @@ pub struct LoginRequest {
     /// Login name.
     #[schema(example = "admin")]
     pub username: String,
-    /// Password in clear text: the API speaks TLS only.
+    /// Password in clear text; the API is served over TLS only.
     #[schema(value_type = String, format = Password)]
     pub password: Secret,
 }
 
-/// The second step of a login with a second factor: the challenge and the code, or everything
-/// again with the code.
+/// Second step of a 2FA login: the code with either the challenge or the username and password.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct TotpLoginRequest {
-    /// From the answer to the first step.
+    /// Challenge returned by the first step.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(value_type = Option<String>)]
     pub challenge: Option<Secret>,
-    /// The code, or a recovery code.
+    /// TOTP code or recovery code.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(value_type = Option<String>, example = "123456")]
     pub code: Option<Secret>,
-    /// Login name, when there is no challenge.
+    /// Login name, if no challenge is given.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub username: Option<String>,
-    /// Password, when there is no challenge.
+    /// Password, if no challenge is given.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(value_type = Option<String>, format = Password)]
     pub password: Option<Secret>,
-    /// Another name for `code`.
+    /// Alias of `code`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(value_type = Option<String>)]
     pub totp_code: Option<Secret>,
@@ -57,31 +58,31 @@ pub struct TotpLoginRequest {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct RefreshRequest {
-    /// From a login or the last refresh; good once.
+    /// Token from the login or the last refresh; single use.
     #[schema(value_type = String)]
     pub refresh_token: Secret,
 }
 
-/// What else to end besides the access token that asks.
+/// Logout request. The access token of the request is always revoked.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct LogoutRequest {
-    /// Its family ends too. The family of the access token ends in any case.
+    /// A refresh token whose token family is revoked too. The access token's family is always revoked.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(value_type = Option<String>)]
     pub refresh_token: Option<Secret>,
 }
 
-/// A code of the second factor.
+/// A 2FA code.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct CodeRequest {
-    /// Six digits; for switching off also a recovery code.
+    /// Six-digit TOTP code. A recovery code is also accepted for disabling 2FA.
     #[schema(value_type = String, example = "123456")]
     pub code: Secret,
 }
 
-/// A user that registers itself.
+/// Self-registration request.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct RegisterRequest {
@@ -92,27 +93,27 @@ pub struct RegisterRequest {
     pub password: Secret,
 }
 
-/// The tokens of a login once more, for clients that look for them here.
+/// Copy of the login tokens, for clients that expect them in a nested object.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct TokenPair {
-    /// As above.
+    /// Access token.
     #[schema(value_type = String)]
     pub access_token: Secret,
-    /// As above.
+    /// Refresh token.
     #[schema(value_type = Option<String>)]
     pub refresh_token: Option<Secret>,
-    /// As above.
+    /// Expiry time of the access token (Unix seconds).
     pub access_expires_at: u64,
-    /// As above.
+    /// Expiry time of the refresh token (Unix seconds).
     pub refresh_expires_at: Option<u64>,
     /// Always `bearer`.
     pub token_type: String,
 }
 
-/// The answer of a login; not enveloped.
+/// Response to a successful login; not wrapped in an envelope.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct TokenAnswer {
-    /// JWT (HS256) for `Authorization: Bearer`; good on every node of the cluster.
+    /// JWT (HS256) for `Authorization: Bearer`; valid on every node of the cluster.
     #[schema(value_type = String)]
     pub access_token: Secret,
     /// Always `bearer`.
@@ -121,70 +122,69 @@ pub struct TokenAnswer {
     /// Seconds until the token expires.
     #[schema(example = 3600)]
     pub expires_in: u64,
-    /// When it expires, in seconds since 1970.
+    /// Expiry time of the access token (Unix seconds).
     pub access_expires_at: u64,
-    /// For `POST /api/v1/auth/refresh`, once. Absent while the cluster has no quorum to keep it.
+    /// Single-use token for `POST /api/v1/auth/refresh`. Absent while the cluster has no quorum to store it.
     #[serde(default)]
     #[schema(value_type = Option<String>)]
     pub refresh_token: Option<Secret>,
-    /// When the refresh token expires, in seconds since 1970.
+    /// Expiry time of the refresh token (Unix seconds).
     #[serde(default)]
     pub refresh_expires_at: Option<u64>,
     /// The role that the token carries.
     #[schema(value_type = String, example = "admin")]
     pub role: ApiRole,
-    /// No second factor is asked for.
+    /// Always false: no 2FA code is pending.
     #[serde(default)]
     pub totp_required: bool,
-    /// The settings ask for a second factor that this user does not have: until it is set up, the
-    /// token is good for nothing else.
+    /// 2FA is mandatory but this user has not set it up. Until then, the token is valid only for 2FA setup.
     #[serde(default)]
     pub totp_setup_required: bool,
-    /// The same tokens.
+    /// Copy of the tokens.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub tokens: Option<TokenPair>,
 }
 
-/// The answer of a login whose code is missing.
+/// Response to a login that still needs a 2FA code.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ChallengeAnswer {
     /// Always true.
     pub totp_required: bool,
     /// Always null.
     pub tokens: Option<TokenPair>,
-    /// For `POST /api/v1/auth/totp/login`, within five minutes.
+    /// Challenge for `POST /api/v1/auth/totp/login`; valid for five minutes.
     #[schema(value_type = String)]
     pub challenge: Secret,
 }
 
-/// The answer of a login: tokens, or the wish for a code.
+/// Response to a login: tokens or a 2FA challenge.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(untagged)]
 pub enum LoginAnswer {
     /// Logged in.
     Tokens(Box<TokenAnswer>),
-    /// The password was right.
+    /// The password is correct and a 2FA code is required.
     Challenge(ChallengeAnswer),
 }
 
-/// A new second factor. It is asked for once a first code was verified.
+/// A new TOTP secret. 2FA takes effect once a first code has been verified.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct TotpSetup {
-    /// The key in base32, to be typed in.
+    /// The secret in base32, for manual entry.
     #[schema(value_type = String)]
     pub secret: Secret,
-    /// The same as a URI, to be shown as a QR code.
+    /// The secret as a URI, for display as a QR code.
     #[schema(value_type = String)]
     pub provisioning_uri: Secret,
-    /// Each stands for a code once. Not shown again.
+    /// Single-use recovery codes. Shown only once.
     #[schema(value_type = Vec<String>)]
     pub recovery_codes: Vec<Secret>,
 }
 
-/// A ticket for one stream; not enveloped.
+/// A ticket that authenticates one stream; not wrapped in an envelope.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct StreamTicket {
-    /// 64 hexadecimal digits for `?ticket=`, once, on any node.
+    /// 64 hexadecimal digits for `?ticket=`; single use, valid on any node.
     #[schema(value_type = String)]
     pub ticket: Secret,
     /// Seconds until it expires.
@@ -192,7 +192,7 @@ pub struct StreamTicket {
     pub expires_in_seconds: u64,
 }
 
-/// With what a caller has proven who it is.
+/// Type of credential that authenticated a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum CredentialKind {
@@ -202,34 +202,34 @@ pub enum CredentialKind {
     ApiKey,
     /// A ticket for one stream.
     Ticket,
-    /// The key of a dialect that knows no users.
+    /// The shared key of a dialect that has no users.
     DialectKey,
 }
 
-/// The caller.
+/// The authenticated caller.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Me {
-    /// Id of the user: its login name.
+    /// User ID; equal to the login name.
     pub id: String,
     /// Login name.
     pub username: String,
     /// Role.
     #[schema(value_type = String)]
     pub role: ApiRole,
-    /// Id of the role: its name.
+    /// Role ID; equal to the role name.
     pub role_id: String,
-    /// What this credential may do.
+    /// Permissions of this credential.
     #[schema(value_type = Vec<String>)]
     pub permissions: PermissionSet,
-    /// Whether a login asks for a code.
+    /// Whether 2FA is enabled.
     pub totp_enabled: bool,
     /// Always `local`.
     pub auth_provider: String,
-    /// What this request was made with.
+    /// Type of credential used for this request.
     pub credential: CredentialKind,
 }
 
-/// The answer to an action that has nothing to show.
+/// Response to an action that returns no data.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct MessageAnswer {
     /// Always `ok`.
@@ -237,6 +237,6 @@ pub struct MessageAnswer {
     /// Always empty.
     #[schema(value_type = Object)]
     pub data: serde_json::Map<String, serde_json::Value>,
-    /// What was done.
+    /// Description of the result.
     pub message: String,
 }

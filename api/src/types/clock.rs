@@ -1,30 +1,31 @@
-//! The replicated time, and the clocks of the members.
+//! Cluster time and the clock offsets of the nodes.
 
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-/// What the cluster's time is, and how far the members' own clocks are from it.
+/// The cluster time and each node's offset from it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ClockInfo {
-    /// The replicated time, in seconds since 1970: leases, tokens and the times of all records go by it.
+    /// Replicated cluster time (Unix seconds). Leases, tokens and all record timestamps use it.
     pub time: u64,
-    /// How many seconds the clocks of most members are ahead of it; absent when they do not agree, or too few answer.
+    /// Seconds by which the majority of node clocks are ahead of the cluster time; absent if they disagree or too few
+    /// respond.
     pub offset_s: Option<i64>,
-    /// Whether it is being put right.
+    /// Whether the cluster time is being corrected.
     pub is_being_set: bool,
-    /// DHCP leases that were given before the time stepped forward last so many seconds longer.
+    /// Seconds added to DHCP leases that were granted before the time stepped forward.
     pub leases_longer_s: u64,
-    /// Whether the kernel of the asked node says that its clock is synchronised, as by NTP.
+    /// Whether the responding node's kernel reports its clock as synchronised, for example by NTP.
     pub synchronised: bool,
-    /// The members' own clocks.
+    /// Clock of each node.
     pub nodes: Vec<NodeClock>,
 }
 
-/// The clock of a member.
+/// The clock of a node.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct NodeClock {
-    /// Its name.
+    /// Name.
     pub name: String,
-    /// How many seconds it is ahead of the replicated time; absent when the member does not answer.
+    /// Seconds by which the clock is ahead of the cluster time; absent if the node does not respond.
     pub offset_s: Option<i64>,
 }

@@ -1,127 +1,128 @@
+//! Cluster membership, status and failover. The API calls a group's active node its *owner*.
+
 use model::{ClusterId, Epoch, Fence, GroupId, MacAddr, NodeId, NodeRole, Revision, Secret};
 use serde::{Deserialize, Serialize};
 use std::fmt;
 use std::net::{Ipv4Addr, SocketAddr};
 use utoipa::ToSchema;
 
-/// The new cluster.
+/// The newly bootstrapped cluster.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct InitResponse {
-    /// Names the cluster; issuer of its tokens.
+    /// Cluster ID; also the issuer of its tokens.
     #[schema(value_type = String)]
     pub cluster_id: ClusterId,
-    /// The id of this first node.
+    /// ID of this first node.
     #[schema(value_type = u64)]
     pub node_id: NodeId,
-    /// Certificate of the cluster's own authority, for clients to pin.
+    /// The cluster's CA certificate, for clients to pin.
     pub ca_pem: String,
-    /// SHA-256 of that certificate in hexadecimal.
+    /// SHA-256 fingerprint of the CA certificate, in hexadecimal.
     pub ca_fingerprint: String,
 }
 
-/// Asks for a token that lets one node join.
+/// Request for a single-use join token.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct JoinTokenRequest {
-    /// Seconds for which the token may be used, 60 to 86400; 3600 when absent.
+    /// Lifetime of the token in seconds, 60 to 86400; default 3600.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(minimum = 60, maximum = 86_400)]
     pub ttl_s: Option<u32>,
-    /// The only name that may use it; any when absent.
+    /// Restrict the token to the node with this name; any node if absent.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub name: Option<String>,
-    /// What the joining node will be, `data` or `witness`. When absent, what the member was whose place it takes, else a
-    /// data node.
+    /// Role of the joining node, `data` or `witness`. Default: the role of the member it replaces, otherwise `data`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(value_type = Option<String>, example = "data")]
     pub role: Option<NodeRole>,
-    /// The node takes the place of the member called `name`, which is removed when it joins.
+    /// Replace the member called `name`, which is removed when the new node joins.
     #[serde(default)]
     pub replace: bool,
 }
 
 impl JoinTokenRequest {
-    /// The lifetime when the caller names none.
+    /// Default token lifetime.
     pub const TTL_DEFAULT_S: u32 = 3600;
-    /// The shortest lifetime.
+    /// Minimum token lifetime.
     pub const TTL_MIN_S: u32 = 60;
-    /// The longest lifetime.
+    /// Maximum token lifetime.
     pub const TTL_MAX_S: u32 = 86_400;
 
-    /// How long the token shall live.
+    /// Returns the requested lifetime or the default.
     #[must_use]
     pub fn ttl_s(&self) -> u32 {
         self.ttl_s.unwrap_or(Self::TTL_DEFAULT_S)
     }
 }
 
-/// A token that lets one node join, once.
+/// A single-use token that lets one node join.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct JoinToken {
-    /// Give it to `bngctl cluster join` on the new node; see [`crate::JoinTicket`].
+    /// Pass this to `bngctl cluster join` on the new node.
     #[schema(value_type = String)]
     pub token: Secret,
-    /// When it expires, in seconds since 1970.
+    /// Expiry time (Unix seconds).
     pub expires_at: u64,
 }
 
-/// Tells an uninitialised node to join a cluster.
+/// Request that an uninitialised node join a cluster.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct JoinRequest {
-    /// A token made on a member.
+    /// A join token created on a member.
     #[schema(value_type = String)]
     pub token: Secret,
 }
 
-/// What became of a join.
+/// Result of a join.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct JoinResponse {
     /// The cluster that was joined.
     #[schema(value_type = String)]
     pub cluster_id: ClusterId,
-    /// The id that this node got.
+    /// ID assigned to this node.
     #[schema(value_type = u64)]
     pub node_id: NodeId,
 }
 
-/// A new node asks a member to be let in.
+/// Admission request that a joining node sends to a member.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct AdmitRequest {
     /// The secret part of the join token.
     #[schema(value_type = String)]
     pub token: Secret,
-    /// The name that the node wants.
+    /// Name of the joining node.
     pub name: String,
-    /// What the node does besides voting: `data` or `witness`.
+    /// Role of the node: `data` or `witness`.
     #[schema(value_type = String, example = "data")]
     pub role: NodeRole,
     /// Certificate signing request for the node's key.
     pub csr_pem: String,
-    /// Where its Raft transport listens.
+    /// Address of its Raft transport.
     #[schema(value_type = String, example = "192.0.2.2:8444")]
     pub raft_addr: SocketAddr,
-    /// Where its quorum lease datagrams arrive.
+    /// UDP address for its quorum lease messages.
     #[schema(value_type = String, example = "192.0.2.2:8445")]
     pub lease_addr: SocketAddr,
-    /// Where its API answers.
+    /// Address of its API.
     #[schema(value_type = String, example = "192.0.2.2:8443")]
     pub api_addr: SocketAddr,
 }
 
-/// A node was let in.
+/// Response to a successful admission request.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct AdmitResponse {
-    /// Its id, never reused.
+    /// Assigned node ID; IDs are never reused.
     #[schema(value_type = u64)]
     pub node_id: NodeId,
-    /// The cluster it now belongs to.
+    /// Cluster ID.
     #[schema(value_type = String)]
     pub cluster_id: ClusterId,
-    /// Certificate of the cluster's own authority.
+    /// The cluster's CA certificate.
     pub ca_pem: String,
-    /// The node's certificate, signed by it.
+    /// The node's certificate, signed by the CA.
     pub cert_pem: String,
     /// All other members.
     pub peers: Vec<Member>,
@@ -133,26 +134,26 @@ pub struct Member {
     /// Raft id.
     #[schema(value_type = u64)]
     pub id: NodeId,
-    /// Its name.
+    /// Name.
     pub name: String,
     /// `data` or `witness`.
     #[schema(value_type = String, example = "data")]
     pub role: NodeRole,
-    /// Where its Raft transport listens.
+    /// Address of its Raft transport.
     #[schema(value_type = String)]
     pub raft_addr: SocketAddr,
-    /// Where its quorum lease datagrams arrive.
+    /// UDP address for its quorum lease messages.
     #[schema(value_type = String)]
     pub lease_addr: SocketAddr,
-    /// Where its API answers.
+    /// Address of its API.
     #[schema(value_type = String)]
     pub api_addr: SocketAddr,
-    /// Whether it votes; a learner only copies the log.
+    /// Whether the node is a Raft voter; a learner only replicates the log.
     pub voter: bool,
 }
 
 impl Member {
-    /// The description of a node of the log.
+    /// Converts a node of the replicated state.
     #[must_use]
     pub fn from_node(node: &model::Node, voter: bool) -> Self {
         Self {
@@ -170,35 +171,35 @@ impl Member {
 /// All members.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct MemberList {
-    /// In order of their ids.
+    /// Members, sorted by ID.
     pub members: Vec<Member>,
-    /// How many.
+    /// Number of entries.
     pub count: usize,
 }
 
-/// A node that is no member any more.
+/// A node that was removed from the cluster.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct RemovedMember {
-    /// Its id.
+    /// Unique ID.
     #[schema(value_type = u64)]
     pub id: NodeId,
-    /// Its name.
+    /// Name.
     pub name: String,
 }
 
-/// What a node is in Raft.
+/// Raft state of a node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "lowercase")]
 pub enum RaftState {
-    /// Leads, with a quorum behind it.
+    /// Leader with a quorum.
     Leader,
     /// Follows a leader.
     Follower,
-    /// Asks for votes.
+    /// Is requesting votes in an election.
     Candidate,
-    /// Copies the log without a vote.
+    /// Replicates the Raft log but does not vote.
     Learner,
-    /// Not reached by the node that answers.
+    /// Unreachable from the responding node.
     Unknown,
 }
 
@@ -214,17 +215,17 @@ impl fmt::Display for RaftState {
     }
 }
 
-/// The cluster as the answering node sees it.
+/// Cluster status as seen by the responding node.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ClusterStatus {
-    /// Names the cluster.
+    /// Cluster ID.
     #[schema(value_type = String)]
     pub cluster_id: ClusterId,
-    /// Name of the leader, when there is one.
+    /// Name of the Raft leader, if any.
     pub leader: Option<String>,
     /// Raft term.
     pub term: u64,
-    /// The newest revision applied on the answering node.
+    /// Latest revision applied on the responding node.
     #[schema(value_type = u64)]
     pub revision: Revision,
     /// All members.
@@ -233,100 +234,101 @@ pub struct ClusterStatus {
     pub groups: Vec<GroupStatus>,
 }
 
-/// One member in the status.
+/// Status of one member.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct NodeStatus {
     /// Raft id.
     #[schema(value_type = u64)]
     pub id: NodeId,
-    /// Its name.
+    /// Name.
     pub name: String,
     /// `data` or `witness`.
     #[schema(value_type = String, example = "data")]
     pub role: NodeRole,
-    /// Where its API answers.
+    /// Address of its API.
     #[schema(value_type = String)]
     pub api_addr: SocketAddr,
-    /// What it is in Raft.
+    /// Raft state.
     pub raft_state: RaftState,
-    /// Whether it votes.
+    /// Whether the node is a Raft voter.
     pub voter: bool,
-    /// Whether the answering node hears from it.
+    /// Whether the responding node can reach it.
     pub reachable: bool,
-    /// The newest log index that it applied, when known.
+    /// Last applied Raft log index, if known.
     pub applied: Option<u64>,
-    /// How many entries it is behind the leader, when known.
+    /// Number of Raft log entries by which it trails the leader, if known.
     pub lag: Option<u64>,
-    /// Whether it is in maintenance.
+    /// Whether the node is drained for maintenance.
     #[serde(default)]
     pub drained: bool,
-    /// Octets that its access ports have received since they exist, when known.
+    /// Bytes received on its access ports since they were created, if known.
     #[serde(default)]
     pub octets_in: Option<u64>,
-    /// Octets that they have sent.
+    /// Bytes sent on its access ports since they were created, if known.
     #[serde(default)]
     pub octets_out: Option<u64>,
 }
 
-/// How many sessions a group serves.
+/// Session counts of a group, by type.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct SessionCounts {
-    /// Dialled in by PPPoE.
+    /// PPPoE sessions.
     pub pppoe: u64,
-    /// IPoE with a DHCP lease.
+    /// IPoE sessions with a DHCP lease.
     pub dhcp: u64,
-    /// IPoE with an address that an operator fixed.
+    /// Static IPoE sessions.
     #[serde(rename = "static", default)]
     pub statics: u64,
 }
 
-/// One redundancy group in the status.
+/// Status of one redundancy group.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct GroupStatus {
-    /// Its number.
+    /// Group ID.
     #[schema(value_type = u32)]
     pub id: GroupId,
-    /// Its name.
+    /// Name.
     pub name: String,
-    /// Virtual router id.
+    /// Virtual router ID (VRID).
     pub vrid: u8,
-    /// The MAC address that moves with the group.
+    /// Virtual MAC address, which moves with the group on failover.
     #[schema(value_type = String, example = "00:00:5e:00:01:33")]
     pub virtual_mac: MacAddr,
-    /// Name of the owner, when it ever had one.
+    /// Name of the active node (the owner); null if the group has never had one.
     pub owner: Option<String>,
-    /// Counts its ownerships.
+    /// Ownership epoch; increases with each takeover.
     #[schema(value_type = u64)]
     pub epoch: Epoch,
-    /// The owner's fence, as far as the answering node knows.
+    /// Fence state of the active node, as known to the responding node.
     #[schema(value_type = Option<String>, example = "open")]
     pub fence: Option<Fence>,
-    /// Revision of the last change of the group or one of its sessions.
+    /// Revision of the last change to the group or one of its sessions.
     #[schema(value_type = u64)]
     pub revision: Revision,
-    /// Its sessions.
+    /// Session counts.
     pub sessions: SessionCounts,
-    /// Others on the core network who use its virtual router id, as the answering node hears them: packets get lost.
+    /// Other routers on the core network that use the same VRID, as seen by the responding node. Such a conflict causes
+    /// packet loss.
     #[serde(default)]
     #[schema(value_type = Vec<String>, example = json!([]))]
     pub strangers: Vec<Ipv4Addr>,
-    /// The data nodes that may own it.
+    /// Data nodes that can serve the group.
     pub nodes: Vec<GroupNodeStatus>,
 }
 
-/// How ready one data node is to own a group.
+/// Readiness of one data node to take over a group.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct GroupNodeStatus {
-    /// The node.
+    /// Node name.
     pub name: String,
-    /// The revision that its kernel is programmed to, when known.
+    /// Revision programmed into its kernel, if known.
     #[schema(value_type = Option<u64>)]
     pub programmed_revision: Option<Revision>,
-    /// Whether it could take over now.
+    /// Whether the node could take over now.
     pub eligible: bool,
-    /// Why not.
+    /// Reason why the node is not eligible.
     pub reason: Option<String>,
-    /// Its fence, when known.
+    /// Fence state, if known.
     #[schema(value_type = Option<String>, example = "shut")]
     pub fence: Option<Fence>,
 }
@@ -334,31 +336,31 @@ pub struct GroupNodeStatus {
 /// All redundancy groups.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct GroupList {
-    /// In order of their ids.
+    /// Groups, sorted by ID.
     pub groups: Vec<GroupStatus>,
-    /// How many.
+    /// Number of entries.
     pub count: usize,
 }
 
-/// Asks for a planned change of owner.
+/// Request for a planned failover.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct FailoverRequest {
-    /// Name of the node that shall own the group; the best eligible one when absent.
+    /// Name of the node to make active; default: the best eligible node.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub to: Option<String>,
 }
 
-/// A change of owner that is committed.
+/// A committed failover.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct FailoverResponse {
-    /// The group.
+    /// Group name.
     pub group: String,
-    /// The owner before.
+    /// Previous active node.
     pub from: Option<String>,
-    /// The owner now.
+    /// New active node.
     pub to: String,
-    /// The epoch of the new ownership.
+    /// New ownership epoch.
     #[schema(value_type = u64)]
     pub epoch: Epoch,
     /// Milliseconds from the request to the commit.

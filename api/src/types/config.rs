@@ -1,4 +1,4 @@
-//! The configuration of the whole cluster: one tree, a running and a candidate copy.
+//! Cluster-wide configuration: one tree, with a running and a candidate copy.
 
 mod bgp;
 mod change;
@@ -69,14 +69,14 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use utoipa::ToSchema;
 
-/// Everything that operators configure, the same on all nodes.
+/// The cluster configuration, identical on all nodes.
 ///
-/// What a machine needs before it can read this (its ports, addresses of the cluster, timers) stands in its own file. Unknown
-/// keys are refused; an absent key has its default.
+/// Settings that a node needs before it can read this tree (ports, cluster addresses, timers) are in its `bngd.toml`.
+/// Unknown keys are rejected; absent keys take their defaults.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct Configuration {
-    /// Words about the system.
+    /// System identification and time zone.
     #[serde(skip_serializing_if = "is_default")]
     pub system: SystemConfig,
     /// Redundancy groups by name.
@@ -85,53 +85,53 @@ pub struct Configuration {
     /// Address pools by name.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub pools: BTreeMap<String, PoolConfig>,
-    /// Static routes of every data node by destination, such as `192.0.2.0/24`, or `192.0.2.0/24@100` in the
-    /// kernel's routing table 100.
+    /// Static routes on every data node, by destination: `192.0.2.0/24`, or `192.0.2.0/24@100` for kernel routing table
+    /// 100.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub routes: BTreeMap<String, RouteConfig>,
-    /// What belongs to one node, by its name.
-    #[serde(skip_serializing_if = "node::is_bare")]
+    /// Per-node settings, by node name.
+    #[serde(skip_serializing_if = "node::all_default")]
     pub nodes: BTreeMap<String, NodeConfig>,
-    /// PPPoE and PPP.
+    /// PPPoE and PPP settings for all groups.
     #[serde(skip_serializing_if = "is_default")]
     pub pppoe: PppoeConfig,
-    /// What DHCP clients are told besides address, gateway and DNS servers.
+    /// DHCPv4 server settings and options.
     #[serde(skip_serializing_if = "is_default")]
     pub dhcp: DhcpConfig,
-    /// RADIUS servers of subscribers.
+    /// RADIUS authentication, accounting and CoA for subscribers.
     #[serde(skip_serializing_if = "is_default")]
     pub radius: RadiusConfig,
-    /// Credentials of the dialects that have their own.
+    /// Settings and credentials of the compatibility APIs (dialects).
     #[serde(skip_serializing_if = "is_default")]
     pub api: ApiConfig,
-    /// How webhooks are delivered.
+    /// Webhook delivery.
     #[serde(skip_serializing_if = "is_default")]
     pub webhooks: WebhooksConfig,
-    /// Former versions of this tree.
+    /// Archive of previous configurations.
     #[serde(skip_serializing_if = "is_default")]
     pub archive: ArchiveConfig,
-    /// What may pass, and under which address.
+    /// Firewall rules, NAT rules, aliases and schedules.
     #[serde(skip_serializing_if = "is_default")]
     pub firewall: FirewallConfig,
-    /// The time: whom the nodes ask for it, and who may ask them.
+    /// NTP client and server.
     #[serde(skip_serializing_if = "is_default")]
     pub time: TimeConfig,
-    /// Names: what subscribers ask at their gateway.
+    /// DNS resolver for subscribers.
     #[serde(skip_serializing_if = "is_default")]
     pub dns: DnsConfig,
-    /// Names that the cluster keeps up to date in a name server of yours.
+    /// Dynamic DNS updates (RFC 2136) to your own name server.
     #[serde(skip_serializing_if = "is_default")]
     pub ddns: DdnsConfig,
-    /// Tunnels that end at the gateway.
+    /// WireGuard and IPsec tunnels that terminate on the gateway.
     #[serde(skip_serializing_if = "is_default")]
     pub vpn: VpnConfig,
-    /// How the core learns where subscribers are.
+    /// BGP announcement of subscriber networks to the core.
     #[serde(skip_serializing_if = "is_default")]
     pub bgp: BgpConfig,
-    /// Several ways out, and whose packets take which.
+    /// Multi-WAN: uplink gateways, failover, load balancing and policy routing.
     #[serde(skip_serializing_if = "is_default")]
     pub uplinks: UplinksConfig,
-    /// When machines look for updates by themselves.
+    /// Weekly window for automatic operating system updates.
     #[serde(skip_serializing_if = "is_default")]
     pub updates: UpdatesConfig,
 }
@@ -140,7 +140,7 @@ pub(crate) fn is_default<T: Default + PartialEq>(value: &T) -> bool {
     *value == T::default()
 }
 
-/// Words about the system, for people and displays.
+/// System identification and time zone.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct SystemConfig {
@@ -148,48 +148,48 @@ pub struct SystemConfig {
     #[schema(max_length = 63)]
     #[serde(skip_serializing_if = "String::is_empty")]
     pub name: String,
-    /// Where it stands.
+    /// Physical location.
     #[schema(max_length = 255)]
     #[serde(skip_serializing_if = "String::is_empty")]
     pub location: String,
-    /// Whom to call.
+    /// Contact person or address.
     #[schema(max_length = 255)]
     #[serde(skip_serializing_if = "String::is_empty")]
     pub contact: String,
-    /// The time zone of schedules and of days in bills, such as `Europe/Berlin`; UTC when empty.
+    /// Time zone for schedules and daily usage totals, such as `Europe/Berlin`; UTC if empty.
     #[schema(max_length = 63, example = "Europe/Berlin")]
     #[serde(skip_serializing_if = "String::is_empty")]
     pub timezone: String,
-    /// Shown before a login.
+    /// Login banner.
     #[schema(max_length = 4096)]
     #[serde(skip_serializing_if = "String::is_empty")]
     pub banner: String,
 }
 
-/// A redundancy group. Its number is given by the cluster and does not change.
+/// A redundancy group: the unit of failover. The cluster assigns its ID, which never changes.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct GroupConfig {
-    /// Virtual router id, unique.
+    /// Virtual router ID (VRID); unique among groups.
     #[schema(minimum = 1, maximum = 255)]
     pub vrid: u8,
-    /// The address on the core network that moves with the group, with its prefix length.
+    /// Virtual IP address on the core network, with prefix length. It moves with the group on failover.
     #[schema(example = "10.0.0.1/24")]
     pub core_address: String,
     /// AC-Name in PADO and PADS.
     #[schema(min_length = 1, max_length = 64)]
     pub ac_name: String,
-    /// What the group serves: `pppoe`, `dhcp` or both.
+    /// Access protocols: `pppoe`, `dhcp` or both.
     #[schema(min_items = 1, max_items = 2)]
     pub services: Vec<ServiceName>,
-    /// Names of the nodes that should own it, best first.
+    /// Names of the preferred active nodes, most preferred first.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schema(max_items = 16)]
     pub preferred: Vec<String>,
-    /// Whether it goes back to the best of them by itself after a failure. An operator's move is never undone.
+    /// Fail back to the most preferred node automatically after a failure. A manual failover is never reverted.
     #[serde(default, skip_serializing_if = "is_default")]
     pub preempt: bool,
-    /// For how many seconds such a node has to be fit without a break before.
+    /// Seconds for which the preferred node must be continuously eligible before failback.
     #[serde(default = "hold_down_s", skip_serializing_if = "is_hold_down")]
     #[schema(minimum = 1, maximum = 86_400)]
     pub hold_down_s: u32,
@@ -199,12 +199,12 @@ fn hold_down_s() -> u32 {
     Placement::HOLD_DOWN_S
 }
 
-#[expect(clippy::trivially_copy_pass_by_ref, reason = "serde asks so")]
+#[expect(clippy::trivially_copy_pass_by_ref, reason = "serde passes a reference")]
 fn is_hold_down(seconds: &u32) -> bool {
     *seconds == Placement::HOLD_DOWN_S
 }
 
-/// A protocol that a group serves.
+/// An access protocol.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "lowercase")]
 pub enum ServiceName {
@@ -218,9 +218,9 @@ pub enum ServiceName {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct PoolConfig {
-    /// The group that hands it out.
+    /// Redundancy group that serves the pool.
     pub group: String,
-    /// The protocol that draws from it.
+    /// Access protocol that uses the pool.
     pub service: ServiceName,
     /// First and last address.
     #[schema(example = "100.64.0.2-100.64.255.254")]
@@ -228,10 +228,11 @@ pub struct PoolConfig {
     /// Prefix length of the network.
     #[schema(minimum = 1, maximum = 32)]
     pub prefix_len: u8,
-    /// The gateway, outside the range. With `relays` it is the router's address there, else one of the group's own.
+    /// Gateway address, outside the range. With `relays` it is the relaying router's address; otherwise the group
+    /// answers for it.
     #[schema(value_type = String, example = "100.64.0.1")]
     pub gateway: String,
-    /// DNS servers; PPP clients are told two.
+    /// DNS servers; PPP clients receive the first two.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schema(max_items = 4)]
     pub dns: Vec<String>,
@@ -239,26 +240,24 @@ pub struct PoolConfig {
     #[serde(default = "lease_default_s")]
     #[schema(minimum = 10, maximum = 2_592_000)]
     pub lease_s: u32,
-    /// Translation, for private addresses.
+    /// CGNAT, for a pool of private addresses.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub nat: Option<NatConfig>,
-    /// Rate towards the subscriber of sessions whose user has none, such as `100mbit`; 0 or absent
-    /// is unlimited.
+    /// Default download rate for subscribers without their own, such as `100mbit`; unlimited if 0 or absent.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(example = "100mbit")]
     pub rate_down: Option<String>,
-    /// Rate from the subscriber.
+    /// Default upload rate, such as `20mbit`; unlimited if 0 or absent.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(example = "20mbit")]
     pub rate_up: Option<String>,
-    /// Addresses of a DHCP pool's network that only one client gets, by address.
+    /// DHCP reservations, by address. The address must be in the pool's network.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub reservations: BTreeMap<String, ReservationConfig>,
-    /// IPv6 for the same subscribers.
+    /// IPv6 (dual stack) for the pool's subscribers.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ipv6: Option<Ipv6Config>,
-    /// For a DHCP pool whose network lies behind routers: the relay agents that are trusted there, by the address that
-    /// they write into `giaddr`.
+    /// Trusted DHCP relay agents, by their `giaddr`, for a pool whose network is behind routers.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub relays: BTreeMap<String, RelayConfig>,
 }
@@ -267,23 +266,23 @@ fn lease_default_s() -> u32 {
     3600
 }
 
-/// Port-block NAT.
+/// CGNAT with port block allocation.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct NatConfig {
-    /// Public addresses.
+    /// Range of public addresses.
     #[schema(example = "203.0.113.0-203.0.113.63")]
     pub public: String,
-    /// Ports of one block.
+    /// Number of ports in a subscriber's block.
     #[schema(minimum = 16, maximum = 32_768)]
     pub ports_per_block: u16,
 }
 
-/// How webhooks are delivered.
+/// Webhook delivery.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct WebhooksConfig {
-    /// Tries until a delivery is given up. The pauses between them are 1, 2, 4 … 60 seconds.
+    /// Maximum number of delivery attempts. The delay between them doubles from 1 second up to 60.
     #[schema(minimum = 1, maximum = 100)]
     pub attempts: u32,
 }
@@ -294,11 +293,11 @@ impl Default for WebhooksConfig {
     }
 }
 
-/// Former versions of the configuration.
+/// Archive of previous configurations.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct ArchiveConfig {
-    /// How many are kept; the oldest gives way at the next commit.
+    /// Number of versions kept; a commit beyond that drops the oldest.
     #[schema(minimum = 1, maximum = 50)]
     pub versions: u32,
 }
@@ -309,62 +308,62 @@ impl Default for ArchiveConfig {
     }
 }
 
-/// Other products' words for this API.
+/// Compatibility APIs (dialects) that emulate other products.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct ApiConfig {
-    /// The dialect of PureNAS under `/api/{subscriber,ban,unban,system}`.
+    /// PureNAS dialect, under `/api/{subscriber,ban,unban,system}`.
     #[serde(skip_serializing_if = "is_default")]
     pub purenas: PurenasConfig,
-    /// The dialect of django-freeradius under `/api/v1/{authorize,accounting,postauth,batch}`.
+    /// django-freeradius dialect, under `/api/v1/{authorize,accounting,postauth,batch}`.
     #[serde(skip_serializing_if = "is_default")]
     pub freeradius: FreeradiusConfig,
-    /// The words of AiFw for its own web interface and scripts, at another address than the API.
+    /// AiFw dialect, for AiFw's web interface and scripts. It has its own listen address.
     #[serde(skip_serializing_if = "is_default")]
     pub aifw: AifwConfig,
 }
 
-/// The PureNAS dialect. Off until it has a key: unlike its model it never answers without one.
+/// PureNAS dialect. Disabled until a key is set: unlike PureNAS, it never serves unauthenticated requests.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct PurenasConfig {
-    /// The value of `?key=`.
+    /// Shared key that clients pass as `?key=`.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(value_type = Option<String>, format = Password, min_length = 15, max_length = 255)]
     pub key: Option<Secret>,
-    /// Source networks that may ask; empty allows all.
+    /// Allowed source networks; all if empty.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     #[schema(max_items = 64)]
     pub allowed: Vec<String>,
 }
 
-/// The FreeRADIUS dialect. Off until it has a token.
+/// FreeRADIUS dialect. Disabled until a token is set.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct FreeradiusConfig {
-    /// The bearer token, or the value of `?token=`.
+    /// Shared token that clients pass as a bearer token or as `?token=`.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(value_type = Option<String>, format = Password, min_length = 15, max_length = 255)]
     pub token: Option<Secret>,
-    /// Answer a refused user with 401 and `Reject` instead of an empty 200.
+    /// Respond to a rejected user with 401 and `Reject` instead of an empty 200.
     pub authorize_reject: bool,
 }
 
-/// Where nodes speak AiFw's own words. Users, permissions and lockout are those of the API.
+/// AiFw dialect. It shares users, permissions and lockout with the main API.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct AifwConfig {
-    /// Address and port, the same on every node; off when absent.
+    /// Listen address and port, the same on every node; disabled if absent.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(example = "0.0.0.0:8080", max_length = 64)]
     pub address: Option<String>,
-    /// Speak TLS there, with the certificate of the API. Without it everybody on the way reads passwords.
+    /// Serve TLS with the API's certificate. Without TLS, passwords cross the network in clear text.
     #[serde(skip_serializing_if = "is_default")]
     pub tls: bool,
 }
 
 impl AifwConfig {
-    /// Where to listen, if anywhere.
+    /// Returns the listen address, if one is set and valid.
     #[must_use]
     pub fn listen(&self) -> Option<SocketAddr> {
         self.address.as_ref()?.parse().ok()
@@ -372,15 +371,15 @@ impl AifwConfig {
 }
 
 impl Configuration {
-    /// Reads a tree and checks all of it.
+    /// Parses and validates a configuration tree.
     ///
     /// # Errors
-    /// Everything that is wrong, each with its path; at most 100 entries.
+    /// All validation errors, each with its path; at most 100.
     pub fn check(tree: &Value) -> Result<Self, Vec<FieldError>> {
         check::check(tree)
     }
 
-    /// The JSON Schema of the tree (2020-12). A property of the format `password` is a secret.
+    /// Returns the JSON Schema (2020-12) of the tree. Properties with the format `password` are secrets.
     #[must_use]
     pub fn schema() -> &'static Value {
         check::schema()

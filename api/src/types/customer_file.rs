@@ -1,4 +1,4 @@
-//! Lists of customers, as spreadsheets save them.
+//! Customer import from CSV files.
 
 use super::FieldError;
 use super::local_user::{LocalUserRequest, UserState};
@@ -7,12 +7,12 @@ use crate::table::{Row, Table, title_key};
 use model::{Secret, Subscriber, parse_rate};
 use std::collections::BTreeMap;
 
-/// Most customers of one file.
+/// Maximum number of customers in one file.
 pub const CUSTOMERS_MAX: usize = 100_000;
-/// Most mistakes that are told at a time.
+/// Maximum number of errors reported for one file.
 pub const ERRORS_MAX: usize = 100;
 
-/// What a column holds, and the titles that it is known by, the surest first.
+/// Accepted titles of each column, least ambiguous first.
 const COLUMNS: [(Column, &[&str]); 11] = [
     (
         Column::Username,
@@ -34,7 +34,7 @@ const COLUMNS: [(Column, &[&str]); 11] = [
     (Column::Rate, &["rate", "speed", "bandwidth", "mikrotikratelimit", "ratelimit"]),
     (
         Column::Address,
-        // Beside one of the others, `address` is where somebody lives.
+        // If one of the other titles is present, `address` is the postal address.
         &["framedipaddress", "ipaddress", "ip", "ipv4", "staticip", "fixedip", "address"],
     ),
     (Column::Pool, &["pool", "framedpool"]),
@@ -50,7 +50,7 @@ enum Column {
     Password,
     RateDown,
     RateUp,
-    /// Both in one cell, in an order that nobody knows.
+    /// Both rates in one cell; rejected because their order is ambiguous.
     Rate,
     Address,
     Pool,
@@ -60,74 +60,75 @@ enum Column {
     Ignored,
 }
 
-/// What lists for FreeRADIUS write before a password.
+/// Password prefix used in FreeRADIUS exports.
 const CLEARTEXT: &str = "cleartext$";
 
-/// Whether a password was made unreadable, as in databases of other systems.
-fn is_digest(text: &str) -> bool {
-    let begins = ["$1$", "$2a$", "$2b$", "$2y$", "$5$", "$6$", "$y$", "$argon2", "pbkdf2_", "{"];
-    let marked = begins.iter().any(|begin| text.starts_with(begin));
+/// Returns whether a password looks like a hash exported from another system.
+fn is_hash(text: &str) -> bool {
+    let prefixes = ["$1$", "$2a$", "$2b$", "$2y$", "$5$", "$6$", "$y$", "$argon2", "pbkdf2_", "{"];
+    let marked = prefixes.iter().any(|prefix| text.starts_with(prefix));
     marked && text.len() >= 20 && (!text.starts_with('{') || text.contains('}'))
 }
 
-/// One customer of a file.
+/// One customer in a file.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct CustomerRow {
-    /// The line on which it stands.
+    /// Line number.
     pub line: u64,
-    /// Its name.
+    /// Username.
     pub username: String,
-    /// All that the file says of it.
+    /// The customer's fields from the file.
     pub request: LocalUserRequest,
 }
 
-/// A file that was read.
+/// A parsed customer file.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct CustomerFile {
-    /// The customers, in their order.
+    /// Customers in file order.
     pub rows: Vec<CustomerRow>,
-    /// The encoding that it was taken to have.
+    /// Detected encoding.
     pub encoding: String,
-    /// Titles of columns that were not used.
+    /// Titles of the ignored columns.
     pub unused: Vec<String>,
-    /// Whether it says anything of rates, addresses and pools; if not, those stay as they are.
+    /// Optional columns present in the file. Values without a column stay unchanged.
     pub tells: Tells,
 }
 
-/// What a file has columns for.
+/// Optional columns present in a file.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Tells {
-    /// Rates.
+    /// A download or upload rate column.
     pub rates: bool,
-    /// Addresses.
+    /// An IP address column.
     pub addresses: bool,
-    /// Pools.
+    /// A pool column.
     pub pools: bool,
 }
 
-/// Longest words about one mistake, in octets: they may quote a cell.
-const MESSAGE_OCTETS_MAX: usize = 300;
+/// Maximum length of an error message in bytes; messages may quote a cell.
+const MESSAGE_BYTES_MAX: usize = 300;
 
-/// What is wrong in a line of a file.
+/// Creates an error for a line and, optionally, a column of a file.
 #[must_use]
 pub fn mistake(line: u64, column: &str, mut message: String) -> FieldError {
     let place =
         if column.is_empty() { format!("line {line}") } else { format!("line {line}, {column}") };
-    if message.len() > MESSAGE_OCTETS_MAX {
-        message.truncate(message.floor_char_boundary(MESSAGE_OCTETS_MAX));
+    if message.len() > MESSAGE_BYTES_MAX {
+        message.truncate(message.floor_char_boundary(MESSAGE_BYTES_MAX));
         message.push('…');
     }
     FieldError::new(place, message)
 }
 
-/// Whether a row says what stands below it: who, and something else if there is more. A password may also be `name`.
-fn are_titles(keys: &[String]) -> bool {
+/// Returns whether a row is the header: it needs a username title and, if it has several cells, another known title.
+/// One match is not enough, because a password could be `name`.
+fn is_header(keys: &[String]) -> bool {
     let known = |at: usize, columns: &[(Column, &[&str])]| {
         columns.iter().any(|(_, names)| keys.get(at).is_some_and(|key| names.contains(&&**key)))
     };
-    let (who, others) = COLUMNS.split_at(1);
+    let (username_column, others) = COLUMNS.split_at(1);
     let has = |columns| (0..keys.len()).any(|at| known(at, columns));
-    has(who) && (keys.len() == 1 || has(others))
+    has(username_column) && (keys.len() == 1 || has(others))
 }
 
 fn columns(titles: &Row) -> Result<BTreeMap<Column, usize>, ApiError> {
@@ -141,7 +142,7 @@ fn columns(titles: &Row) -> Result<BTreeMap<Column, usize>, ApiError> {
     }
     if let Some(at) = found.get(&Column::Rate) {
         let message =
-            "does not say which direction comes first: make it two columns, rate_down and rate_up";
+            "has an ambiguous order of directions: use two columns, rate_down and rate_up";
         let title = titles.cells.get(*at).map_or("", String::as_str);
         let errors = vec![mistake(titles.line, title, message.to_owned())];
         return Err(ApiError::Invalid { errors });
@@ -150,34 +151,34 @@ fn columns(titles: &Row) -> Result<BTreeMap<Column, usize>, ApiError> {
 }
 
 impl LocalUserRequest {
-    /// Fills in what a file says nothing of, from what is known of the customer.
-    pub fn complete(&mut self, tells: Tells, known: Option<&Subscriber>) {
-        let Some(known) = known else { return };
+    /// Fills the fields that the file has no column for from the existing customer.
+    pub fn complete(&mut self, tells: Tells, existing: Option<&Subscriber>) {
+        let Some(existing) = existing else { return };
         if !tells.rates
-            && let Some(rate) = known.rate
+            && let Some(rate) = existing.rate
         {
             (self.rate_down, self.rate_up) = (Some(rate.down_bps), Some(rate.up_bps));
         }
         if !tells.addresses {
-            self.address = known.address.map(|address| address.to_string());
+            self.address = existing.address.map(|address| address.to_string());
         }
         if !tells.pools {
-            self.pool.clone_from(&known.pool);
+            self.pool.clone_from(&existing.pool);
         }
     }
 }
 
 impl CustomerFile {
-    /// Reads a file of customers with titles above its columns.
+    /// Parses a customer file with a header row.
     ///
     /// # Errors
-    /// [`ApiError::Invalid`] with each line that is wrong, up to a hundred.
-    pub fn read(octets: &[u8]) -> Result<Self, ApiError> {
+    /// [`ApiError::Invalid`] with up to 100 errors, each naming its line.
+    pub fn read(bytes: &[u8]) -> Result<Self, ApiError> {
         let table =
-            Table::read(octets).map_err(|error| ApiError::invalid("file", error.to_string()));
+            Table::read(bytes).map_err(|error| ApiError::invalid("file", error.to_string()));
         let mut table = table?;
-        let Some(titles) = table.take_titles(are_titles) else {
-            let message = "has no titles: begin it with a row such as username,password,rate_down,rate_up,address,pool,plan,state,note";
+        let Some(titles) = table.take_titles(is_header) else {
+            let message = "has no header: start it with a row such as username,password,rate_down,rate_up,address,pool,plan,state,note";
             return Err(ApiError::invalid("file", message));
         };
         let columns = columns(&titles)?;
@@ -187,10 +188,8 @@ impl CustomerFile {
             titles.cells.iter().enumerate().filter(|(at, title)| !is_used(at) && !title.is_empty());
         let unused = unused.map(|(_, title)| title.clone()).collect();
         if table.rows.len() > CUSTOMERS_MAX {
-            let message = format!(
-                "has {} customers, {CUSTOMERS_MAX} at a time are possible",
-                table.rows.len()
-            );
+            let message =
+                format!("has {} customers, the maximum is {CUSTOMERS_MAX}", table.rows.len());
             return Err(ApiError::invalid("file", message));
         }
         let (mut rows, mut errors) = (Vec::with_capacity(table.rows.len()), Vec::new());
@@ -199,12 +198,12 @@ impl CustomerFile {
             match customer(row, &columns) {
                 Ok(new) => {
                     if let Some(first) = lines.insert(new.username.clone(), new.line) {
-                        let message = format!("{} stands on line {first} already", new.username);
+                        let message = format!("{} is already on line {first}", new.username);
                         errors.push(mistake(new.line, "", message));
                     }
                     rows.push(new);
                 }
-                Err(wrong) => errors.extend(wrong),
+                Err(row_errors) => errors.extend(row_errors),
             }
             if errors.len() >= ERRORS_MAX {
                 break;
@@ -230,17 +229,17 @@ fn customer(row: &Row, columns: &BTreeMap<Column, usize>) -> Result<CustomerRow,
         Some(text.clone()).filter(|text| !text.is_empty())
     };
     let mut errors = Vec::new();
-    let mut wrong = |column: &str, message: String| {
+    let mut report = |column: &str, message: String| {
         errors.push(mistake(row.line, column, message));
     };
     let username = cell(Column::Username).unwrap_or_default();
     if username.is_empty() {
-        wrong("username", "is missing".to_owned());
+        report("username", "is missing".to_owned());
     }
     let mut rate = |column: Column, name: &str| match parse_rate(&cell(column)?) {
         Ok(bps) => Some(bps),
         Err(error) => {
-            wrong(name, error.to_string());
+            report(name, error.to_string());
             None
         }
     };
@@ -249,14 +248,14 @@ fn customer(row: &Row, columns: &BTreeMap<Column, usize>) -> Result<CustomerRow,
     let state = cell(Column::State).and_then(|text| match text.parse() {
         Ok(state) => Some(state),
         Err(error) => {
-            wrong("state", error);
+            report("state", error);
             None
         }
     });
     let password = cell(Column::Password).map(|text| {
         let text = text.strip_prefix(CLEARTEXT).unwrap_or(&text);
-        if is_digest(text) {
-            wrong("password", "is a digest; PPP needs the password itself".to_owned());
+        if is_hash(text) {
+            report("password", "is a hash; PPP needs the clear-text password".to_owned());
         }
         Secret::new(text)
     });
@@ -289,7 +288,7 @@ mod tests {
     }
 
     #[test]
-    fn columns_are_known_by_their_titles_wherever_they_stand() {
+    fn columns_are_matched_by_title_in_any_order() {
         let text = "Our customers;;;;;\nName;User Name;Download;Upload;IP;Tariff\nAnn Smith;ann@isp;100 Mbit/s;20M;100.64.0.9;gold\n;bob;;;;\n";
         let file = CustomerFile::read(text.as_bytes()).unwrap();
         assert_eq!((file.unused, file.encoding.as_str()), (vec!["Name".to_owned()], "UTF-8"));
@@ -307,40 +306,45 @@ mod tests {
     }
 
     #[test]
-    fn lists_of_other_systems_say_the_same_in_their_words() {
+    fn exports_of_other_systems_are_recognised() {
         let text = "username,password,framedipaddress,address\nann,cleartext$x,100.64.0.9,1 Example Street\n";
         let file = CustomerFile::read(text.as_bytes()).unwrap();
         let request = &file.rows[0].request;
         assert_eq!(request.password.as_ref().unwrap().expose(), "x");
         assert_eq!(request.address.as_deref(), Some("100.64.0.9"));
         assert_eq!(file.unused, ["address"]);
-        let told = errors("user,password\nann,$6$salt$0123456789abcdef\n");
-        assert_eq!(told, ["line 2, password: is a digest; PPP needs the password itself"]);
+        let messages = errors("user,password\nann,$6$salt$0123456789abcdef\n");
+        assert_eq!(messages, ["line 2, password: is a hash; PPP needs the clear-text password"]);
     }
 
     #[test]
-    fn what_is_told_of_a_mistake_is_short_whatever_the_cell() {
+    fn error_messages_are_truncated() {
         let long = "ü".repeat(30_000);
-        let told = errors(&format!("user,rate_down\n{long},{long}\n{long},\n{long},\n"));
-        assert_eq!(told.len(), 2);
-        assert!(told.iter().all(|told| told.len() < 400 && told.starts_with("line ")));
+        let messages = errors(&format!("user,rate_down\n{long},{long}\n{long},\n{long},\n"));
+        assert_eq!(messages.len(), 2);
+        assert!(
+            messages.iter().all(|messages| messages.len() < 400 && messages.starts_with("line "))
+        );
     }
 
     #[test]
-    fn each_mistake_is_told_with_its_line() {
+    fn each_error_names_its_line() {
         let text = "username,rate_down,rate_up,state\nann,fast,1M,on\n,1M,1M,\nbob,1M,1M,perhaps\ncid,1M,1M,off\ncid,,,\n";
-        let told = errors(text);
+        let messages = errors(text);
         let want = [
             "line 2, rate_down: ",
             "line 3, username: ",
             "line 4, state: ",
-            "line 6: cid stands on line 5",
+            "line 6: cid is already on line 5",
         ];
-        assert_eq!(told.len(), want.len(), "{told:?}");
-        assert!(told.iter().zip(want).all(|(told, want)| told.starts_with(want)), "{told:?}");
-        assert!(errors("ann,secret,100M\n")[0].starts_with("file: has no titles"));
-        assert!(errors("ann,name,100M\n")[0].starts_with("file: has no titles"));
-        assert!(errors("password,colour\nx,red\n")[0].starts_with("file: has no titles"));
+        assert_eq!(messages.len(), want.len(), "{messages:?}");
+        assert!(
+            messages.iter().zip(want).all(|(messages, want)| messages.starts_with(want)),
+            "{messages:?}"
+        );
+        assert!(errors("ann,secret,100M\n")[0].starts_with("file: has no header"));
+        assert!(errors("ann,name,100M\n")[0].starts_with("file: has no header"));
+        assert!(errors("password,colour\nx,red\n")[0].starts_with("file: has no header"));
         assert!(errors("username,speed\nann,100M/20M\n")[0].contains("rate_down and rate_up"));
     }
 }

@@ -1,4 +1,4 @@
-//! Names that the cluster keeps up to date in a name server.
+//! Dynamic DNS settings and record status.
 
 use super::config::{DdnsRecordConfig, TsigAlgorithm};
 use model::Secret;
@@ -6,80 +6,81 @@ use serde::{Deserialize, Serialize};
 use std::net::IpAddr;
 use utoipa::ToSchema;
 
-/// The server, and the names of DHCP clients there: the same keys of `ddns` in the configuration. What a change leaves out stays.
+/// Dynamic DNS server and DHCP client registration; mirrors keys of `ddns` in the configuration. Absent fields are
+/// unchanged.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct DdnsServer {
-    /// Whether DHCP clients get names.
+    /// Whether the host names of DHCP clients are registered.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub leases: Option<bool>,
     /// The primary server of the zones.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub dns_server: Option<String>,
-    /// Name of the key.
+    /// Name of the TSIG key.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub tsig_key: Option<String>,
-    /// How it signs.
+    /// TSIG algorithm.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub tsig_algorithm: Option<TsigAlgorithm>,
-    /// The key in Base64; never shown.
+    /// TSIG secret in Base64; never returned.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(value_type = Option<String>, format = Password)]
     pub tsig_secret: Option<Secret>,
-    /// The zone of all names.
+    /// Forward zone for all names.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub forward_zone: Option<String>,
-    /// The zone of their addresses; none when empty.
+    /// Reverse zone for PTR records; none if empty.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub reverse_zone_v4: Option<String>,
-    /// Seconds for which others may remember a name.
+    /// TTL in seconds.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub ttl: Option<u32>,
 }
 
-/// How the gateway finds its own addresses: the same keys of `ddns`. What a change leaves out stays.
+/// Detection of the gateway's own addresses; mirrors keys of `ddns` in the configuration. Absent fields are unchanged.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct DdnsPolling {
-    /// Seconds between two looks.
+    /// Seconds between address checks.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub poll_interval_secs: Option<u32>,
-    /// The web service that tells the IPv4 address.
+    /// URL of a web service that returns the caller's IPv4 address.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub ip_echo_url_v4: Option<String>,
-    /// The same for IPv6.
+    /// URL of a web service that returns the caller's IPv6 address.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub ip_echo_url_v6: Option<String>,
 }
 
-/// What has become of a name.
+/// Result of updating a record.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct DdnsOutcome {
-    /// What the server has taken last.
+    /// Addresses that the server last accepted.
     #[schema(value_type = Vec<String>)]
     pub addresses: Vec<IpAddr>,
-    /// When it took others than before, in seconds since 1970.
+    /// Time of the last address change (Unix seconds).
     pub updated_at: Option<u64>,
-    /// Why the last try failed.
+    /// Error of the last attempt.
     pub error: Option<String>,
 }
 
-/// A name of the gateway itself.
+/// A dynamic DNS record for the gateway itself.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct DdnsRecord {
     /// Its key in `ddns.records`.
     pub id: String,
-    /// As it is set.
+    /// Configuration of the record.
     pub record: DdnsRecordConfig,
-    /// Null before the first try.
+    /// Update result; null before the first attempt.
     pub outcome: Option<DdnsOutcome>,
 }
 
-/// All of them.
+/// All dynamic DNS records.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct DdnsRecordList {
-    /// By id.
+    /// Entries, sorted by ID.
     pub records: Vec<DdnsRecord>,
-    /// How many there are.
+    /// Number of entries.
     pub count: usize,
 }

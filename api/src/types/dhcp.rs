@@ -1,4 +1,4 @@
-//! DHCP as the dialect of AiFw shows it: pools of the service `dhcp` are its subnets.
+//! DHCP in the AiFw dialect, whose subnets are the pools with the service `dhcp`.
 
 use super::FieldError;
 use model::{MacAddr, SessionId};
@@ -6,97 +6,98 @@ use serde::{Deserialize, Serialize};
 use std::net::Ipv4Addr;
 use utoipa::ToSchema;
 
-/// How DHCP is.
+/// Status of the DHCP server.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct DhcpStatus {
-    /// A node serves every group that has DHCP.
+    /// Whether every group that serves DHCP has an active node.
     pub running: bool,
     /// Version of the daemon.
     pub version: String,
-    /// Seconds since the daemon of the node that answers started.
+    /// Daemon uptime of the responding node, in seconds.
     pub uptime: u64,
-    /// Pools.
+    /// Number of DHCP pools.
     pub total_subnets: usize,
-    /// Reserved addresses.
+    /// Number of reservations.
     pub total_reservations: usize,
-    /// Leases.
+    /// Number of active leases.
     pub active_leases: u64,
-    /// How it survives.
+    /// High availability status.
     pub ha: DhcpHaStatus,
-    /// How full the pools are.
+    /// Utilisation of each pool.
     pub pool_stats: Vec<DhcpPoolStats>,
 }
 
-/// How DHCP survives the death of a node: its leases are in the log of the cluster.
+/// DHCP high availability status. Leases are replicated through the Raft log.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct DhcpHaStatus {
     /// Always `raft`.
     #[schema(example = "raft")]
     pub mode: String,
-    /// `leader` or `follower`, of the node that answers.
+    /// Raft role of the responding node: `leader` or `follower`.
     pub role: String,
-    /// Members that answer, of all.
+    /// Number of reachable members out of the total.
     #[schema(example = "3/3 reachable")]
     pub peer_state: String,
-    /// There is a leader and every member answers.
+    /// Whether there is a leader and every member is reachable.
     pub healthy: bool,
 }
 
-/// The members that keep the leases.
+/// The cluster members that replicate the leases.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct DhcpHaConfig {
     /// Always `raft`.
     pub mode: String,
-    /// The node that answers.
+    /// Name of the responding node.
     pub node_id: String,
     /// The other members, by name.
     pub peers: Vec<String>,
 }
 
-/// How full a pool is.
+/// Utilisation of a pool.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct DhcpPoolStats {
-    /// Its name.
+    /// Pool name.
     pub id: String,
-    /// Its network.
+    /// Network of the pool.
     #[schema(example = "100.65.0.0/16")]
     pub subnet: String,
-    /// Addresses of its range.
+    /// Number of addresses in the range.
     pub total: u64,
-    /// Those that are held, reserved or resting.
+    /// Number of addresses that are leased, reserved or in quarantine.
     pub allocated: u64,
-    /// Those that anybody can get.
+    /// Number of addresses available for dynamic assignment.
     pub available: u64,
-    /// Percent that are allocated.
+    /// Allocated addresses, in percent.
     pub utilization: f64,
 }
 
-/// How full all pools are.
+/// Utilisation of all pools.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct DhcpPoolStatsList {
-    /// By name.
+    /// Entries, sorted by name.
     pub pools: Vec<DhcpPoolStats>,
-    /// How many.
+    /// Number of entries.
     pub count: usize,
 }
 
-/// What is the same for all DHCP pools. A change is one of all of them; what is left out stays, and an empty text or list clears.
+/// Settings common to all DHCP pools. An update applies to every pool; absent fields are unchanged, and an empty string
+/// or list clears a value.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields, default)]
 pub struct DhcpV4Config {
-    /// A group serves DHCP; it is changed in `groups.*.services` of the configuration.
+    /// Whether any group serves DHCP. Change it in `groups.*.services` of the configuration.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub enabled: Option<bool>,
-    /// Always empty: all access ports of the groups that serve DHCP.
+    /// Always empty: DHCP listens on all access ports of the groups that serve it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub interfaces: Option<Vec<String>>,
-    /// Always true: a wrong address is refused with a NAK.
+    /// Always true: a request for a wrong address gets a DHCPNAK.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub authoritative: Option<bool>,
-    /// Always true: relay agents of a pool's network are answered, and in front of one behind routers those that the pool names.
+    /// Always true: relay agents on a pool's network are served, and for a relayed pool those listed in it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub accept_relayed: Option<bool>,
-    /// Always 0: relay agents have no limit of their own.
+    /// Always 0: there is no separate rate limit for relay agents.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub relay_rate_limit_burst: Option<u32>,
     /// Always 0.
@@ -106,7 +107,7 @@ pub struct DhcpV4Config {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(minimum = 10, maximum = 2_592_000)]
     pub default_lease_time: Option<u32>,
-    /// Always the same: every lease lasts that long, whatever its client asks for.
+    /// Always equal to `default_lease_time`: the lease time that a client requests is ignored.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub max_lease_time: Option<u32>,
     /// DNS servers; absent when the pools differ.
@@ -116,10 +117,10 @@ pub struct DhcpV4Config {
     /// Domain name (option 15).
     #[serde(skip_serializing_if = "Option::is_none")]
     pub domain_name: Option<String>,
-    /// Domains to search (option 119).
+    /// Domain search list (option 119).
     #[serde(skip_serializing_if = "Option::is_none")]
     pub domain_search: Option<Vec<String>>,
-    /// Time servers (option 42).
+    /// NTP servers (option 42).
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(value_type = Option<Vec<String>>)]
     pub ntp_servers: Option<Vec<Ipv4Addr>>,
@@ -127,14 +128,14 @@ pub struct DhcpV4Config {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(value_type = Option<Vec<String>>)]
     pub wins_servers: Option<Vec<Ipv4Addr>>,
-    /// Address of the TFTP server for network boot (option 66 and `siaddr`). One that the configuration names by a host name is
-    /// shown, too, and may be sent back.
+    /// TFTP server address for network boot (option 66 and `siaddr`). A host name set in the configuration is returned
+    /// too, and may be sent back unchanged.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub next_server: Option<String>,
     /// Name of the boot file (option 67).
     #[serde(skip_serializing_if = "Option::is_none")]
     pub boot_filename: Option<String>,
-    /// What the node that answers logs, as `bngd --log` says.
+    /// Log level of the responding node, set by `bngd --log`.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(example = "info")]
     pub log_level: Option<String>,
@@ -142,77 +143,102 @@ pub struct DhcpV4Config {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(example = "text")]
     pub log_format: Option<String>,
-    /// Port of this API, as the file of the node says.
+    /// Port of this API, set in the node's `bngd.toml`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub api_port: Option<u16>,
-    /// Always 1, for each group.
+    /// Always 1: one worker per group.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub workers: Option<u32>,
 }
 
-/// Whether a field stays as it is.
-fn stays<T: PartialEq>(wish: Option<&T>, now: Option<&T>) -> bool {
-    wish.is_none() || wish == now
+/// Returns whether a field is absent from the request or equal to its current value.
+fn is_unchanged<T: PartialEq>(requested: Option<&T>, current: Option<&T>) -> bool {
+    requested.is_none() || requested == current
 }
 
-/// Names the fields that must be otherwise.
-fn refuse(rules: &[(&str, bool, &str)]) -> Result<(), Vec<FieldError>> {
-    let broken = rules.iter().filter(|(_, is_fine, _)| !is_fine);
-    let errors: Vec<_> = broken.map(|(field, _, why)| FieldError::new(*field, *why)).collect();
+/// A condition that a request field must meet.
+struct Constraint {
+    field: &'static str,
+    holds: bool,
+    message: &'static str,
+}
+
+fn require(field: &'static str, holds: bool, message: &'static str) -> Constraint {
+    Constraint { field, holds, message }
+}
+
+/// Returns an error for each failed constraint.
+fn check_all(constraints: &[Constraint]) -> Result<(), Vec<FieldError>> {
+    let failed = constraints.iter().filter(|constraint| !constraint.holds);
+    let errors: Vec<_> =
+        failed.map(|failed| FieldError::new(failed.field, failed.message)).collect();
     if errors.is_empty() { Ok(()) } else { Err(errors) }
 }
 
 impl DhcpV4Config {
-    /// Refuses what is not a setting here, unless it stays as it is.
+    /// Rejects changes to read-only fields; `current` holds their current values.
     ///
     /// # Errors
-    /// Each such field.
-    pub fn check(&self, now: &Self) -> Result<(), Vec<FieldError>> {
-        macro_rules! fixed {
+    /// One error for each such field.
+    pub fn check(&self, current: &Self) -> Result<(), Vec<FieldError>> {
+        macro_rules! read_only {
             ($field:ident, $why:literal) => {
-                (stringify!($field), stays(self.$field.as_ref(), now.$field.as_ref()), $why)
+                require(
+                    stringify!($field),
+                    is_unchanged(self.$field.as_ref(), current.$field.as_ref()),
+                    $why,
+                )
             };
         }
-        let lease = self.default_lease_time.or(now.default_lease_time);
+        let lease = self.default_lease_time.or(current.default_lease_time);
         let server = self.next_server.as_deref().unwrap_or_default();
-        refuse(&[
-            fixed!(enabled, "add or remove `dhcp` in groups.*.services"),
-            fixed!(interfaces, "is always empty: DHCP answers on all access ports of its groups"),
-            fixed!(authoritative, "is always true"),
-            fixed!(accept_relayed, "is always true"),
-            fixed!(relay_rate_limit_burst, "is always 0: relay agents have no limit of their own"),
-            fixed!(relay_rate_limit_pps, "is always 0: relay agents have no limit of their own"),
-            fixed!(log_level, "is what `bngd --log` says, on each node"),
-            fixed!(log_format, "is what `bngd --log-json` says, on each node"),
-            fixed!(api_port, "is what `bngd.toml` says, on each node"),
-            fixed!(workers, "is always 1"),
-            (
+        check_all(&[
+            read_only!(enabled, "add or remove `dhcp` in groups.*.services"),
+            read_only!(
+                interfaces,
+                "is always empty: DHCP listens on all access ports of its groups"
+            ),
+            read_only!(authoritative, "is always true"),
+            read_only!(accept_relayed, "is always true"),
+            read_only!(
+                relay_rate_limit_burst,
+                "is always 0: there is no rate limit for relay agents"
+            ),
+            read_only!(
+                relay_rate_limit_pps,
+                "is always 0: there is no rate limit for relay agents"
+            ),
+            read_only!(log_level, "is set by `bngd --log` on each node"),
+            read_only!(log_format, "is set by `bngd --log-json` on each node"),
+            read_only!(api_port, "is set in `bngd.toml` on each node"),
+            read_only!(workers, "is always 1"),
+            require(
                 "max_lease_time",
-                stays(self.max_lease_time.as_ref(), lease.as_ref()),
+                is_unchanged(self.max_lease_time.as_ref(), lease.as_ref()),
                 "is always default_lease_time: every lease lasts that long",
             ),
-            (
+            require(
                 "next_server",
                 server.is_empty()
                     || server.parse::<Ipv4Addr>().is_ok()
-                    || self.next_server == now.next_server,
-                "is no IPv4 address",
+                    || self.next_server == current.next_server,
+                "is not an IPv4 address",
             ),
         ])
     }
 }
 
-/// Any option of a pool.
+/// A custom DHCP option of a pool.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct DhcpOption {
-    /// Its number.
+    /// Option code.
     #[schema(example = 150)]
     pub code: u8,
-    /// How the value is written: `ip`, `ips`, `string`, `u8`, `u16`, `u32` or `hex`.
+    /// Value type: `ip`, `ips`, `string`, `u8`, `u16`, `u32` or `hex`.
     #[schema(example = "ip")]
     pub value_type: String,
-    /// The value; several addresses with commas between them.
+    /// The value; separate multiple addresses with commas.
     #[schema(example = "192.0.2.9")]
     pub value: String,
 }
@@ -222,13 +248,13 @@ pub struct DhcpOption {
 pub struct DhcpSubnet {
     /// The pool's name.
     pub id: String,
-    /// Its network.
+    /// Network of the pool.
     #[schema(example = "100.65.0.0/16")]
     pub network: String,
-    /// First address that is handed out.
+    /// First address of the range.
     #[schema(value_type = String, format = Ipv4)]
     pub pool_start: Ipv4Addr,
-    /// Last address that is handed out.
+    /// Last address of the range.
     #[schema(value_type = String, format = Ipv4)]
     pub pool_end: Ipv4Addr,
     /// Router and server identifier.
@@ -239,59 +265,59 @@ pub struct DhcpSubnet {
     pub dns_servers: Vec<Ipv4Addr>,
     /// Lease time in seconds.
     pub lease_time: u32,
-    /// The redundancy group that hands it out.
+    /// Redundancy group that serves the pool.
     pub group: String,
-    /// The group serves DHCP.
+    /// Whether the group serves DHCP.
     pub enabled: bool,
-    /// Reserved addresses.
+    /// Number of reservations.
     pub reservations: usize,
     /// Always `address`.
     pub subnet_type: String,
     /// The same as `lease_time`.
     pub max_lease_time: u32,
-    /// When clients start to renew, in seconds (option 58).
+    /// Renewal time T1 in seconds (option 58).
     pub renewal_time: u32,
-    /// When clients start to ask any server, in seconds (option 59).
+    /// Rebinding time T2 in seconds (option 59).
     pub rebinding_time: u32,
-    /// Domain name of this pool alone (option 15).
+    /// Pool-specific domain name (option 15).
     pub domain_name: Option<String>,
-    /// Time servers of this pool alone (option 42).
+    /// Pool-specific NTP servers (option 42).
     #[schema(value_type = Vec<String>)]
     pub ntp_servers: Vec<Ipv4Addr>,
-    /// All other options of this pool alone.
+    /// All other pool-specific options.
     pub options: Vec<DhcpOption>,
-    /// Words about it.
+    /// Free-text description.
     pub description: String,
-    /// Addresses of the relay agents in front of a network behind routers, as `pools.*.relays` of the configuration names
-    /// them. Empty for all others: every relay agent of the network is answered.
+    /// Trusted relay agents of a relayed pool, from `pools.*.relays` of the configuration. Empty for other pools, where
+    /// every relay agent on the network is served.
     pub trusted_relays: Vec<String>,
 }
 
 /// All DHCP pools.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct DhcpSubnetList {
-    /// By name.
+    /// Entries, sorted by name.
     pub subnets: Vec<DhcpSubnet>,
-    /// How many.
+    /// Number of entries.
     pub count: usize,
 }
 
-/// A new DHCP pool, or what a known one is from now on. What is left out stays, as do rates, NAT and reservations; an empty text
-/// or list clears.
+/// Creates or updates a DHCP pool. Absent fields are unchanged, as are rates, NAT and reservations; an empty string or
+/// list clears a value.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct DhcpSubnetRequest {
-    /// Name of a new pool; made of the network when absent.
+    /// Name of a new pool; derived from the network if absent.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(max_length = 64)]
     pub name: Option<String>,
-    /// Its network.
+    /// Network of the pool.
     #[schema(example = "100.65.0.0/16")]
     pub network: String,
-    /// First address to hand out.
+    /// First address of the range.
     #[schema(value_type = String, format = Ipv4)]
     pub pool_start: Ipv4Addr,
-    /// Last address to hand out.
+    /// Last address of the range.
     #[schema(value_type = String, format = Ipv4)]
     pub pool_end: Ipv4Addr,
     /// Router and server identifier, outside the range.
@@ -301,59 +327,59 @@ pub struct DhcpSubnetRequest {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(value_type = Option<Vec<String>>, max_items = 4)]
     pub dns_servers: Option<Vec<Ipv4Addr>>,
-    /// Lease time in seconds; 3600 when absent.
+    /// Lease time in seconds; 3600 if absent.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(minimum = 10, maximum = 2_592_000)]
     pub lease_time: Option<u32>,
-    /// The redundancy group; needed when more than one serves DHCP.
+    /// Redundancy group; required if more than one serves DHCP.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub group: Option<String>,
-    /// When clients start to renew, in seconds; 0 for what is set for all pools, else half the lease time.
+    /// Renewal time T1 in seconds. 0 selects the global setting or, without one, half the lease time.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub renewal_time: Option<u32>,
-    /// When clients start to ask any server, in seconds; 0 for what is set for all pools, else seven eighths of the lease time.
+    /// Rebinding time T2 in seconds. 0 selects the global setting or, without one, seven eighths of the lease time.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub rebinding_time: Option<u32>,
     /// Domain name (option 15).
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub domain_name: Option<String>,
-    /// Time servers (option 42).
+    /// NTP servers (option 42).
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(value_type = Option<Vec<String>>)]
     pub ntp_servers: Option<Vec<Ipv4Addr>>,
-    /// All other options; they take the place of those that are there.
+    /// All other options; they replace the existing ones.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub options: Option<Vec<DhcpOption>>,
-    /// Words about it.
+    /// Free-text description.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(max_length = 255)]
     pub description: Option<String>,
-    /// Only the lease time: every lease lasts that long.
+    /// If given, must equal the lease time.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub max_lease_time: Option<u32>,
-    /// Whether its group serves DHCP, and nothing else.
+    /// If given, must match whether the group serves DHCP.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub enabled: Option<bool>,
-    /// Only `address`.
+    /// If given, must be `address`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub subnet_type: Option<String>,
-    /// Only those that the pool has: they are set in `pools.*.relays` of the configuration.
+    /// If given, must match the pool's relay agents, which are set in `pools.*.relays` of the configuration.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub trusted_relays: Option<Vec<String>>,
-    /// None: IPv6 is set in `pools.*.ipv6` of the configuration.
+    /// Must be absent: IPv6 is set in `pools.*.ipv6` of the configuration.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub preferred_time: Option<u32>,
-    /// None, as `preferred_time`.
+    /// Must be absent, like `preferred_time`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub delegated_length: Option<u8>,
 }
 
 impl DhcpSubnetRequest {
-    /// Refuses what is not a setting of a pool, unless it is what the pool has anyway: leases of `lease_time` seconds, whether
-    /// its group serves DHCP, and its relay agents.
+    /// Rejects read-only fields that differ from the pool's values: its lease time in seconds, whether its group serves
+    /// DHCP, and its relay agents.
     ///
     /// # Errors
-    /// Each such field.
+    /// One error for each such field.
     pub fn check(
         &self,
         lease_time: u32,
@@ -362,49 +388,53 @@ impl DhcpSubnetRequest {
     ) -> Result<(), Vec<FieldError>> {
         let has_type = self.subnet_type.as_ref().is_none_or(|kind| kind == Self::TYPE);
         let has_relays = self.trusted_relays.as_ref().is_none_or(|all| all.as_slice() == relays);
-        refuse(&[
-            (
+        check_all(&[
+            require(
                 "max_lease_time",
-                stays(self.max_lease_time.as_ref(), Some(&lease_time)),
+                is_unchanged(self.max_lease_time.as_ref(), Some(&lease_time)),
                 "is always lease_time: every lease lasts that long",
             ),
-            (
+            require(
                 "enabled",
-                stays(self.enabled.as_ref(), Some(&serves)),
-                "follows `dhcp` in groups.*.services; remove a pool that shall not be used",
+                is_unchanged(self.enabled.as_ref(), Some(&serves)),
+                "follows `dhcp` in groups.*.services; to disable a pool, remove it",
             ),
-            ("subnet_type", has_type, "is always `address`; prefixes are set in pools.*.ipv6"),
-            ("trusted_relays", has_relays, "is set in pools.*.relays"),
-            ("preferred_time", self.preferred_time.is_none(), "is set in pools.*.ipv6"),
-            ("delegated_length", self.delegated_length.is_none(), "is set in pools.*.ipv6"),
+            require(
+                "subnet_type",
+                has_type,
+                "is always `address`; prefixes are set in pools.*.ipv6",
+            ),
+            require("trusted_relays", has_relays, "is set in pools.*.relays"),
+            require("preferred_time", self.preferred_time.is_none(), "is set in pools.*.ipv6"),
+            require("delegated_length", self.delegated_length.is_none(), "is set in pools.*.ipv6"),
         ])
     }
 
-    /// The only type of a pool.
+    /// The only supported subnet type.
     pub const TYPE: &str = "address";
 }
 
-/// An address that one client gets, and nobody else.
+/// A DHCP reservation: an address assigned to one client only.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct DhcpReservation {
-    /// Its address.
+    /// Reservation ID; equal to the address.
     pub id: String,
-    /// Its pool.
+    /// Pool name.
     pub subnet_id: String,
-    /// The address.
+    /// Reserved address.
     #[schema(value_type = String, format = Ipv4)]
     pub ip_address: Ipv4Addr,
-    /// Hardware address of the client, if it is known by that.
+    /// MAC address, if it identifies the client.
     pub mac_address: Option<String>,
-    /// Client identifier (option 61), if it is known by that.
+    /// Client identifier (option 61), if it identifies the client.
     pub client_id: Option<String>,
-    /// Circuit ID of its line (option 82), if it is known by that.
+    /// Circuit ID (option 82), if it identifies the client.
     pub circuit_id: Option<String>,
-    /// Its name, for displays.
+    /// Host name, for display.
     pub hostname: String,
-    /// Words about it.
+    /// Free-text description.
     pub description: String,
-    /// `free`, `leased` by its client, or `held` by another until that one asks again.
+    /// `free`, `leased` by the reserved client, or `held` by another client until that one renews.
     #[schema(example = "leased")]
     pub state: String,
 }
@@ -412,38 +442,37 @@ pub struct DhcpReservation {
 /// All reservations.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct DhcpReservationList {
-    /// By pool and address.
+    /// Entries, sorted by pool and address.
     pub reservations: Vec<DhcpReservation>,
-    /// How many.
+    /// Number of entries.
     pub count: usize,
 }
 
-/// A new reservation, or what a known one is from now on. One of `mac_address`, `client_id` and
-/// `circuit_id` is given.
+/// Creates or replaces a reservation. Exactly one of `mac_address`, `client_id` and `circuit_id` is required.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct DhcpReservationRequest {
-    /// The pool; the one whose network holds the address when absent.
+    /// Pool name; default: the pool whose network contains the address.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub subnet_id: Option<String>,
-    /// The address, inside the pool's range or only in its network.
+    /// Address to reserve. It must be in the pool's network, but may be outside its range.
     #[schema(value_type = String, format = Ipv4)]
     pub ip_address: Ipv4Addr,
-    /// Hardware address of the client.
+    /// MAC address of the client.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(value_type = Option<String>, example = "02:00:00:00:00:01")]
     pub mac_address: Option<MacAddr>,
-    /// Client identifier (option 61): text, or octets such as `0x01020000000001`.
+    /// Client identifier (option 61), as text or in hex such as `0x01020000000001`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub client_id: Option<String>,
-    /// Circuit ID that the access network puts into option 82, written likewise.
+    /// Circuit ID (option 82), as text or in hex with the prefix `0x`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub circuit_id: Option<String>,
-    /// Its name, for displays.
+    /// Host name, for display.
     #[serde(default)]
     #[schema(max_length = 63)]
     pub hostname: String,
-    /// Words about it.
+    /// Free-text description.
     #[serde(default)]
     #[schema(max_length = 255)]
     pub description: String,
@@ -452,41 +481,41 @@ pub struct DhcpReservationRequest {
 /// A lease.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct DhcpLease {
-    /// The session that has it.
+    /// Session ID.
     #[schema(value_type = u64)]
     pub session_id: SessionId,
-    /// The address.
+    /// Leased address.
     #[schema(value_type = String, format = Ipv4)]
     pub ip_address: Ipv4Addr,
-    /// Hardware address.
+    /// MAC address of the client.
     #[schema(value_type = String)]
     pub mac_address: MacAddr,
-    /// Host name that the client tells, else that of its reservation.
+    /// Host name sent by the client, or else the one in its reservation.
     pub hostname: String,
     /// Client identifier (option 61); empty when there is none.
     pub client_id: String,
-    /// Always `active`: what has ended is gone.
+    /// Always `active`: expired leases are not listed.
     pub state: String,
     /// Lease time of the pool, in seconds.
     pub lease_time: u32,
-    /// When the session began, in seconds since 1970.
+    /// Session start time (Unix seconds).
     pub starts: u64,
-    /// When it ends unless renewed, in seconds since 1970.
+    /// Expiry time (Unix seconds) unless the lease is renewed.
     pub expires: u64,
-    /// The pool.
+    /// Pool name.
     pub subnet: String,
-    /// The address is reserved for this client.
+    /// Whether the address is reserved for this client.
     pub reserved: bool,
 }
 
 /// A page of leases.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct DhcpLeaseList {
-    /// In order of their sessions.
+    /// Leases, sorted by session ID.
     pub leases: Vec<DhcpLease>,
-    /// How many are on this page.
+    /// Number of entries on this page.
     pub count: usize,
-    /// Pass it as `after` to get the next page.
+    /// Cursor for the next page; pass it as `after`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(value_type = Option<u64>)]
     pub next: Option<SessionId>,
@@ -498,28 +527,28 @@ mod tests {
     use serde_json::json;
 
     #[test]
-    fn what_cannot_be_set_here_may_be_sent_back_as_it_was_read() {
+    fn read_only_fields_may_be_sent_back_unchanged() {
         let config = |server: &str| DhcpV4Config {
             next_server: Some(server.to_owned()),
             ..DhcpV4Config::default()
         };
-        let now = config("boot.example");
-        for (server, is_fine) in
+        let current = config("boot.example");
+        for (server, is_valid) in
             [("boot.example", true), ("192.0.2.9", true), ("", true), ("other.example", false)]
         {
-            assert_eq!(config(server).check(&now).is_ok(), is_fine, "{server:?}");
+            assert_eq!(config(server).check(&current).is_ok(), is_valid, "{server:?}");
         }
 
         let rows: &[(&[&str], bool)] =
             &[(&["100.65.8.1"], true), (&["100.65.8.2"], false), (&[], false)];
-        for (relays, is_fine) in rows {
+        for (relays, is_valid) in rows {
             let request = json!({
                 "network": "100.65.8.0/24", "pool_start": "100.65.8.10", "pool_end": "100.65.8.250",
                 "gateway": "100.65.8.1", "trusted_relays": relays,
             });
             let request: DhcpSubnetRequest = serde_json::from_value(request).unwrap();
             let checked = request.check(3600, true, &["100.65.8.1".to_owned()]);
-            assert_eq!(checked.is_ok(), *is_fine, "{relays:?}");
+            assert_eq!(checked.is_ok(), *is_valid, "{relays:?}");
         }
     }
 }

@@ -1,133 +1,133 @@
-//! The name service, in the words of AiFw.
+//! DNS resolver in the AiFw dialect.
 
 use super::config::{BlocklistConfig, DnsAclConfig, DnsConfig, DnsDomainConfig, DnsHostConfig};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-/// The name service of the node that answers.
+/// DNS resolver status of the responding node.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct DnsStatus {
-    /// The node that answered.
+    /// Name of the responding node.
     pub node: String,
-    /// Whether unbound runs there.
+    /// Whether unbound is running.
     pub running: bool,
-    /// Its version; empty when the Debian package unbound is missing.
+    /// Version of unbound; empty if the Debian package is not installed.
     pub version: String,
     /// Always `unbound`.
     pub backend: String,
-    /// Names of our own.
+    /// Number of local records.
     pub total_hosts: usize,
-    /// Domains with servers of their own.
+    /// Number of forwarded domains.
     pub total_domains: usize,
-    /// Rules about who may ask.
+    /// Number of access control entries.
     pub total_acls: usize,
-    /// Questions since it started.
+    /// Queries since the resolver started.
     pub queries_total: u64,
-    /// Those that were answered without asking anybody.
+    /// Queries answered from the cache.
     pub cache_hits: u64,
-    /// Those for which others were asked.
+    /// Queries that needed an upstream lookup.
     pub cache_misses: u64,
-    /// Why it does not run, or not as it should.
+    /// Reason why the service is not running or is degraded.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub problem: Option<String>,
 }
 
-/// What the name service of the node that answers has counted since it started.
+/// Resolver statistics of the responding node since the resolver started.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct DnsStats {
-    /// The node that answered.
+    /// Name of the responding node.
     pub node: String,
-    /// When, in seconds since 1970.
+    /// Sample time (Unix seconds).
     pub ts: u64,
-    /// What it remembers.
+    /// Cache statistics.
     pub cache: DnsCacheStats,
-    /// What it blocks.
+    /// Blocklist statistics.
     pub rpz: DnsBlockStats,
-    /// Answers that a name does not exist, what is blocked among them.
+    /// NXDOMAIN responses, including those for blocked names.
     pub nxdomain: u64,
-    /// Questions without an answer.
+    /// Failed queries.
     pub failed: u64,
-    /// Questions of clients that asked too much.
+    /// Queries dropped by the client rate limit.
     pub limited: u64,
 }
 
-/// What a name service remembers.
+/// Resolver cache statistics.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct DnsCacheStats {
-    /// Answers.
+    /// Number of cached responses.
     pub entries: u64,
-    /// Questions that were answered with them.
+    /// Queries answered from the cache.
     pub hits: u64,
-    /// Questions for which others were asked.
+    /// Queries that needed an upstream lookup.
     pub misses: u64,
-    /// Percent of the questions that were answered at once.
+    /// Cache hit rate in percent.
     pub hit_rate_pct: f64,
 }
 
-/// What a name service blocks.
+/// Blocklist statistics.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct DnsBlockStats {
-    /// Names on all lists that are used.
+    /// Number of names on all enabled lists.
     pub rules: usize,
-    /// Lists that are used.
+    /// Number of enabled lists.
     pub zones: usize,
-    /// Each of them.
+    /// Statistics per list.
     pub per_zone: Vec<DnsZoneStats>,
 }
 
-/// One block list.
+/// Statistics of one blocklist.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct DnsZoneStats {
-    /// What people call it.
+    /// Display name.
     pub name: String,
-    /// Its names.
+    /// Number of names.
     pub rules: usize,
 }
 
-/// Settings of the name service, the same on all data nodes. What a change leaves out stays.
+/// DNS resolver settings for all data nodes. Absent fields are unchanged.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct DnsSettings {
-    /// Whether every data node runs it.
+    /// Run the resolver on every data node.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub enabled: Option<bool>,
-    /// Servers that know all names, such as `192.0.2.53` or `192.0.2.53@853#dns.example.net`.
+    /// Upstream resolvers, such as `192.0.2.53` or `192.0.2.53@853#dns.example.net`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub forwarding_servers: Option<Vec<String>>,
-    /// Refuse answers whose signature is wrong.
+    /// Validate DNSSEC signatures.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub dnssec: Option<bool>,
-    /// Take private addresses out of answers from elsewhere.
+    /// Remove private addresses from upstream responses.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub rebind_protection: Option<bool>,
-    /// Whether anything is blocked.
+    /// Enable DNS blocking.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub blocklists_enabled: Option<bool>,
-    /// Hours between two looks at the block lists.
+    /// Hours between blocklist downloads.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub refresh_hours: Option<u32>,
-    /// Threads of the program.
+    /// Number of unbound threads.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub num_threads: Option<u8>,
-    /// Memory for answers, such as `8m`.
+    /// Size of the message cache, such as `8m`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub msg_cache_size: Option<String>,
-    /// Memory for records, such as `16m`.
+    /// Size of the record cache, such as `16m`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub rrset_cache_size: Option<String>,
-    /// Longest time that a record is kept, in seconds.
+    /// Maximum cache TTL in seconds.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub cache_max_ttl: Option<u32>,
-    /// Shortest time that a record is kept, in seconds.
+    /// Minimum cache TTL in seconds.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub cache_min_ttl: Option<u32>,
-    /// Ask again for names that are in use before they run out.
+    /// Refresh popular cache entries before they expire.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub prefetch: Option<bool>,
-    /// Questions of one client per second that are answered; 0 is unlimited.
+    /// Maximum queries per second per client; 0 is unlimited.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub client_rate_limit: Option<u32>,
-    /// Write each question into the log.
+    /// Log every query.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub log_queries: Option<bool>,
 }
@@ -161,17 +161,17 @@ macro_rules! items {
             pub struct $item {
                 /// Its key in the configuration.
                 pub id: String,
-                /// What is set.
+                /// Configured values.
                 #[serde(flatten)]
                 pub config: $config,
             }
 
-            /// All of them.
+            /// All entries of one type.
             #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
             pub struct $list {
-                /// By id.
+                /// Entries, sorted by ID.
                 pub $field: Vec<$item>,
-                /// How many.
+                /// Number of entries.
                 pub count: usize,
             }
         )+
@@ -179,142 +179,142 @@ macro_rules! items {
 }
 
 items! {
-    /// A name of our own.
+    /// A local DNS record.
     DnsHost, DnsHostList, hosts: DnsHostConfig;
-    /// A domain that a server of its own knows.
+    /// A domain that is forwarded to a specific server.
     DnsDomain, DnsDomainList, domains: DnsDomainConfig;
-    /// Who may ask, or may not.
+    /// An access control entry of the resolver.
     DnsAcl, DnsAclList, acls: DnsAclConfig;
 }
 
-/// A block list.
+/// A DNS blocklist.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Blocklist {
     /// Its key in `dns.blocklists` of the configuration.
     pub id: String,
-    /// What is set.
+    /// Configured values.
     #[serde(flatten)]
     pub config: BlocklistConfig,
-    /// When its names changed last, in seconds since 1970.
+    /// Time of the last content change (Unix seconds).
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub last_updated: Option<u64>,
-    /// Digest of its names.
+    /// SHA-256 of the listed names.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub last_sha256: Option<String>,
-    /// Its names.
+    /// Number of names.
     pub rule_count: usize,
-    /// Why it did not come last time.
+    /// Error of the last download.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub last_error: Option<String>,
 }
 
-/// All block lists.
+/// All blocklists.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct BlocklistList {
-    /// By id.
+    /// Entries, sorted by ID.
     pub blocklists: Vec<Blocklist>,
-    /// How many.
+    /// Number of entries.
     pub count: usize,
 }
 
-/// What became of a look at a block list.
+/// Result of downloading a blocklist.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct BlocklistOutcome {
-    /// The list.
+    /// Blocklist ID.
     pub source_id: String,
-    /// Whether it came.
+    /// Whether the download succeeded.
     pub ok: bool,
-    /// Its names.
+    /// Number of names.
     pub rule_count: usize,
-    /// Octets of the file.
+    /// File size in bytes.
     pub bytes: usize,
-    /// Digest of its names.
+    /// SHA-256 of the listed names.
     pub sha256: String,
-    /// Why it did not come.
+    /// Download error.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub error: Option<String>,
 }
 
-/// What became of a look at all block lists.
+/// Results of downloading all blocklists.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct BlocklistOutcomes {
-    /// By id.
+    /// Entries, sorted by ID.
     pub outcomes: Vec<BlocklistOutcome>,
-    /// How many.
+    /// Number of entries.
     pub count: usize,
 }
 
-/// Whether anything is blocked.
+/// Global switch for DNS blocking.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct BlocklistsEnabled {
-    /// Whether it is.
+    /// Whether blocking is enabled.
     pub enabled: bool,
 }
 
-/// A domain that is blocked, or never is, with all below it.
+/// A blocked or allowed domain, including its subdomains.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct DnsPattern {
-    /// The domain.
+    /// Entry ID; equal to the domain.
     pub id: String,
-    /// The same.
+    /// The domain.
     pub pattern: String,
-    /// Words about it.
+    /// Free-text description.
     pub note: String,
 }
 
-/// A new one.
+/// Adds a blocked or allowed domain.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct DnsPatternRequest {
-    /// The domain; `*.` before it changes nothing.
+    /// The domain; a leading `*.` is ignored.
     #[schema(example = "ads.example")]
     pub pattern: String,
-    /// Words about it.
+    /// Free-text description.
     #[serde(default)]
     #[schema(max_length = 255)]
     pub note: String,
 }
 
-/// All domains of one kind.
+/// All blocked or all allowed domains.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct DnsPatternList {
-    /// By name.
+    /// Entries, sorted by name.
     pub patterns: Vec<DnsPattern>,
-    /// How many.
+    /// Number of entries.
     pub count: usize,
 }
 
-/// The name servers of a machine.
+/// The name servers that a host uses.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct NameServers {
-    /// The node that answered.
+    /// Name of the responding node.
     pub node: String,
-    /// Their addresses, as `/etc/resolv.conf` has them.
+    /// Addresses from `/etc/resolv.conf`.
     pub servers: Vec<String>,
-    /// How many.
+    /// Number of entries.
     pub count: usize,
 }
 
-/// A question for a name that is blocked.
+/// A query for a blocked name.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct DnsBlocked {
-    /// When it was noticed, in milliseconds since 1970.
+    /// Time of detection (Unix milliseconds).
     pub ts: u64,
-    /// The name.
+    /// Queried name.
     pub qname: String,
-    /// What the client was told: `nxdomain`, `nodata`, `drop` or `redirect`.
+    /// Action taken: `nxdomain`, `nodata`, `drop` or `redirect`.
     pub action: String,
-    /// The blocked domain that has it.
+    /// Blocked domain that matched.
     pub zone: String,
 }
 
-/// A frame of the stream of the name service.
+/// A frame of the DNS resolver stream.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
 #[serde(tag = "type", content = "data", rename_all = "snake_case")]
 pub enum DnsFrame {
-    /// Every second.
+    /// Statistics, sent every second.
     Stats(DnsStats),
-    /// With `dns.log_blocked`.
+    /// A blocked query; sent only with `dns.log_blocked`.
     Block(DnsBlocked),
 }

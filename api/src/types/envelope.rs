@@ -1,16 +1,18 @@
+//! Response envelopes and the error body.
+
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-/// The word `ok`.
+/// The constant `ok`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "lowercase")]
 pub enum OkStatus {
-    /// The request was done.
+    /// The request succeeded.
     #[default]
     Ok,
 }
 
-/// The word `error`.
+/// The constant `error`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "lowercase")]
 pub enum ErrorStatus {
@@ -19,65 +21,65 @@ pub enum ErrorStatus {
     Error,
 }
 
-/// Every successful answer but the login: `{"status":"ok","data":{...}}`.
+/// Envelope of every successful response except the login: `{"status":"ok","data":{...}}`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Envelope<T> {
     /// Always `ok`.
     pub status: OkStatus,
-    /// The answer itself; always an object, lists stand under a named key beside their count.
+    /// The payload. Always an object: lists appear under a named key, next to their count.
     pub data: T,
 }
 
 impl<T> Envelope<T> {
-    /// Wraps an answer.
+    /// Wraps a payload.
     pub fn new(data: T) -> Self {
         Self { status: OkStatus::Ok, data }
     }
 }
 
-/// The answer to an action: an [`Envelope`] with words for people.
+/// Response to an action: an [`Envelope`] with a human-readable message.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ActionAnswer<T> {
     /// Always `ok`.
     pub status: OkStatus,
-    /// What came of it.
+    /// Result of the action.
     pub data: T,
-    /// The same in words.
+    /// Human-readable description of the result.
     pub message: String,
 }
 
-/// One thing wrong with a request body.
+/// A validation error in a request body.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct FieldError {
-    /// Where, such as `pools[0].gateway`.
+    /// Path of the invalid field, such as `pools[0].gateway`.
     pub path: String,
-    /// What is wrong with it.
+    /// Description of the problem.
     pub message: String,
 }
 
 impl FieldError {
-    /// Names a place and what is wrong there.
+    /// Creates an error for the field at `path`.
     pub fn new(path: impl Into<String>, message: impl Into<String>) -> Self {
         Self { path: path.into(), message: message.into() }
     }
 }
 
-/// Every failed answer. One text under three names, because the clients of three dialects look
-/// for it under `message`, `error` and `detail`.
+/// Body of every error response. The text is repeated as `message`, `error` and `detail`, because clients of different
+/// dialects expect different keys.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ErrorBody {
     /// Always `error`.
     pub status: ErrorStatus,
-    /// What went wrong, for people.
+    /// Human-readable error message.
     pub message: String,
-    /// The same text.
+    /// Same as `message`.
     pub error: String,
-    /// The same text.
+    /// Same as `message`.
     pub detail: String,
-    /// What went wrong, for programs; never renamed.
+    /// Stable, machine-readable error code.
     #[schema(example = "not_found")]
     pub code: String,
-    /// Everything wrong with the body, when its content was refused.
+    /// Validation errors, if the request body was rejected.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub errors: Vec<FieldError>,
 }

@@ -1,4 +1,4 @@
-//! What happens to subscribers, as a stream and as webhooks.
+//! Subscriber session events, for the event stream and for webhooks.
 
 use super::SessionType;
 use model::{GroupService, Revision, SessionId};
@@ -8,18 +8,18 @@ use std::net::Ipv4Addr;
 use std::str::FromStr;
 use utoipa::{IntoParams, ToSchema};
 
-/// A place in the stream of events, the same on every node: the field `id` of server-sent events.
+/// A position in the event stream, the same on every node. It is the `id` field of server-sent events.
 ///
-/// `42` is after everything that revision 42 changed, `42.3` after the first three events of it.
+/// `42` is the position after all events of revision 42; `42.3` is after its first three.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct EventId {
     /// The revision.
     pub revision: Revision,
-    /// How many of its events; all when absent.
+    /// Number of the revision's events before this position.
     part: Part,
 }
 
-/// Ordered: any number comes before all.
+/// The variant order matters: `First(n)` sorts before `All`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Part {
     First(u32),
@@ -27,13 +27,13 @@ enum Part {
 }
 
 impl EventId {
-    /// After everything that a revision changed.
+    /// Returns the position after all events of `revision`.
     #[must_use]
     pub fn all_of(revision: Revision) -> Self {
         Self { revision, part: Part::All }
     }
 
-    /// After event number `index` (from 0) of the `count` events of a revision.
+    /// Returns the position after event `index` (from 0) of the `count` events of `revision`.
     #[must_use]
     pub fn after(revision: Revision, index: usize, count: usize) -> Self {
         match u32::try_from(index + 1) {
@@ -42,7 +42,7 @@ impl EventId {
         }
     }
 
-    /// The last revision of which nothing more is to come.
+    /// Returns the last revision whose events all precede this position.
     #[must_use]
     pub fn whole(self) -> Revision {
         match self.part {
@@ -61,23 +61,23 @@ impl fmt::Display for EventId {
     }
 }
 
-/// Not the id of an event.
+/// Error parsing an event ID.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("an event id is a revision, such as 42, or a part of one, such as 42.3")]
-pub struct NoEventId;
+pub struct ParseEventIdError;
 
 impl FromStr for EventId {
-    type Err = NoEventId;
+    type Err = ParseEventIdError;
 
-    fn from_str(text: &str) -> Result<Self, NoEventId> {
+    fn from_str(text: &str) -> Result<Self, ParseEventIdError> {
         let number = |digits: &str| {
             let plain = digits.bytes().all(|b| b.is_ascii_digit());
-            plain.then(|| digits.parse::<u64>().ok()).flatten().ok_or(NoEventId)
+            plain.then(|| digits.parse::<u64>().ok()).flatten().ok_or(ParseEventIdError)
         };
         let Some((revision, part)) = text.split_once('.') else {
             return Ok(Self::all_of(Revision(number(text)?)));
         };
-        let first = u32::try_from(number(part)?).map_err(|_| NoEventId)?;
+        let first = u32::try_from(number(part)?).map_err(|_| ParseEventIdError)?;
         Ok(Self { revision: Revision(number(revision)?), part: Part::First(first) })
     }
 }
@@ -94,15 +94,15 @@ impl<'de> Deserialize<'de> for EventId {
     }
 }
 
-/// What happened.
+/// Event type.
 #[derive(
     Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, ToSchema,
 )]
 pub enum EventKind {
-    /// A session began.
+    /// A session started.
     #[serde(rename = "session.up")]
     SessionUp,
-    /// A session goes on with other values: a rate, a renewed lease.
+    /// A session changed, for example its rate or its lease.
     #[serde(rename = "session.changed")]
     SessionChanged,
     /// A session ended.
@@ -111,10 +111,10 @@ pub enum EventKind {
 }
 
 impl EventKind {
-    /// All of them.
+    /// All event types.
     pub const ALL: [Self; 3] = [Self::SessionUp, Self::SessionChanged, Self::SessionDown];
 
-    /// The name in requests and answers.
+    /// Returns the name used in requests and responses.
     #[must_use]
     pub fn label(self) -> &'static str {
         match self {
@@ -125,36 +125,39 @@ impl EventKind {
     }
 }
 
-impl FromStr for EventKind {
-    type Err = String;
+/// Error parsing an event type; holds the unknown name.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{:?} is not an event type; use {}", .0, EventKind::ALL.map(EventKind::label).join(", "))]
+pub struct UnknownEventKind(pub String);
 
-    fn from_str(text: &str) -> Result<Self, String> {
-        Self::ALL.into_iter().find(|kind| kind.label() == text).ok_or_else(|| {
-            let known: Vec<_> = Self::ALL.iter().map(|kind| kind.label()).collect();
-            format!("{text:?} is no event; there are {}", known.join(", "))
-        })
+impl FromStr for EventKind {
+    type Err = UnknownEventKind;
+
+    fn from_str(text: &str) -> Result<Self, UnknownEventKind> {
+        let kind = Self::ALL.into_iter().find(|kind| kind.label() == text);
+        kind.ok_or_else(|| UnknownEventKind(text.to_owned()))
     }
 }
 
-/// One event.
+/// A subscriber event.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct SubscriberEvent {
-    /// What happened.
+    /// Event type.
     pub event: EventKind,
-    /// When, by the cluster's time (RFC 3339).
+    /// Event time in cluster time (RFC 3339).
     #[schema(example = "2026-11-24T12:00:00.250Z")]
     pub timestamp: String,
-    /// Where the event stands in the stream; the same on every node, and never used twice.
+    /// Position in the stream; the same on every node and never reused.
     #[schema(value_type = String, example = "42.3")]
     pub id: EventId,
     /// The session.
     pub data: EventData,
 }
 
-/// The session that an event is about, as it is from then on; for `session.down`, as it was last.
+/// State of the session after the event; for `session.down`, its final state.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct EventData {
-    /// Unique in the cluster.
+    /// Session ID, unique in the cluster.
     #[schema(value_type = u64)]
     pub id: SessionId,
     /// `PPPoE` or `DHCP`.
@@ -168,33 +171,33 @@ pub struct EventData {
     /// Access port and VLAN tags.
     #[schema(example = "port1.200.20")]
     pub interface: String,
-    /// The redundancy group that serves it.
+    /// Redundancy group.
     pub group: String,
-    /// Rate towards the subscriber in bits per second, 0 for unlimited.
+    /// Download rate in bits per second; 0 is unlimited.
     pub rate_down: u64,
-    /// Rate from the subscriber in bits per second, 0 for unlimited.
+    /// Upload rate in bits per second; 0 is unlimited.
     pub rate_up: u64,
-    /// Why it ended.
+    /// Termination reason.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(example = "user_request")]
     pub reason: Option<String>,
-    /// At its end: octets from the subscriber. Absent when the node that forwarded for it cannot tell any more.
+    /// On `session.down`: bytes from the subscriber. Absent if the forwarding node's counters are not available.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub bytes_in: Option<u64>,
-    /// At its end: octets towards the subscriber, likewise.
+    /// On `session.down`: bytes to the subscriber. Absent in the same case as `bytes_in`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub bytes_out: Option<u64>,
-    /// At its end: how long it was up.
+    /// On `session.down`: session duration in seconds.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub seconds: Option<u64>,
 }
 
-/// Which events to send: all conditions must hold.
+/// Event stream filter; all conditions must match.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 #[serde(deny_unknown_fields)]
 pub struct EventQuery {
-    /// Only these events, with commas between: `session.up,session.down`.
+    /// Only these event types, separated by commas: `session.up,session.down`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[param(example = "session.up,session.down")]
     pub events: Option<String>,
@@ -212,30 +215,29 @@ pub struct EventQuery {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[param(value_type = Option<u64>)]
     pub session: Option<SessionId>,
-    /// Begin after this event, for clients that cannot send the header `Last-Event-ID`, which counts
-    /// when both are there.
+    /// Resume after this event. For clients that cannot send the `Last-Event-ID` header, which takes precedence.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[param(value_type = Option<String>)]
     pub last_event_id: Option<EventId>,
 }
 
-/// [`EventQuery`] that was found to make sense.
+/// A validated [`EventQuery`].
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct EventFilter {
-    /// Empty for all.
+    /// Event types; empty matches all.
     pub kinds: Vec<EventKind>,
     /// The kind of session.
     pub session_type: Option<SessionType>,
     /// The user.
     pub username: Option<String>,
-    /// The group.
+    /// Group name.
     pub group: Option<String>,
     /// The session.
     pub session: Option<SessionId>,
 }
 
 impl EventFilter {
-    /// Whether the event is wanted.
+    /// Returns whether the event matches the filter.
     #[must_use]
     pub fn fits(&self, event: &SubscriberEvent) -> bool {
         let data = &event.data;
@@ -248,11 +250,11 @@ impl EventFilter {
 }
 
 impl EventQuery {
-    /// The conditions.
+    /// Builds the filter.
     ///
     /// # Errors
-    /// Names an event that does not exist.
-    pub fn filter(&self) -> Result<EventFilter, String> {
+    /// [`UnknownEventKind`] if an event type does not exist.
+    pub fn filter(&self) -> Result<EventFilter, UnknownEventKind> {
         let names = self.events.as_deref().unwrap_or_default();
         let kinds = names.split(',').filter(|name| !name.is_empty()).map(str::parse);
         Ok(EventFilter {
@@ -265,23 +267,23 @@ impl EventQuery {
     }
 }
 
-/// The event `resync`: what was asked for is no longer kept, and the stream goes on from `from`.
-/// Whoever mirrors sessions lists them anew.
+/// The `resync` event: the requested events have been discarded, and the stream continues at `from`. A client that
+/// mirrors sessions must list them again.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Resync {
-    /// Events up to here may be missing.
+    /// Events up to this position may be missing.
     #[schema(value_type = String)]
     pub from: EventId,
-    /// For people.
+    /// Human-readable explanation.
     pub message: String,
 }
 
-/// One part of the stream.
+/// An item of the event stream.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum StreamItem {
     /// An event.
     Event(Box<SubscriberEvent>),
-    /// Nothing that was asked for happened up to here.
+    /// No matching event occurred up to this position.
     Position(EventId),
     /// Events are missing.
     Resync(Resync),
@@ -292,7 +294,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn ids_read_back_and_say_where_a_reader_goes_on() {
+    fn event_ids_round_trip_and_sort_by_position() {
         let all = |n| EventId::all_of(Revision(n));
         assert_eq!(EventId::after(Revision(7), 0, 1), all(7));
         assert_eq!(EventId::after(Revision(7), 2, 3), all(7));
@@ -315,7 +317,7 @@ mod tests {
             "99999999999999999999",
             "1.4294967296",
         ] {
-            assert_eq!(text.parse::<EventId>(), Err(NoEventId), "{text:?}");
+            assert_eq!(text.parse::<EventId>(), Err(ParseEventIdError), "{text:?}");
         }
     }
 }

@@ -1,4 +1,4 @@
-//! The packet filter as it stands in the configuration: rules, address translation, aliases, schedules.
+//! Firewall configuration: filter rules, NAT rules, aliases and schedules.
 
 mod country;
 mod named;
@@ -21,40 +21,41 @@ pub use rule::{Rule, RuleMatch, RuleMatchRequest, RuleRequest, StateOptions, Sta
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-/// Items of one kind by id. Copies share what they have in common, so a change of one in a thousand copies and compares only that one.
+/// Persistent map of items by ID. Clones share structure, so changing one of a thousand items copies and compares only
+/// that one.
 pub type ById<T> = imbl::OrdMap<String, T>;
 
-/// Where a rule stands when nobody says.
+/// Default priority of a rule.
 pub(crate) const PRIORITY_DEFAULT: u32 = 100;
 
-/// The packet filter of every data node. What no rule matches passes.
+/// The firewall of every data node. Traffic that matches no rule is accepted.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct FirewallConfig {
-    /// Log what any rule blocks, not only what rules with `log` match.
+    /// Log all blocked packets, not only those of rules with `log`.
     #[serde(skip_serializing_if = "super::config::is_default")]
     pub block_logging: bool,
-    /// The most connections that the kernel of a data node keeps track of for rules; when absent, as many as an eighth of its memory holds.
+    /// Size of the conntrack table on each data node. Default: as many entries as fit into one eighth of its memory.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(minimum = 1000, maximum = 16_777_216)]
     pub max_states: Option<u32>,
-    /// The file on each data node that says where addresses are, in MaxMind's format; `/var/lib/GeoIP/GeoLite2-Country.mmdb` when absent.
+    /// Path of the GeoIP database (MaxMind format) on each data node; default `/var/lib/GeoIP/GeoLite2-Country.mmdb`.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(pattern = "^/", max_length = 255)]
     pub countries_file: Option<String>,
-    /// Filter rules by id, evaluated by `priority` and then by id; the first that matches decides.
+    /// Filter rules by ID. They are evaluated by `priority`, then by ID; the first match applies.
     #[serde(skip_serializing_if = "ById::is_empty")]
     #[schema(value_type = BTreeMap<String, RuleConfig>)]
     pub rules: ById<RuleConfig>,
-    /// Address translation by id, in the same order.
+    /// NAT rules by ID, evaluated in the same order as filter rules.
     #[serde(skip_serializing_if = "ById::is_empty")]
     #[schema(value_type = BTreeMap<String, NatRuleConfig>)]
     pub nat: ById<NatRuleConfig>,
-    /// Named addresses, networks and ports.
+    /// Aliases: named lists of addresses, networks or ports.
     #[serde(skip_serializing_if = "ById::is_empty")]
     #[schema(value_type = BTreeMap<String, AliasConfig>)]
     pub aliases: ById<AliasConfig>,
-    /// Times of the week by id.
+    /// Schedules by ID.
     #[serde(skip_serializing_if = "ById::is_empty")]
     #[schema(value_type = BTreeMap<String, ScheduleConfig>)]
     pub schedules: ById<ScheduleConfig>,
@@ -64,7 +65,7 @@ fn priority_default() -> u32 {
     PRIORITY_DEFAULT
 }
 
-fn yes() -> bool {
+fn default_true() -> bool {
     true
 }
 
@@ -76,7 +77,7 @@ fn is_any(text: &str) -> bool {
     text == "any"
 }
 
-fn is_yes(value: &bool) -> bool {
+fn is_true(value: &bool) -> bool {
     *value
 }
 
@@ -84,16 +85,16 @@ fn is_yes(value: &bool) -> bool {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct RuleConfig {
-    /// Rules with a lower one come first.
+    /// Evaluation order; lower values come first.
     #[serde(default = "priority_default")]
     #[schema(maximum = 1_000_000)]
     pub priority: u32,
-    /// What becomes of a packet.
+    /// Action: `pass` accepts the flow, `block` and `blockdrop` drop the packet, `blockreturn` rejects it.
     pub action: RuleAction,
-    /// On which side of `interface` the packet is seen.
+    /// Direction of the packet relative to `interface`.
     #[serde(default, skip_serializing_if = "super::config::is_default")]
     pub direction: RuleDirection,
-    /// `access` for all access ports, `port1` for one of them, `core`, or the name of a Linux interface. Any when
+    /// `access` for all access ports, `port1` for a single one, `core`, or a Linux interface name. Any interface if
     /// absent.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(example = "access", max_length = 15)]
@@ -101,46 +102,48 @@ pub struct RuleConfig {
     /// IP version.
     #[serde(default, skip_serializing_if = "super::config::is_default")]
     pub ip_version: IpVersion,
-    /// What the packet carries.
+    /// IP protocol.
     #[serde(default, skip_serializing_if = "super::config::is_default")]
     pub protocol: RuleProtocol,
-    /// `any`, an address, a network, an alias, or a country such as `country:NZ`.
+    /// Source: `any`, an address, a network, an alias, or a country such as `country:NZ`.
     #[serde(default = "any", skip_serializing_if = "is_any")]
     #[schema(example = "100.64.0.0/10", max_length = 63)]
     pub src_addr: String,
-    /// A port, a range such as `8000-8100`, or an alias. Any when absent.
+    /// Source port, range such as `8000-8100`, or alias. Any port if absent.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(max_length = 63)]
     pub src_port: Option<String>,
-    /// As `src_addr`, or `self`: only such rules are about packets to the node itself.
+    /// Destination, in the same syntax as `src_addr`, or `self`. Only rules with `self` apply to traffic addressed to
+    /// the node.
     #[serde(default = "any", skip_serializing_if = "is_any")]
     #[schema(max_length = 63)]
     pub dst_addr: String,
-    /// As `src_port`.
+    /// Destination port, range or alias. Any port if absent.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(example = "25", max_length = 63)]
     pub dst_port: Option<String>,
-    /// Log what it matches, at most 10 lines a second.
+    /// Log matching packets, at most 10 per second.
     #[serde(default, skip_serializing_if = "super::config::is_default")]
     pub log: bool,
-    /// Decides at once. Of the others the last that matches decides, if none with `quick` does.
-    #[serde(default = "yes", skip_serializing_if = "is_yes")]
+    /// Stop evaluation on a match. If no quick rule matches, the last matching rule without `quick` applies.
+    #[serde(default = "default_true", skip_serializing_if = "is_true")]
     pub quick: bool,
-    /// Words about it.
+    /// Free-text description.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     #[schema(max_length = 255)]
     pub label: String,
-    /// Whether it is in force.
-    #[serde(default = "yes", skip_serializing_if = "is_yes")]
+    /// Whether the rule is enabled.
+    #[serde(default = "default_true", skip_serializing_if = "is_true")]
     pub enabled: bool,
-    /// Id of the schedule by which it is in force; always when absent, or when there is no such schedule.
+    /// ID of the schedule during which the rule applies. The rule always applies if this is absent or the schedule does
+    /// not exist.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(max_length = 63)]
     pub schedule: Option<String>,
 }
 
 impl RuleConfig {
-    /// A rule that matches everything.
+    /// Creates a rule that matches all traffic.
     #[must_use]
     pub fn new(action: RuleAction) -> Self {
         Self {
@@ -163,29 +166,29 @@ impl RuleConfig {
     }
 }
 
-/// What a rule does.
+/// Action of a filter rule.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "lowercase")]
 pub enum RuleAction {
-    /// Let the flow pass, answers included.
+    /// Accept the flow, including its replies.
     Pass,
     /// Drop the packet.
     Block,
-    /// The same.
+    /// Same as `block`.
     BlockDrop,
-    /// Drop it and tell the sender.
+    /// Reject the packet and notify the sender.
     BlockReturn,
 }
 
-/// The way of a packet through an interface.
+/// Direction of a packet relative to an interface.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "lowercase")]
 pub enum RuleDirection {
-    /// Coming in.
+    /// Inbound.
     In,
-    /// Going out.
+    /// Outbound.
     Out,
-    /// One of both.
+    /// Either direction.
     #[default]
     Any,
 }
@@ -198,23 +201,23 @@ pub enum IpVersion {
     Inet,
     /// IPv6.
     Inet6,
-    /// One of both.
+    /// IPv4 and IPv6.
     #[default]
     Both,
 }
 
-/// What a packet carries.
+/// IP protocol to match.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "lowercase")]
 pub enum RuleProtocol {
-    /// Anything.
+    /// Any protocol.
     #[default]
     Any,
     /// TCP.
     Tcp,
     /// UDP.
     Udp,
-    /// One of both.
+    /// TCP or UDP.
     #[serde(rename = "tcp/udp")]
     TcpUdp,
     /// ICMP.
@@ -229,24 +232,26 @@ pub enum RuleProtocol {
     Gre,
 }
 
-/// A rule of address translation, for what subscribers send and what is sent to them.
+/// A NAT rule for traffic from or to subscribers.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct NatRuleConfig {
-    /// Rules with a lower one come first.
+    /// Evaluation order; lower values come first.
     #[serde(default = "priority_default")]
     #[schema(maximum = 1_000_000)]
     pub priority: u32,
-    /// What is translated.
+    /// Type of translation: `snat`, `dnat` (port forwarding), `masquerade` or `binat` (1:1). `nat64` and `nat46` are
+    /// not supported.
     pub nat_type: NatType,
-    /// Where a flow enters (`dnat`) or leaves (`snat`, `masquerade`); for `binat` both. Written as in filter rules.
+    /// Ingress interface for `dnat`, egress interface for `snat` and `masquerade`, both for `binat`. Same syntax as in
+    /// filter rules.
     #[serde(default = "core", skip_serializing_if = "is_core")]
     #[schema(example = "core", max_length = 15)]
     pub interface: String,
-    /// What the flow carries.
+    /// IP protocol.
     #[serde(default, skip_serializing_if = "super::config::is_default")]
     pub protocol: RuleProtocol,
-    /// Source before translation: `any`, an address, a network, or an alias. For `binat` the inner address.
+    /// Source before translation: `any`, an address, a network or an alias. For `binat`, the inside address.
     #[serde(default = "any", skip_serializing_if = "is_any")]
     #[schema(max_length = 63)]
     pub src_addr: String,
@@ -262,25 +267,25 @@ pub struct NatRuleConfig {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(example = "8080", max_length = 63)]
     pub dst_port: Option<String>,
-    /// The address that takes the place of the other; `masquerade` has none.
+    /// Translated address; not allowed for `masquerade`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(example = "100.64.0.9", max_length = 63)]
     pub redirect_addr: Option<String>,
-    /// The port for `dnat`, or ports for `snat`, that take the place of the other; as it was when absent.
+    /// Translated port for `dnat`, or port range for `snat`. Ports are unchanged if absent.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(example = "80", max_length = 11)]
     pub redirect_port: Option<String>,
-    /// Words about it.
+    /// Free-text description.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     #[schema(max_length = 255)]
     pub label: String,
-    /// Whether it is in force.
-    #[serde(default = "yes", skip_serializing_if = "is_yes")]
+    /// Whether the rule is enabled.
+    #[serde(default = "default_true", skip_serializing_if = "is_true")]
     pub enabled: bool,
 }
 
 impl NatRuleConfig {
-    /// A rule for every flow through the core port.
+    /// Creates a rule that matches all flows on the core interface.
     #[must_use]
     pub fn new(nat_type: NatType) -> Self {
         Self {
@@ -308,44 +313,44 @@ fn is_core(text: &str) -> bool {
     text == "core"
 }
 
-/// Kinds of address translation.
+/// Type of a NAT rule.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "lowercase")]
 pub enum NatType {
-    /// Another source address.
+    /// Source NAT.
     Snat,
-    /// Another destination address: a port forward.
+    /// Destination NAT (port forwarding).
     Dnat,
-    /// The address of the interface as source.
+    /// Source NAT to the interface's address.
     Masquerade,
-    /// One address for another in both directions.
+    /// Bidirectional 1:1 NAT.
     Binat,
-    /// Refused: nftables does not translate between IP versions.
+    /// Not supported: nftables cannot translate between IP versions.
     Nat64,
-    /// Refused likewise.
+    /// Not supported, like `nat64`.
     Nat46,
 }
 
-/// Addresses, networks or ports under one name, which is the key.
+/// An alias: a named list of addresses, networks or ports. Its key is the name.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct AliasConfig {
-    /// What the entries are.
+    /// Type of the entries; `url_table` is not supported.
     pub alias_type: AliasType,
     /// Addresses, networks, or ports and ranges such as `8000-8100`.
     #[serde(default)]
     #[schema(max_items = 10_000)]
     pub entries: Vec<String>,
-    /// Words about it.
+    /// Free-text description.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     #[schema(max_length = 255)]
     pub description: String,
-    /// When not, it has no entries: rules that name it match nothing.
-    #[serde(default = "yes", skip_serializing_if = "is_yes")]
+    /// Whether the alias is enabled. A disabled alias is empty, so rules that use it match nothing.
+    #[serde(default = "default_true", skip_serializing_if = "is_true")]
     pub enabled: bool,
 }
 
-/// What an alias stands for.
+/// Type of an alias's entries.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum AliasType {
@@ -355,84 +360,84 @@ pub enum AliasType {
     Network,
     /// Ports.
     Port,
-    /// Refused: a gateway does not fetch its rules from the web.
+    /// Not supported: the gateway does not download rules from the web.
     UrlTable,
 }
 
-/// Times of the week at which rules are in force, by `system.timezone`.
+/// A weekly schedule during which rules apply, in `system.timezone`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct ScheduleConfig {
-    /// What people call it; the id when empty.
+    /// Display name; the ID if empty.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     #[schema(max_length = 63)]
     pub name: String,
-    /// Words about it.
+    /// Free-text description.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     #[schema(max_length = 255)]
     pub description: String,
-    /// Ranges, separated by commas, their ends excluded. One that passes midnight belongs to the day on which it
-    /// begins.
+    /// Comma-separated time ranges, each excluding its end. A range that crosses midnight belongs to the day on which
+    /// it starts.
     #[schema(example = "08:00-12:00,13:00-17:00", max_length = 255)]
     pub time_ranges: String,
-    /// Days, separated by commas; all when empty.
+    /// Comma-separated weekdays; every day if empty.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     #[schema(example = "mon,tue,wed,thu,fri", max_length = 27)]
     pub days_of_week: String,
-    /// When not, rules that name it are always in force.
-    #[serde(default = "yes", skip_serializing_if = "is_yes")]
+    /// Whether the schedule is enabled. Rules with a disabled schedule always apply.
+    #[serde(default = "default_true", skip_serializing_if = "is_true")]
     pub enabled: bool,
 }
 
-/// Whether everything that a rule blocks is logged.
+/// Global switch for logging blocked packets.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct BlockLogging {
-    /// Whether it is.
+    /// Whether all blocked packets are logged.
     pub enabled: bool,
 }
 
-/// Filter rules in the order of their evaluation.
+/// Filter rules in evaluation order.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct RuleList {
-    /// All of them.
+    /// The rules.
     pub rules: Vec<Rule>,
-    /// How many.
+    /// Number of entries.
     pub count: usize,
 }
 
-/// Rules of address translation in the order of their evaluation.
+/// NAT rules in evaluation order.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct NatList {
-    /// All of them.
+    /// The rules.
     pub nat: Vec<NatItem>,
-    /// How many.
+    /// Number of entries.
     pub count: usize,
 }
 
 /// Aliases by name.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct AliasList {
-    /// All of them.
+    /// The aliases.
     pub aliases: Vec<Alias>,
-    /// How many.
+    /// Number of entries.
     pub count: usize,
 }
 
 /// Schedules by id.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ScheduleList {
-    /// All of them.
+    /// The schedules.
     pub schedules: Vec<Schedule>,
-    /// How many.
+    /// Number of entries.
     pub count: usize,
 }
 
-/// Rules as nftables text, each behind the name of its chain.
+/// Rules in nftables syntax, each prefixed with its chain name.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct RenderedRules {
     /// The lines.
     pub lines: Vec<String>,
-    /// How many.
+    /// Number of entries.
     pub count: usize,
 }

@@ -1,4 +1,4 @@
-//! Versions of the configuration in the words of AiFw. The store is that of `/api/v1/system/config`.
+//! Configuration history in the AiFw dialect; a view of the same archive as `/api/v1/system/config`.
 
 use super::config::{ArchiveEntry, ConfigChange, ConfirmPending};
 use model::UnixMs;
@@ -6,26 +6,26 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use utoipa::{IntoParams, ToSchema};
 
-/// A version.
+/// An archived configuration version.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct HistoryEntry {
-    /// Its number: the revision of the commit that made it.
+    /// Version number: the revision of its commit.
     pub version: u64,
-    /// SHA-256 of the tree as it is shown, in hexadecimal. A secret that changes does not change it.
+    /// SHA-256 of the tree as the API displays it, in hexadecimal. Changing a secret does not change it.
     pub hash: String,
-    /// Whether it runs now.
+    /// Whether this is the running version.
     pub applied: bool,
-    /// When it began to run, in seconds since 1970.
+    /// Time when it took effect (Unix seconds).
     pub applied_at: u64,
-    /// Whether it went back because nobody confirmed it in time.
+    /// Whether it was rolled back because it was not confirmed in time.
     pub rolled_back: bool,
-    /// Who committed it.
+    /// User who committed.
     pub created_by: String,
-    /// The same as `applied_at`: a version runs from its first moment.
+    /// Same as `applied_at`: a version takes effect when it is created.
     pub created_at: u64,
-    /// What they said.
+    /// Commit comment.
     pub comment: String,
-    /// How many values it sets.
+    /// Number of values set in this version.
     pub resource_count: usize,
 }
 
@@ -50,27 +50,27 @@ impl From<ArchiveEntry> for HistoryEntry {
 pub struct HistoryList {
     /// The versions.
     pub versions: Vec<HistoryEntry>,
-    /// How many.
+    /// Number of entries.
     pub count: usize,
 }
 
-/// One version.
+/// Selects a configuration version.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, IntoParams)]
 #[serde(deny_unknown_fields)]
 #[into_params(parameter_in = Query)]
 pub struct VersionQuery {
-    /// Its number; what runs when absent.
+    /// Version number; default: the running version.
     pub version: Option<u64>,
 }
 
-/// Two versions, in either way of writing.
+/// Selects two versions to compare, as `v1` and `v2` or as `from` and `to`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, IntoParams)]
 #[serde(deny_unknown_fields)]
 #[into_params(parameter_in = Query)]
 pub struct DiffQuery {
-    /// The older one.
+    /// The older version.
     pub v1: Option<u64>,
-    /// The newer one; what runs when absent.
+    /// The newer version; default: the running version.
     pub v2: Option<u64>,
     /// The same as `v1`.
     pub from: Option<u64>,
@@ -79,10 +79,10 @@ pub struct DiffQuery {
 }
 
 impl DiffQuery {
-    /// The older version, and the newer one if it is named.
+    /// Returns the older version and, if given, the newer one.
     ///
     /// # Errors
-    /// What is missing or given twice.
+    /// A message if the older version is missing or a version is given twice.
     pub fn versions(&self) -> Result<(u64, Option<u64>), String> {
         if (self.v1.is_some() && self.from.is_some()) || (self.v2.is_some() && self.to.is_some()) {
             return Err("give v1 and v2, or from and to, not both".to_owned());
@@ -99,79 +99,79 @@ pub struct DiffResponse {
     pub v1: u64,
     /// The newer version.
     pub v2: u64,
-    /// Hash of the older one, as in the history.
+    /// Hash of the older version, as in the history.
     pub v1_hash: String,
-    /// Hash of the newer one.
+    /// Hash of the newer version.
     pub v2_hash: String,
     /// Whether there is no difference, secrets included.
     pub identical: bool,
     /// Each difference, secrets masked.
     pub changes: Vec<ConfigChange>,
-    /// How many.
+    /// Number of entries.
     pub count: usize,
-    /// The same as lines for people, `-` before and `+` after.
+    /// The differences as a human-readable diff: `-` for old values, `+` for new ones.
     pub text: String,
 }
 
-/// Whether what runs is right.
+/// Result of validating the running configuration.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct CheckResponse {
     /// Whether there is no error.
     pub valid: bool,
-    /// What is wrong with the running configuration.
+    /// Validation errors.
     pub errors: Vec<String>,
-    /// What will be wrong, or will change by itself, if nobody does anything.
+    /// Upcoming problems and automatic changes that need attention.
     pub warnings: Vec<String>,
-    /// What runs.
+    /// Summary of the running configuration.
     pub info: Vec<String>,
 }
 
-/// Archives what runs.
+/// Archives the running configuration.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct SaveRequest {
-    /// Kept with the version.
+    /// Comment stored with the version.
     #[schema(max_length = 255)]
     pub comment: String,
 }
 
-/// Brings an archived version back.
+/// Restores an archived version.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct RestoreRequest {
-    /// Its number, as the history lists it.
+    /// Version number, as listed in the history.
     pub version: u64,
-    /// Must be empty: interfaces stand in the file of each node, not in a version.
+    /// Must be empty: interfaces are set in each node's `bngd.toml`, which is not archived.
     #[serde(default)]
     pub interface_map: BTreeMap<String, String>,
 }
 
-/// How many versions are kept.
+/// Retention of archived versions.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Retention {
-    /// At most so many; the oldest gives way.
+    /// Maximum number of versions; the oldest is dropped beyond that.
     pub max_versions: u32,
-    /// How many there are.
+    /// Current number of versions.
     pub current_count: usize,
 }
 
-/// Changes how many versions are kept.
+/// Changes the retention of archived versions.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct RetentionRequest {
-    /// The new bound.
+    /// New maximum number of versions.
     #[schema(minimum = 1, maximum = 50)]
     pub max_versions: u32,
 }
 
-/// Opens a window in which every change goes back at its end, unless confirmed.
+/// Starts a commit-confirm window. Unless confirmed, all changes are rolled back when it ends.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct ArmRequest {
     /// Length of the window in seconds.
     #[schema(minimum = 10, maximum = 86_400)]
     pub timeout_secs: u32,
-    /// Why.
+    /// Reason for the window.
     #[schema(max_length = 255)]
     pub description: String,
 }
@@ -182,25 +182,25 @@ impl Default for ArmRequest {
     }
 }
 
-/// What goes back by itself, and when.
+/// Status of the pending automatic rollback.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ConfirmStatus {
-    /// Whether anything does.
+    /// Whether a rollback is pending.
     pub active: bool,
-    /// When, in replicated time, in seconds since 1970.
+    /// Rollback deadline in cluster time (Unix seconds).
     pub expires_at: Option<u64>,
-    /// In how many seconds.
+    /// Seconds until the deadline.
     pub seconds_remaining: Option<u64>,
-    /// Why there is a window.
+    /// Reason for the window.
     pub description: String,
-    /// Who opened it.
+    /// User who started the window.
     pub author: Option<String>,
-    /// The version that comes back.
+    /// Version that the rollback restores.
     pub previous_version: Option<u64>,
 }
 
 impl ConfirmStatus {
-    /// As seen at `now`.
+    /// Returns the status at time `now`.
     #[must_use]
     pub fn at(pending: Option<ConfirmPending>, now: UnixMs) -> Self {
         let Some(pending) = pending else { return Self::default() };
@@ -215,12 +215,12 @@ impl ConfirmStatus {
     }
 }
 
-/// What was changed and is not in force yet: the candidate, where it differs.
+/// Summary of the uncommitted changes in the candidate configuration.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Pending {
     /// Whether rules, aliases or schedules of the firewall differ.
     pub firewall: bool,
-    /// Whether its translation differs.
+    /// Whether NAT rules differ.
     pub nat: bool,
     /// Whether the DNS servers of subscribers differ.
     pub dns: bool,
@@ -230,11 +230,11 @@ pub struct Pending {
     pub sections: Vec<String>,
     /// How many values differ.
     pub count: usize,
-    /// Who edited last.
+    /// User who made the last edit.
     pub author: Option<String>,
-    /// The version that runs.
+    /// The running version.
     pub version: u64,
-    /// When what runs goes back unless confirmed, in seconds since 1970.
+    /// Time when the running version is rolled back unless confirmed (Unix seconds).
     pub confirm_deadline: Option<u64>,
 }
 
@@ -243,7 +243,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn two_versions_are_named_in_one_way_at_a_time() {
+    fn a_diff_query_accepts_either_pair_of_names_but_not_both() {
         let query = |v1, v2, from, to| DiffQuery { v1, v2, from, to }.versions().ok();
         for (got, want) in [
             (query(Some(1), Some(2), None, None), Some((1, Some(2)))),

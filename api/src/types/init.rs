@@ -1,3 +1,5 @@
+//! The request that bootstraps a new cluster.
+
 mod plan;
 
 pub(in crate::types) use plan::{ERRORS_MAX, plan_network, plan_subscriber};
@@ -9,31 +11,28 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use utoipa::ToSchema;
 
-/// Everything a new cluster starts with.
+/// Initial settings of a new cluster. `bngctl cluster init` reads the same structure from TOML.
 ///
-/// Addresses, ranges and services are plain text here, so that [`InitRequest::plan`] can report
-/// everything that is wrong at once instead of stopping at the first. `bngctl cluster init` reads
-/// the same shape from TOML.
+/// Addresses, ranges and services are plain strings, so that validation can report all errors at once.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct InitRequest {
-    /// A name for people.
+    /// Display name of the cluster.
     #[schema(example = "south")]
     pub cluster_name: String,
     /// The first API user; gets the role `admin`.
     pub admin: AdminInit,
-    /// The configuration that the cluster begins with, as `bngctl config show` writes it: groups, pools, RADIUS servers, packet filter and
-    /// all else.
+    /// Initial configuration, in the format of `bngctl config show`: groups, pools, RADIUS servers, firewall and so on.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(value_type = Option<Configuration>)]
     pub config: Option<Value>,
-    /// Redundancy groups, where there is no `config`.
+    /// Redundancy groups, if there is no `config`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub groups: Vec<GroupInit>,
-    /// Address pools, where there is no `config`.
+    /// Address pools, if there is no `config`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub pools: Vec<PoolInit>,
-    /// Users that are checked without RADIUS.
+    /// Local users, authenticated without RADIUS.
     #[serde(default)]
     pub subscribers: Vec<SubscriberInit>,
 }
@@ -53,18 +52,18 @@ pub struct AdminInit {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct GroupInit {
-    /// Its name.
+    /// Name.
     pub name: String,
-    /// Virtual router id, 1 to 255, unique.
+    /// Virtual router ID (VRID), 1 to 255; unique among groups.
     pub vrid: u32,
-    /// The address on the core network that moves with the group, with its prefix length.
+    /// Virtual IP address on the core network, with prefix length. It moves with the group on failover.
     #[schema(example = "10.0.0.1/24")]
     pub core_address: String,
     /// AC-Name in PADO and PADS.
     pub ac_name: String,
     /// `pppoe`, `dhcp` or both.
     pub services: Vec<String>,
-    /// Names of the nodes that should own it, best first.
+    /// Names of the preferred active nodes, most preferred first.
     #[serde(default)]
     pub preferred: Vec<String>,
 }
@@ -73,9 +72,9 @@ pub struct GroupInit {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct PoolInit {
-    /// Its name.
+    /// Name.
     pub name: String,
-    /// The group that hands it out.
+    /// Redundancy group that serves the pool.
     pub group: String,
     /// `pppoe` or `dhcp`.
     pub service: String,
@@ -93,13 +92,13 @@ pub struct PoolInit {
     /// DHCP lease time in seconds.
     #[serde(default = "lease_default_s")]
     pub lease_s: u32,
-    /// Translation, for private addresses.
+    /// CGNAT, for a pool of private addresses.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub nat: Option<NatInit>,
-    /// Rate of sessions whose user has none; unlimited when absent.
+    /// Default rate for subscribers without their own; unlimited if absent.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub rate: Option<RateInit>,
-    /// IPv6 for the same subscribers.
+    /// IPv6 (dual stack) for the pool's subscribers.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ipv6: Option<Ipv6Config>,
 }
@@ -108,14 +107,14 @@ fn lease_default_s() -> u32 {
     3600
 }
 
-/// Port-block NAT.
+/// CGNAT with port block allocation.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct NatInit {
-    /// Public addresses.
+    /// Range of public addresses.
     #[schema(example = "203.0.113.0-203.0.113.63")]
     pub public: String,
-    /// Ports of one block, 16 to 32768.
+    /// Number of ports in a subscriber's block, 16 to 32768.
     pub ports_per_block: u32,
 }
 
@@ -123,21 +122,21 @@ pub struct NatInit {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct RateInit {
-    /// Towards the subscriber.
+    /// Download rate.
     #[serde(deserialize_with = "super::rate::bps")]
     pub down_bps: u64,
-    /// From the subscriber.
+    /// Upload rate.
     #[serde(deserialize_with = "super::rate::bps")]
     pub up_bps: u64,
 }
 
-/// A user that may dial in.
+/// A local PPPoE user.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct SubscriberInit {
     /// PPP user name.
     pub username: String,
-    /// Kept readable because CHAP needs it (RFC 1994 §2.2).
+    /// Password; stored in recoverable form because CHAP requires it (RFC 1994 §2.2).
     #[schema(value_type = String, format = Password)]
     pub password: Secret,
     /// Overrides the pool's rate.

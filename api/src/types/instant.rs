@@ -1,10 +1,10 @@
-//! Instants as text.
+//! Formatting and parsing of timestamps.
 
 use model::UnixMs;
 use time::format_description::well_known::{Iso8601, Rfc3339};
 use time::{Date, OffsetDateTime, PrimitiveDateTime};
 
-/// RFC 3339 in UTC, with milliseconds.
+/// Formats a time as RFC 3339 in UTC, with milliseconds.
 #[must_use]
 pub fn timestamp(at: UnixMs) -> String {
     let nanos = i128::from(at.0) * 1_000_000;
@@ -14,8 +14,8 @@ pub fn timestamp(at: UnixMs) -> String {
         .unwrap_or_default()
 }
 
-/// Reads ISO 8601, with a space for the `T` if need be; without an offset it is UTC, without a time
-/// midnight. `None` for another text, and for one before 1970.
+/// Parses an ISO 8601 timestamp; a space may replace the `T`. The offset defaults to UTC and the time to midnight.
+/// Returns `None` for invalid text and for times before 1970.
 #[must_use]
 pub fn parse_timestamp(text: &str) -> Option<UnixMs> {
     let text = text.trim().replacen(' ', "T", 1);
@@ -32,7 +32,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_written_is_read_and_so_are_its_neighbours() {
+    fn timestamps_round_trip_and_common_variants_parse() {
         let at = UnixMs(1_520_689_457_234);
         for text in [
             &timestamp(at),

@@ -1,16 +1,16 @@
-//! Interfaces of one machine, with all that the dialect of AiFw asks for.
+//! Network interfaces and VLAN devices of a node, in the AiFw dialect.
 
 use super::network::{Interface, VlanInterface};
 use crate::error::ApiError;
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 
-/// Whose interfaces are meant.
+/// Selects the node whose interfaces are addressed.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 #[serde(deny_unknown_fields)]
 pub struct NodeQuery {
-    /// Name of a member; absent is the node that answers.
+    /// Node name; default: the responding node.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub node: Option<String>,
 }
@@ -18,24 +18,24 @@ pub struct NodeQuery {
 /// An interface with its settings.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct InterfaceDetail {
-    /// What every list of interfaces tells.
+    /// Basic interface data.
     #[serde(flatten)]
     pub interface: Interface,
     /// Network mask of the first IPv4 address.
     #[schema(example = "255.255.255.0")]
     pub netmask: Option<String>,
-    /// Where the first IPv4 address comes from: `static`, `dhcp` or `none`.
+    /// Source of the first IPv4 address: `static`, `dhcp` or `none`.
     #[schema(example = "static")]
     pub ipv4_mode: String,
-    /// Router of the default route through it.
+    /// Next hop of the default route via this interface.
     pub gateway: Option<String>,
-    /// Whether it is a VLAN device of the machine.
+    /// Whether it is a VLAN device.
     pub is_vlan: bool,
-    /// Its tag.
+    /// VLAN ID.
     pub vlan_id: Option<u16>,
-    /// The interface below it.
+    /// Parent interface.
     pub vlan_parent: Option<String>,
-    /// Words about it.
+    /// Free-text description.
     #[serde(default)]
     pub description: String,
 }
@@ -43,96 +43,96 @@ pub struct InterfaceDetail {
 /// All interfaces of a node.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct InterfaceDetailList {
-    /// The node.
+    /// Node name.
     pub node: String,
-    /// By number.
+    /// Interfaces, sorted by index.
     pub interfaces: Vec<InterfaceDetail>,
-    /// How many.
+    /// Number of entries.
     pub count: usize,
 }
 
-/// An interface with what it has carried since it was made.
+/// An interface with its traffic counters since it was created.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct InterfaceStats {
-    /// Its node.
+    /// Node name.
     pub node: String,
     /// The interface with its counters.
     #[serde(flatten)]
     pub interface: Interface,
 }
 
-/// How an interface is to be: as the configuration says, and where it says nothing, as the machine has it.
+/// Effective settings of an interface: the configured values, or the host's where none are configured.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct InterfaceSettings {
-    /// Its node.
+    /// Node name.
     pub node: String,
-    /// Linux name.
+    /// Linux interface name.
     pub name: String,
     /// `static`, `dhcp` or `none`.
     pub ipv4_mode: String,
     /// First IPv4 address with prefix length.
     pub ipv4_address: Option<String>,
-    /// Router of the default route through it.
+    /// Next hop of the default route via this interface.
     pub gateway: Option<String>,
     /// First IPv6 address with prefix length.
     pub ipv6_address: Option<String>,
-    /// Largest packet, in octets.
+    /// MTU in bytes.
     pub mtu: u32,
-    /// Switched on.
+    /// Whether the interface is administratively up.
     pub enabled: bool,
-    /// Words about it.
+    /// Free-text description.
     pub description: String,
 }
 
-/// Changes an interface. What is absent or `null` stays as it is, an empty text takes a value away.
+/// Updates an interface. Absent or `null` fields are unchanged; an empty string clears a value.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct InterfaceRequest {
-    /// Its node, unless the query names one; else the node that answers.
+    /// Node name, unless the query gives one; default: the responding node.
     pub node: Option<String>,
-    /// Ignored: the path has it.
+    /// Ignored: the name is taken from the path.
     pub name: Option<String>,
-    /// `static`, or `none` to take the IPv4 address away. `dhcp` only where the machine runs a client already.
+    /// `static`, or `none` to remove the IPv4 address. `dhcp` is accepted only if the host already runs a DHCP client.
     #[schema(example = "static")]
     pub ipv4_mode: Option<String>,
     /// IPv4 address with the prefix length of its network.
     #[schema(example = "192.0.2.5/24")]
     pub ipv4_address: Option<String>,
-    /// IPv4 router of the node's default route.
+    /// IPv4 next hop of the node's default route.
     pub gateway: Option<String>,
     /// IPv6 address with the prefix length of its network.
     #[schema(example = "2001:db8::5/64")]
     pub ipv6_address: Option<String>,
-    /// Largest packet, in octets.
+    /// MTU in bytes.
     #[schema(minimum = 1280, maximum = 65_535)]
     pub mtu: Option<u32>,
-    /// Switched on.
+    /// Whether the interface is administratively up.
     pub enabled: Option<bool>,
-    /// Words about it.
+    /// Free-text description.
     #[schema(max_length = 255)]
     pub description: Option<String>,
 }
 
-/// Says what an interface is for.
+/// Sets the role of an interface.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct RoleRequest {
-    /// `management`, `cluster`, `upstream` or `other`. `access` and `core` are given by `bngd.toml`.
+    /// `management`, `cluster`, `upstream` or `other`. `access` and `core` are set in `bngd.toml`.
     #[schema(example = "upstream")]
     pub role: String,
 }
 
-/// A VLAN device of the configuration.
+/// A configured VLAN device.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct VlanDevice {
-    /// Its Linux name.
+    /// Linux interface name.
     #[schema(example = "eth2.100")]
     pub id: String,
-    /// Its node.
+    /// Node name.
     pub node: String,
-    /// Its tag.
+    /// VLAN ID.
     pub vlan_id: u16,
-    /// The interface below it.
+    /// Parent interface.
     #[schema(example = "eth2")]
     pub parent: String,
     /// `static` or `none`.
@@ -141,25 +141,25 @@ pub struct VlanDevice {
     pub ipv4_address: Option<String>,
     /// First IPv6 address with prefix length.
     pub ipv6_address: Option<String>,
-    /// Largest packet, in octets; absent is that of the interface below.
+    /// MTU in bytes; that of the parent interface if absent.
     pub mtu: Option<u32>,
-    /// Switched on.
+    /// Whether the interface is administratively up.
     pub enabled: bool,
-    /// Words about it.
+    /// Free-text description.
     pub description: String,
-    /// Whether the kernel has it; only the node itself knows.
+    /// Whether the device exists in the kernel; reported only by its own node.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub installed: Option<bool>,
 }
 
-/// A new VLAN device, or what a known one is from now on. What is absent stays as it is.
+/// Creates or updates a VLAN device. Absent fields are unchanged.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct VlanRequest {
-    /// Its tag.
+    /// VLAN ID.
     #[schema(minimum = 1, maximum = 4094)]
     pub vlan_id: u16,
-    /// The interface below it.
+    /// Parent interface.
     #[schema(example = "eth2")]
     pub parent: String,
     /// `static` or `none`.
@@ -172,21 +172,21 @@ pub struct VlanRequest {
     /// IPv6 address with the prefix length of its network.
     #[serde(default)]
     pub ipv6_address: Option<String>,
-    /// Largest packet, in octets.
+    /// MTU in bytes.
     #[serde(default)]
     #[schema(minimum = 1280, maximum = 65_535)]
     pub mtu: Option<u32>,
-    /// Switched on.
+    /// Whether the interface is administratively up.
     #[serde(default)]
     pub enabled: Option<bool>,
-    /// Words about it.
+    /// Free-text description.
     #[serde(default)]
     #[schema(max_length = 255)]
     pub description: Option<String>,
 }
 
 impl VlanRequest {
-    /// What it says of the interface that the device is.
+    /// Returns the request's interface settings.
     #[must_use]
     pub fn settings(self) -> InterfaceRequest {
         InterfaceRequest {
@@ -201,7 +201,7 @@ impl VlanRequest {
     }
 }
 
-/// VLAN devices of a node, and tags that subscribers use without one.
+/// A VLAN device of a node, or VLAN tags that subscribers use without a device.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(tag = "kind", rename_all = "lowercase")]
 pub enum Vlan {
@@ -217,43 +217,43 @@ pub struct VlanTags {
     /// Port and tags, as in `name`.
     #[schema(example = "port1.200.20")]
     pub id: String,
-    /// Who uses them.
+    /// Usage of these tags.
     #[serde(flatten)]
     pub line: VlanInterface,
 }
 
-/// Devices by name, then tags by port.
+/// VLAN devices sorted by name, followed by subscriber VLANs sorted by port.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct VlanTable {
-    /// All of them.
+    /// The VLANs.
     pub vlans: Vec<Vlan>,
-    /// How many.
+    /// Number of entries.
     pub count: usize,
 }
 
-/// What an interface is for.
+/// The role of an interface.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct InterfaceRole {
-    /// Its node.
+    /// Node name.
     pub node: String,
-    /// Linux name.
+    /// Linux interface name.
     pub name: String,
-    /// `access` or `core`, as `bngd.toml` of the node says, else `management`, `cluster`, `upstream` or `other`.
+    /// `access` or `core` as set in the node's `bngd.toml`; otherwise `management`, `cluster`, `upstream` or `other`.
     #[schema(example = "access")]
     pub role: String,
 }
 
-/// What the interfaces of a node are for.
+/// Roles of a node's interfaces.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct InterfaceRoleList {
-    /// By number of the interface.
+    /// Roles, sorted by interface index.
     pub roles: Vec<InterfaceRole>,
-    /// How many.
+    /// Number of entries.
     pub count: usize,
 }
 
 impl InterfaceDetailList {
-    /// The interface of that name, with the node that it is of.
+    /// Returns the named interface and the name of its node.
     ///
     /// # Errors
     /// [`ApiError::NotFound`].
@@ -266,19 +266,19 @@ impl InterfaceDetailList {
 }
 
 impl InterfaceDetail {
-    /// What it has carried.
+    /// Returns the interface's traffic counters.
     #[must_use]
     pub fn stats(self, node: String) -> InterfaceStats {
         InterfaceStats { node, interface: self.interface }
     }
 
-    /// What it is for.
+    /// Returns the interface's role.
     #[must_use]
     pub fn role(self, node: String) -> InterfaceRole {
         InterfaceRole { node, name: self.interface.name, role: self.interface.role }
     }
 
-    /// How the machine has it.
+    /// Returns the interface's current settings on the host.
     #[must_use]
     pub fn settings(self, node: String) -> InterfaceSettings {
         InterfaceSettings {

@@ -1,4 +1,4 @@
-//! Customers of the cluster, with what they get.
+//! Local users (customers): accounts, CSV import, refused logins and daily usage.
 
 use super::init::plan_subscriber;
 use super::{FieldError, RateRequest, SubscriberInit};
@@ -9,37 +9,37 @@ use std::net::Ipv4Addr;
 use std::str::FromStr;
 use utoipa::{IntoParams, ToSchema};
 
-/// Longest plan or note, in octets.
-const WORDS_MAX: usize = 1024;
+/// Maximum length of a plan or note, in bytes.
+const TEXT_BYTES_MAX: usize = 1024;
 
-/// Which users to list.
+/// Local user list query.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 #[serde(deny_unknown_fields)]
 pub struct LocalUserQuery {
-    /// At most so many, 1 to 1000; 100 when absent.
+    /// Maximum number of entries, 1 to 1000; default 100.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[param(minimum = 1, maximum = 1000)]
     pub limit: Option<u32>,
-    /// Only names after this one: the `next` of the page before.
+    /// Return only names after this one; use `next` of the previous page.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub after: Option<String>,
-    /// Only those that have this in their name, address, plan or note, in any case.
+    /// Case-insensitive text to find in the name, address, plan or note.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub search: Option<String>,
-    /// Only those in this state.
+    /// Only users in this state.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub state: Option<UserState>,
 }
 
-/// Whether a customer may come in.
+/// Account state of a customer.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "lowercase")]
 pub enum UserState {
-    /// It may.
+    /// The customer may connect.
     #[default]
     Active,
-    /// An operator keeps it out.
+    /// An operator has suspended the customer.
     Suspended,
 }
 
@@ -55,7 +55,7 @@ impl fmt::Display for UserState {
 impl FromStr for UserState {
     type Err = String;
 
-    /// Reads what lists have for it.
+    /// Parses the spellings commonly found in customer lists.
     fn from_str(text: &str) -> Result<Self, String> {
         match text.trim().to_lowercase().as_str() {
             "active" | "enabled" | "yes" | "true" | "on" | "1" => Ok(Self::Active),
@@ -67,51 +67,51 @@ impl FromStr for UserState {
     }
 }
 
-/// The name under which a customer is kept: a hardware address has one spelling.
+/// Returns the canonical name of a customer: MAC addresses are normalised, other names are unchanged.
 #[must_use]
 pub fn customer_name(name: &str) -> String {
-    // Digits alone may be somebody's number.
-    let is_written_apart = name.contains([':', '-', '.']);
-    let mac = name.parse::<MacAddr>().ok().filter(|_| is_written_apart);
+    // Without separators, the name may be a customer number.
+    let has_separators = name.contains([':', '-', '.']);
+    let mac = name.parse::<MacAddr>().ok().filter(|_| has_separators);
     mac.map_or_else(|| name.to_owned(), |mac| mac.to_string())
 }
 
 impl LocalUserQuery {
-    /// The limit when the caller names none.
+    /// Default page size.
     pub const LIMIT_DEFAULT: u32 = 100;
-    /// The largest page.
+    /// Maximum page size.
     pub const LIMIT_MAX: u32 = 1000;
 }
 
-/// A user that the cluster itself lets in. No answer has its password.
+/// A user that the cluster authenticates itself. The password is never returned.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct LocalUser {
-    /// Name in the PPP login; of a DHCP client, its MAC address in lower case.
+    /// PPP username or, for a DHCP client, its MAC address in lower case.
     #[schema(example = "alice@example.net")]
     pub username: String,
-    /// Rate towards the subscriber in bits per second, 0 for unlimited; null for that of the pool.
+    /// Download rate in bits per second; 0 is unlimited, null is the pool default.
     pub rate_down: Option<u64>,
-    /// Rate from the subscriber, likewise.
+    /// Upload rate in bits per second; 0 is unlimited, null is the pool default.
     pub rate_up: Option<u64>,
-    /// Its fixed address; null when each session gets a free one.
+    /// Fixed address; null for dynamic assignment.
     #[schema(value_type = Option<String>, format = Ipv4)]
     pub address: Option<Ipv4Addr>,
-    /// Its pool; null when any of the group will do.
+    /// Address pool; null for any pool of the group.
     pub pool: Option<String>,
-    /// Whether it may come in.
+    /// Account state.
     #[serde(default)]
     pub state: UserState,
-    /// What it has bought.
+    /// Service plan.
     #[serde(default)]
     #[schema(example = "gold")]
     pub plan: String,
-    /// Words of the operator.
+    /// Operator's note.
     #[serde(default)]
     pub note: String,
-    /// The batch of the FreeRADIUS dialect that it came in.
+    /// The FreeRADIUS dialect batch that created the user.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub batch: Option<String>,
-    /// Its last day, in UTC, if its batch has one.
+    /// Last valid day (UTC), if the batch has an expiry date.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(example = "2027-12-31")]
     pub last_day: Option<String>,
@@ -137,24 +137,26 @@ impl From<&Subscriber> for LocalUser {
 /// A page of users.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct LocalUserList {
-    /// By name.
+    /// Entries, sorted by name.
     pub users: Vec<LocalUser>,
-    /// How many are on this page.
+    /// Number of entries on this page.
     pub count: usize,
-    /// Pass it as `after` to get the next page.
+    /// Cursor for the next page; pass it as `after`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub next: Option<String>,
 }
 
-/// Everything about a user but its name. Password, state, plan and note stay as they are when they are absent.
+/// Creates or replaces a user. Password, state, plan and note are unchanged if absent.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct LocalUserRequest {
-    /// 1 to 255 octets; needed for a new user who dials in. Kept readable because CHAP needs it (RFC 1994 §2.2).
+    /// Password of 1 to 255 bytes; required for a new PPPoE user. Stored in recoverable form because CHAP requires it
+    /// (RFC 1994 §2.2).
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(value_type = Option<String>, format = Password)]
     pub password: Option<Secret>,
-    /// Rate towards the subscriber in bits per second, or as text such as `100M`; 0 for unlimited; without both rates, those of the pool.
+    /// Download rate in bits per second, or as text such as `100M`; 0 is unlimited. If both rates are absent, the pool
+    /// defaults apply.
     #[serde(
         default,
         skip_serializing_if = "Option::is_none",
@@ -162,7 +164,7 @@ pub struct LocalUserRequest {
     )]
     #[schema(example = 100_000_000)]
     pub rate_down: Option<u64>,
-    /// Rate from the subscriber, likewise.
+    /// Upload rate, in the same format as `rate_down`.
     #[serde(
         default,
         skip_serializing_if = "Option::is_none",
@@ -177,43 +179,51 @@ pub struct LocalUserRequest {
     /// A pool other than the group's first.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub pool: Option<String>,
-    /// Whether it may come in.
+    /// Account state.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub state: Option<UserState>,
-    /// What it has bought, at most 1024 octets.
+    /// Service plan; at most 1024 bytes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(max_length = 1024)]
     pub plan: Option<String>,
-    /// Words for colleagues, at most 1024 octets.
+    /// Operator's note; at most 1024 bytes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(max_length = 1024)]
     pub note: Option<String>,
 }
 
 impl LocalUserRequest {
-    /// The user as it is to be; `known` is the present one of that name, `pools` are those of the cluster.
+    /// Validates the request and returns the resulting user. `existing` is the current user of that name; `pools` are
+    /// the cluster's pools.
     ///
     /// # Errors
-    /// All that is wrong, each with its path.
+    /// All validation errors, each with its path.
     pub fn plan<'a>(
         &self,
         username: &str,
-        known: Option<&Subscriber>,
+        existing: Option<&Subscriber>,
         pools: impl Iterator<Item = &'a Pool>,
     ) -> Result<Subscriber, Vec<FieldError>> {
         let mut errors = Vec::new();
         let rate = self.rate(&mut errors);
-        for (field, words) in [("plan", &self.plan), ("note", &self.note)] {
-            if words.as_ref().is_some_and(|words| words.len() > WORDS_MAX) {
-                errors.push(FieldError::new(field, format!("has at most {WORDS_MAX} octets")));
+        for (field, text) in [("plan", &self.plan), ("note", &self.note)] {
+            if text.as_ref().is_some_and(|text| text.len() > TEXT_BYTES_MAX) {
+                errors.push(FieldError::new(
+                    field,
+                    format!("must be at most {TEXT_BYTES_MAX} bytes long"),
+                ));
             }
         }
-        let password = self.password.as_ref().or(known.map(|user| &user.password));
-        // An IPoE host shows none, and neither does one whom only a RADIUS server knows.
-        let needs_none = known.is_some() || username.parse::<MacAddr>().is_ok();
-        let is_without = needs_none && password.is_none_or(|password| password.expose().is_empty());
-        let checked =
-            if is_without { Secret::new("none") } else { password.cloned().unwrap_or_default() };
+        let password = self.password.as_ref().or(existing.map(|user| &user.password));
+        // IPoE hosts have no password, and neither do users that only a RADIUS server authenticates.
+        let password_optional = existing.is_some() || username.parse::<MacAddr>().is_ok();
+        let has_no_password =
+            password_optional && password.is_none_or(|password| password.expose().is_empty());
+        let checked = if has_no_password {
+            Secret::new("none")
+        } else {
+            password.cloned().unwrap_or_default()
+        };
         let user = SubscriberInit {
             username: username.to_owned(),
             password: checked.clone(),
@@ -223,17 +233,17 @@ impl LocalUserRequest {
         };
         match plan_subscriber(&user, pools) {
             Ok(user) if errors.is_empty() => {
-                let was = |words: fn(&Subscriber) -> &String| known.map(words).cloned();
+                let previous = |field: fn(&Subscriber) -> &String| existing.map(field).cloned();
                 let is_suspended = match self.state {
                     Some(state) => state == UserState::Suspended,
-                    None => known.is_some_and(|user| user.is_suspended),
+                    None => existing.is_some_and(|user| user.is_suspended),
                 };
                 Ok(Subscriber {
-                    password: if is_without { Secret::default() } else { checked },
+                    password: if has_no_password { Secret::default() } else { checked },
                     rate,
                     is_suspended,
-                    plan: self.plan.clone().or_else(|| was(|u| &u.plan)).unwrap_or_default(),
-                    note: self.note.clone().or_else(|| was(|u| &u.note)).unwrap_or_default(),
+                    plan: self.plan.clone().or_else(|| previous(|u| &u.plan)).unwrap_or_default(),
+                    note: self.note.clone().or_else(|| previous(|u| &u.note)).unwrap_or_default(),
                     ..user
                 })
             }
@@ -241,14 +251,14 @@ impl LocalUserRequest {
             Err(mut others) => {
                 let is_missing = checked.expose().is_empty();
                 for error in others.iter_mut().filter(|e| is_missing && e.path == "password") {
-                    "is missing: who is new and dials in needs one".clone_into(&mut error.message);
+                    "is missing: a new PPPoE user needs a password".clone_into(&mut error.message);
                 }
                 Err([others, errors].concat())
             }
         }
     }
 
-    /// Its own rates, if it has any.
+    /// Returns the user's own rates, if the request has any.
     fn rate(&self, errors: &mut Vec<FieldError>) -> Option<Rate> {
         let missing = match (self.rate_down, self.rate_up) {
             (Some(rate_down), Some(rate_up)) => {
@@ -259,7 +269,10 @@ impl LocalUserRequest {
             (Some(_), None) => "rate_up",
             (None, Some(_)) => "rate_down",
         };
-        errors.push(FieldError::new(missing, "is missing beside the other rate; 0 is unlimited"));
+        errors.push(FieldError::new(
+            missing,
+            "is required when the other rate is set; 0 is unlimited",
+        ));
         None
     }
 }
@@ -268,145 +281,145 @@ impl LocalUserRequest {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct StateRequest {
-    /// Whether it may come in.
+    /// New account state.
     pub state: UserState,
 }
 
-/// The state of a customer, and what became of its sessions.
+/// Result of changing a customer's state.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct StateChanged {
-    /// Its name.
+    /// Username.
     pub username: String,
-    /// Whether it may come in.
+    /// New account state.
     pub state: UserState,
-    /// How many sessions of it have ended.
+    /// Number of sessions that were terminated.
     pub ended: usize,
 }
 
-/// How to take a file of customers.
+/// Options of a customer import.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 #[serde(deny_unknown_fields)]
 pub struct ImportQuery {
-    /// Only say what would happen.
+    /// Report the result without changing anything.
     #[serde(default)]
     pub dry_run: bool,
 }
 
-/// What became of a file of customers.
+/// Result of a customer import.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ImportReport {
-    /// Customers that are new.
+    /// Number of customers added.
     pub added: usize,
-    /// Customers that are now as the file says.
+    /// Number of customers updated.
     pub changed: usize,
-    /// Customers that were so before.
+    /// Number of customers that already matched the file.
     pub unchanged: usize,
-    /// Whether nothing was written because that was wished.
+    /// Whether this was a dry run.
     pub dry_run: bool,
-    /// The encoding that the file was taken to have.
+    /// Detected file encoding.
     #[schema(example = "UTF-8")]
     pub encoding: String,
-    /// Titles of columns that mean nothing here.
+    /// Titles of the ignored columns.
     pub unused: Vec<String>,
 }
 
-/// Whose refusals to list.
+/// Refused login query.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 #[serde(deny_unknown_fields)]
 pub struct RefusedQuery {
-    /// At most so many, 1 to 1000; 100 when absent.
+    /// Maximum number of entries, 1 to 1000; default 100.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[param(minimum = 1, maximum = 1000)]
     pub limit: Option<u32>,
-    /// Only those that have this in their name, hardware address or line, in any case.
+    /// Case-insensitive text to find in the username, MAC address or access line.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub search: Option<String>,
 }
 
-/// A subscriber that got no session.
+/// A refused login.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct RefusedLogin {
-    /// The last time, in seconds since 1970.
+    /// Time of the last attempt (Unix seconds).
     pub at: u64,
-    /// How often in a row.
+    /// Number of consecutive attempts.
     pub times: u64,
-    /// PPP user; of an IPoE host, its hardware address or its line.
+    /// PPP username or, for an IPoE host, its MAC address or circuit ID.
     pub username: String,
-    /// Its hardware address.
+    /// MAC address.
     #[schema(value_type = String)]
     pub mac_address: MacAddr,
     /// Access port and VLAN tags.
     #[schema(example = "port1.200.20")]
     pub interface: String,
-    /// The line, as the access network names it.
+    /// Agent Circuit ID.
     pub circuit_id: String,
-    /// Why.
+    /// Reason for the refusal.
     #[schema(example = "wrong password")]
     pub reason: String,
-    /// The node that refused it.
+    /// Node that refused the login.
     pub node: String,
 }
 
-/// Subscribers that got no session, the newest first. Each node remembers a thousand until it is started anew.
+/// Refused logins, newest first. Each node keeps the last 1000 until it restarts.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct RefusedList {
-    /// Newest first.
+    /// Entries, newest first.
     pub refused: Vec<RefusedLogin>,
-    /// How many.
+    /// Number of entries.
     pub count: usize,
 }
 
-/// Whose usage, and of which days.
+/// Daily usage query.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 #[serde(deny_unknown_fields)]
 pub struct UsageQuery {
-    /// Only of this customer.
+    /// Only this customer.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub username: Option<String>,
-    /// The first day, `YYYY-MM-DD` as the clocks of `system.timezone` have it; the first that is kept when absent.
+    /// First day, as `YYYY-MM-DD` in `system.timezone`; default: the oldest retained day.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[param(example = "2026-12-01")]
     pub from: Option<String>,
-    /// The last day; today when absent.
+    /// Last day; default: today.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[param(example = "2026-12-31")]
     pub to: Option<String>,
-    /// At most so many customers, 1 to 1000; 100 when absent.
+    /// Maximum number of customers, 1 to 1000; default 100.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[param(minimum = 1, maximum = 1000)]
     pub limit: Option<u32>,
-    /// Only names after this one: the `next` of the page before.
+    /// Return only names after this one; use `next` of the previous page.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub after: Option<String>,
 }
 
-/// What a customer has carried on one day.
+/// A customer's usage on one day.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct UsageDay {
-    /// PPP user; of an IPoE host, its hardware address.
+    /// PPP username or, for an IPoE host, its MAC address.
     pub username: String,
-    /// The day, as the clocks of `system.timezone` have it.
+    /// The day, in `system.timezone`.
     #[schema(example = "2026-12-24")]
     pub day: String,
-    /// Octets towards the subscriber.
+    /// Bytes to the subscriber.
     pub octets_down: u64,
-    /// Octets from the subscriber.
+    /// Bytes from the subscriber.
     pub octets_up: u64,
-    /// Seconds for which sessions were up; two at a time count twice.
+    /// Total session time in seconds; concurrent sessions add up.
     pub seconds: u64,
 }
 
-/// Days of customers, by name and day.
+/// Daily usage of customers.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct UsageList {
-    /// By name, then by day.
+    /// Entries, sorted by name and then by day.
     pub days: Vec<UsageDay>,
-    /// How many.
+    /// Number of entries.
     pub count: usize,
-    /// Pass it as `after` to get the next page.
+    /// Cursor for the next page; pass it as `after`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub next: Option<String>,
 }

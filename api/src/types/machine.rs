@@ -1,12 +1,12 @@
-//! The machine below a node, and the words that the cluster shows.
+//! Host information and settings: host name, time zone and banners.
 
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-/// The machine that the node runs on. What it does not tell is empty or 0.
+/// The host that a node runs on. Unavailable values are empty or 0.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct MachineInfo {
-    /// The node that answered.
+    /// Name of the responding node.
     pub node: String,
     /// Host name without domain.
     pub hostname: String,
@@ -17,142 +17,141 @@ pub struct MachineInfo {
     pub os_version: String,
     /// Release of the kernel.
     pub kernel: String,
-    /// Time zone of the machine; the API itself speaks UTC.
+    /// Time zone of the host; the API itself uses UTC.
     #[schema(example = "Europe/Vienna")]
     pub timezone: String,
-    /// Seconds since the machine started.
+    /// Host uptime in seconds.
     pub uptime_secs: u64,
-    /// Mean number of tasks that run or wait, over 1, 5 and 15 minutes.
+    /// Load average over 1, 5 and 15 minutes.
     pub load_avg: [f64; 3],
-    /// Model of the processor.
+    /// CPU model.
     pub cpu_model: String,
-    /// Its cores.
+    /// Number of CPU cores.
     pub cpu_count: u32,
-    /// How busy it was in the last second, in percent.
+    /// CPU usage over the last second, in percent.
     pub cpu_usage_pct: f64,
-    /// Memory, in octets.
+    /// Total memory in bytes.
     pub mem_total_bytes: u64,
-    /// Memory in use.
+    /// Used memory in bytes.
     pub mem_used_bytes: u64,
-    /// Memory that could be had.
+    /// Available memory in bytes.
     pub mem_free_bytes: u64,
-    /// Size of the file system that holds the node's data, in octets.
+    /// Size in bytes of the file system that holds the node's data.
     pub disk_total_bytes: u64,
-    /// What is used of it.
+    /// Used space in bytes.
     pub disk_used_bytes: u64,
-    /// What the daemon could still write.
+    /// Space available to the daemon, in bytes.
     pub disk_free_bytes: u64,
-    /// Of each sensor that the kernel names.
+    /// Temperature of each kernel sensor, in degrees Celsius.
     pub temperatures_c: Vec<f64>,
 }
 
-/// Names of the machine and of the site.
+/// Host and site identification.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct GeneralSettings {
-    /// The node that answered.
+    /// Name of the responding node.
     pub node: String,
-    /// Host name of its machine.
+    /// Host name.
     pub hostname: String,
-    /// Domain of its machine.
+    /// Domain of the host.
     pub domain: String,
-    /// Time zone of its machine.
+    /// Time zone of the host.
     pub timezone: String,
     /// Name of the site, `system.name` of the configuration: the same on all nodes.
     pub name: String,
-    /// Where it stands, `system.location`.
+    /// Physical location (`system.location`).
     pub location: String,
-    /// Whom to call, `system.contact`.
+    /// Contact (`system.contact`).
     pub contact: String,
 }
 
-/// Changes the names of the site, and host name and time zone of the machine that answers.
+/// Updates the site identification, and the host name and time zone of the responding node's host.
 ///
-/// The domain belongs to the machine: it is accepted as it is, so that what was read may be sent back, and refused when it
-/// differs.
+/// The domain is read-only: the current value may be sent back, any other is rejected.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct GeneralRequest {
-    /// The node that the machine's settings are meant for. Another one does not take them.
+    /// Node that the host settings are meant for. Any other node rejects them.
     pub node: Option<String>,
-    /// Host name of the machine.
+    /// Host name.
     #[schema(max_length = 63)]
     pub hostname: Option<String>,
-    /// Must be the machine's.
+    /// Must match the host's domain.
     pub domain: Option<String>,
-    /// Time zone of the machine, one of `GET /api/v1/system/timezones`.
+    /// Time zone of the host, from `GET /api/v1/system/timezones`.
     #[schema(example = "Europe/Vienna")]
     pub timezone: Option<String>,
     /// Name of the site.
     #[schema(max_length = 63)]
     pub name: Option<String>,
-    /// Where it stands.
+    /// Physical location.
     #[schema(max_length = 255)]
     pub location: Option<String>,
-    /// Whom to call.
+    /// Contact person or address.
     #[schema(max_length = 255)]
     pub contact: Option<String>,
 }
 
-/// What is to be changed on the machine of a node.
+/// Changes to apply to a node's host.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct MachineChange {
-    /// Its new host name.
+    /// New host name.
     pub hostname: Option<String>,
-    /// Its new time zone.
+    /// New time zone.
     pub timezone: Option<String>,
-    /// Its new message of the day; an empty one takes ours away.
+    /// New message of the day; an empty string removes the one that Tandem set.
     pub motd: Option<String>,
 }
 
 impl MachineChange {
-    /// Whether nothing is to be changed.
+    /// Returns whether there is nothing to change.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         *self == Self::default()
     }
 }
 
-/// Words for those who log in.
+/// Login banner and message of the day.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Banner {
     /// Shown before a login, `system.banner` of the configuration: the same on all nodes.
     pub login_banner: String,
-    /// What the machine of this node shows after a login to its shell: the message that was set here, else `/etc/motd`.
+    /// Shown after a shell login on this node's host: the message set through the API, or else `/etc/motd`.
     pub motd: String,
 }
 
-/// Changes the words for those who log in.
+/// Updates the login banner and the message of the day.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct BannerRequest {
     /// Shown before a login.
     #[schema(max_length = 4096)]
     pub login_banner: Option<String>,
-    /// Shown after a login to the shell of the machine that answers; an empty one takes it away.
+    /// Shown after a shell login on the responding node's host; an empty string removes it.
     #[schema(max_length = 65_536)]
     pub motd: Option<String>,
 }
 
-/// What a change of settings still needs.
+/// Result of a settings change.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct SettingsChanged {
-    /// Always true: what cannot be set is refused.
+    /// Always true: invalid changes get an error response.
     pub ok: bool,
-    /// Whether a machine must restart.
+    /// Whether the host must reboot.
     pub requires_reboot: bool,
     /// Whether a daemon must restart.
     pub requires_service_restart: bool,
-    /// What else to know.
+    /// Optional warning.
     pub warning: Option<String>,
-    /// The version of the configuration that holds it.
+    /// Configuration version that contains the change.
     pub version: u64,
 }
 
-/// Time zones that this machine knows.
+/// Time zones available on this host.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct TimezoneList {
-    /// Their names.
+    /// Time zone names.
     pub timezones: Vec<String>,
-    /// How many.
+    /// Number of entries.
     pub count: usize,
 }

@@ -1,4 +1,4 @@
-//! Interfaces, routes, shaping and translation: what AthenaBNG's readers ask for.
+//! Interfaces, routes, QoS and CGNAT status, in the formats that AthenaBNG clients expect.
 
 use super::SessionType;
 use model::SessionId;
@@ -6,28 +6,29 @@ use serde::{Deserialize, Serialize};
 use std::net::Ipv4Addr;
 use utoipa::{IntoParams, ToSchema};
 
-/// One interface of the node that answers.
+/// An interface of the responding node.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Interface {
-    /// Linux name.
+    /// Linux interface name.
     pub name: String,
-    /// Number in the kernel.
+    /// Kernel interface index.
     pub index: u32,
-    /// `access` or `core`, as `bngd.toml` of the node says, else `management`, `cluster`, `upstream` or `other`.
+    /// `access` or `core` as set in the node's `bngd.toml`; otherwise `management`, `cluster`, `upstream` or `other`.
     #[schema(example = "access")]
     pub role: String,
-    /// For an access interface, its port number, which is the same on every node; the first one where groups share it.
+    /// Port number of an access interface, the same on every node. If groups share the interface, the first of its port
+    /// numbers.
     #[serde(skip_serializing_if = "Option::is_none", default)]
     pub port: Option<u16>,
-    /// For an access interface, its redundancy group; several share it by VLAN, and stand here with commas.
+    /// Redundancy group of an access interface; comma-separated if several share it by VLAN.
     #[serde(skip_serializing_if = "Option::is_none", default)]
     pub group: Option<String>,
-    /// `up` with carrier, `down` without, `disabled` when switched off.
+    /// `up` with carrier, `down` without, `disabled` if administratively down.
     #[schema(example = "up")]
     pub status: String,
-    /// Ethernet address.
+    /// MAC address.
     pub mac: Option<String>,
-    /// Largest packet, in octets.
+    /// MTU in bytes.
     pub mtu: u32,
     /// First IPv4 address with prefix length.
     pub ipv4: Option<String>,
@@ -35,38 +36,38 @@ pub struct Interface {
     pub ipv6: Option<String>,
     /// All addresses with prefix length.
     pub addresses: Vec<String>,
-    /// Octets received since the interface was made.
+    /// Bytes received since the interface was created.
     pub bytes_in: u64,
-    /// Octets sent.
+    /// Bytes sent.
     pub bytes_out: u64,
     /// Packets received.
     pub packets_in: u64,
     /// Packets sent.
     pub packets_out: u64,
-    /// Faulty packets received.
+    /// Receive errors.
     pub errors_in: u64,
-    /// Packets that could not be sent.
+    /// Transmit errors.
     pub errors_out: u64,
 }
 
-/// All interfaces of the node that answers.
+/// All interfaces of the responding node.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct InterfaceList {
-    /// The node.
+    /// Node name.
     pub node: String,
-    /// By number.
+    /// Interfaces, sorted by index.
     pub interfaces: Vec<Interface>,
-    /// How many.
+    /// Number of entries.
     pub count: usize,
 }
 
-/// VLAN tags in use on an access port. Tandem makes no device for them: sessions are entries of a map.
+/// VLAN or QinQ tags in use on an access port. They have no network device: sessions are entries in an eBPF map.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, ToSchema)]
 pub struct VlanInterface {
     /// Port and tags, outer first.
     #[schema(example = "port1.200.20")]
     pub name: String,
-    /// The port on the node that answers; the port's number where it has none.
+    /// Linux name of the port on the responding node, or the port number if the node lacks it.
     #[schema(example = "eth1")]
     pub trunk_interface: String,
     /// Outer tag, 0 for none.
@@ -75,36 +76,36 @@ pub struct VlanInterface {
     pub inner: u16,
     /// The redundancy group.
     pub group: String,
-    /// Sessions with these tags.
+    /// Number of sessions with these tags.
     pub sessions: usize,
 }
 
 /// All VLAN tags in use.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct VlanList {
-    /// By name.
+    /// Entries, sorted by name.
     pub vlans: Vec<VlanInterface>,
-    /// How many.
+    /// Number of entries.
     pub count: usize,
 }
 
-/// The same under AthenaBNG's name for it.
+/// VLAN tags in use, under AthenaBNG's field names.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct DemuxState {
-    /// By name.
+    /// Entries, sorted by name.
     pub interfaces: Vec<VlanInterface>,
-    /// How many.
+    /// Number of entries.
     pub count: usize,
 }
 
-/// How subscribers are told apart.
+/// Subscriber demultiplexing configuration.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct DemuxConfig {
-    /// Always true: sessions are keyed by port, tags and Ethernet address.
+    /// Always true: sessions are keyed by port, VLAN tags and MAC address.
     pub enabled: bool,
-    /// One for each access port of the node that answers.
+    /// One profile for each access port of the responding node.
     pub profiles: Vec<DemuxProfile>,
-    /// How many.
+    /// Number of entries.
     pub count: usize,
 }
 
@@ -114,44 +115,44 @@ pub struct DemuxProfile {
     /// Port number.
     #[schema(example = "port1")]
     pub name: String,
-    /// Linux name.
+    /// Linux interface name.
     pub trunk_interface: String,
     /// The redundancy group.
     pub group: String,
-    /// Outer tags that are served: all.
+    /// Accepted outer tags (S-tags); always all.
     #[schema(example = "0-4094")]
     pub stag_range: String,
-    /// Inner tags that are served: all.
+    /// Accepted inner tags (C-tags); always all.
     #[schema(example = "0-4094")]
     pub ctag_range: String,
-    /// Tag protocols that are understood.
+    /// Supported tag protocols.
     pub stag_protocols: Vec<String>,
     /// `pppoe`, `dhcp`.
     pub services: Vec<String>,
 }
 
-/// A page of sessions.
+/// Pagination of a session list.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 #[serde(deny_unknown_fields)]
 pub struct PageQuery {
-    /// At most so many sessions, 1 to 1000; 100 when absent.
+    /// Maximum number of sessions, 1 to 1000; default 100.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[param(minimum = 1, maximum = 1000)]
     pub limit: Option<u32>,
-    /// Only sessions with a larger id: the `next` of the page before.
+    /// Return only sessions with a greater ID; use `next` of the previous page.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[param(value_type = Option<u64>)]
     pub after: Option<SessionId>,
 }
 
 impl PageQuery {
-    /// The limit when the caller names none.
+    /// Default page size.
     pub const LIMIT_DEFAULT: u32 = 100;
-    /// The largest page.
+    /// Maximum page size.
     pub const LIMIT_MAX: u32 = 1000;
 
-    /// How many sessions the caller wants at most.
+    /// Returns the page size.
     #[must_use]
     pub fn limit(&self) -> usize {
         let limit = self.limit.unwrap_or(Self::LIMIT_DEFAULT).clamp(1, Self::LIMIT_MAX);
@@ -159,10 +160,10 @@ impl PageQuery {
     }
 }
 
-/// A session with a rate.
+/// A rate-limited session.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ShapedSession {
-    /// Its id.
+    /// Unique ID.
     #[schema(value_type = u64)]
     pub id: SessionId,
     /// `PPPoE` or `DHCP`.
@@ -170,41 +171,42 @@ pub struct ShapedSession {
     pub session_type: SessionType,
     /// PPP user, or the MAC address for DHCP.
     pub username: String,
-    /// Access port and tags.
+    /// Access port and VLAN tags.
     pub interface: String,
-    /// Rate towards the subscriber in bits per second, 0 for unlimited.
+    /// Download rate in bits per second; 0 is unlimited.
     pub rate_down: u64,
-    /// Rate from the subscriber in bits per second, 0 for unlimited.
+    /// Upload rate in bits per second; 0 is unlimited.
     pub rate_up: u64,
-    /// `cake`, `htb` or `policer`, as the kernel of the node that answers has it; `none` where it has no such session.
+    /// `cake`, `htb` or `policer`, as programmed in the responding node's kernel; `none` if the session is not
+    /// programmed there.
     pub shaper: String,
     /// Name of the overhead profile.
     pub overhead_profile: String,
 }
 
-/// Sessions with a rate.
+/// Rate-limited sessions.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ShapedList {
-    /// In order of their ids.
+    /// Entries, sorted by ID.
     pub sessions: Vec<ShapedSession>,
-    /// How many are on this page.
+    /// Number of entries on this page.
     pub count: usize,
-    /// Pass it as `after` to get the next page.
+    /// Cursor for the next page; pass it as `after`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(value_type = Option<u64>)]
     pub next: Option<SessionId>,
 }
 
-/// What is counted against a rate.
+/// An overhead profile: the per-packet overhead counted against a rate.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct OverheadProfile {
-    /// Its name.
+    /// Name.
     pub name: String,
-    /// Octets that each packet counts more than its IP length.
+    /// Bytes added to each packet's IP length.
     pub overhead: u32,
-    /// Octets that a packet counts at least.
+    /// Minimum packet size counted, in bytes.
     pub mpu: u32,
-    /// `atm` for lines that carry cells of 53 octets with 48 of a frame, `ptm` for those that carry 65 octets for 64.
+    /// Line encoding: `atm` (48 payload bytes per 53-byte cell) or `ptm` (64/65 encoding).
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub encoding: Option<String>,
 }
@@ -212,13 +214,13 @@ pub struct OverheadProfile {
 /// All overhead profiles.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct OverheadList {
-    /// By name.
+    /// Entries, sorted by name.
     pub profiles: Vec<OverheadProfile>,
-    /// How many.
+    /// Number of entries.
     pub count: usize,
 }
 
-/// A route of the kernel.
+/// A kernel route.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct RouteInfo {
     /// `default`, an address, or a network.
@@ -230,7 +232,7 @@ pub struct RouteInfo {
     pub gateway: Option<String>,
     /// Interface.
     pub interface: Option<String>,
-    /// Who made it.
+    /// Routing protocol that installed the route.
     pub protocol: Option<String>,
     /// Metric.
     pub metric: Option<u32>,
@@ -238,43 +240,43 @@ pub struct RouteInfo {
     pub table: String,
 }
 
-/// Routes of the node that answers.
+/// Routes of the responding node.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct RouteList {
-    /// The node.
+    /// Node name.
     pub node: String,
     /// IPv4, then IPv6; at most 10,000.
     pub routes: Vec<RouteInfo>,
-    /// How many.
+    /// Number of entries.
     pub count: usize,
 }
 
-/// BGP of FRR on the node that answers.
+/// BGP status from FRR on the responding node.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct BgpStatus {
-    /// The node.
+    /// Node name.
     pub node: String,
-    /// FRR answered.
+    /// Whether FRR responded.
     pub running: bool,
-    /// Why it did not, and what to do.
+    /// Reason why FRR did not respond, with advice.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reason: Option<String>,
     /// Router id.
     pub router_id: Option<String>,
-    /// Own AS.
+    /// Local AS number.
     pub local_as: Option<u32>,
     /// Neighbours, by address.
     pub neighbors: Vec<BgpNeighborInfo>,
-    /// How many.
+    /// Number of entries.
     pub count: usize,
 }
 
 /// A BGP neighbour.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct BgpNeighborInfo {
-    /// Its address.
+    /// Neighbour address.
     pub address: String,
-    /// Its AS.
+    /// Remote AS number.
     pub remote_as: u32,
     /// `Established`, `Active`, …
     pub state: String,
@@ -286,20 +288,20 @@ pub struct BgpNeighborInfo {
     pub prefixes_sent: u64,
 }
 
-/// A session behind NAT.
+/// A session behind CGNAT.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct CgnatSession {
-    /// Its id.
+    /// Unique ID.
     #[schema(value_type = u64)]
     pub id: SessionId,
     /// PPP user, or the MAC address for DHCP.
     pub username: String,
-    /// Its pool.
+    /// Address pool.
     pub pool: String,
-    /// The address that it has.
+    /// Private address.
     #[schema(value_type = String, format = Ipv4)]
     pub private_ip: Ipv4Addr,
-    /// The address that it is seen with.
+    /// Public address.
     #[schema(value_type = String, format = Ipv4)]
     pub public_ip: Ipv4Addr,
     /// First port of its block.
@@ -308,45 +310,45 @@ pub struct CgnatSession {
     pub last_port: u16,
 }
 
-/// Sessions behind NAT.
+/// Sessions behind CGNAT.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct CgnatList {
-    /// In order of their ids.
+    /// Entries, sorted by ID.
     pub sessions: Vec<CgnatSession>,
-    /// How many are on this page.
+    /// Number of entries on this page.
     pub count: usize,
-    /// Pass it as `after` to get the next page.
+    /// Cursor for the next page; pass it as `after`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(value_type = Option<u64>)]
     pub next: Option<SessionId>,
 }
 
-/// How many sessions are behind NAT, and how full it is.
+/// CGNAT session counts and utilisation.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct CgnatStats {
-    /// Sessions behind NAT.
+    /// Number of sessions behind CGNAT.
     pub cgnat: u64,
-    /// Sessions with a public address.
+    /// Number of sessions with a public address.
     pub public: u64,
-    /// Pools with NAT.
+    /// Pools with CGNAT.
     pub pools: Vec<CgnatPool>,
-    /// How many.
+    /// Number of entries.
     pub count: usize,
 }
 
-/// A pool behind NAT.
+/// CGNAT utilisation of a pool.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct CgnatPool {
-    /// Its name.
+    /// Name.
     pub name: String,
     /// First and last public address.
     #[schema(example = "203.0.113.0-203.0.113.63")]
     pub public: String,
-    /// Ports of one block.
+    /// Number of ports per block.
     pub ports_per_block: u16,
-    /// Port blocks in all.
+    /// Total number of port blocks.
     pub blocks: u64,
-    /// Port blocks in use, by all pools with these public addresses.
+    /// Number of port blocks in use by all pools that share these public addresses.
     pub used: u64,
 }
 
@@ -354,45 +356,45 @@ pub struct CgnatPool {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct DisconnectByInterface {
-    /// A port, or a port with tags, as in `interface` of a session: all sessions there, and those with further tags.
+    /// A port, optionally with VLAN tags, as in a session's `interface`. Sessions with additional inner tags match too.
     #[schema(example = "port1.200")]
     pub interface: String,
 }
 
-/// Answer to it.
+/// Result of disconnecting by interface.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct DisconnectedMany {
-    /// What was asked for.
+    /// The requested interface.
     pub interface: String,
-    /// The sessions that were ended.
+    /// IDs of the terminated sessions.
     #[schema(value_type = Vec<u64>)]
     pub ids: Vec<SessionId>,
-    /// How many.
+    /// Number of entries.
     pub count: usize,
 }
 
-/// How the node that answers is.
+/// Health of the responding node.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct SystemHealth {
     /// `ok`, `degraded` or `uninitialised`.
     pub status: super::HealthStatus,
-    /// The node.
+    /// Node name.
     pub node: String,
-    /// The leader, if one is known.
+    /// Name of the Raft leader, if known.
     pub leader: Option<String>,
     /// Seconds since the daemon started.
     pub uptime_s: u64,
-    /// Sessions of the cluster.
+    /// Number of sessions in the cluster.
     pub sessions: u64,
     /// Last applied revision.
     pub revision: u64,
-    /// Everything up to here is in the kernel; absent on a witness.
+    /// Last revision programmed into the kernel; absent on a witness.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub programmed: Option<u64>,
-    /// Why this node would own no group now.
+    /// Reason why this node is not eligible to be active for any group.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub unfit: Option<String>,
-    /// Groups that this node serves.
+    /// Groups for which this node is active.
     pub serving: Vec<String>,
     /// Time zone of the site, `system.timezone` of the configuration; empty for UTC.
     #[serde(default)]

@@ -1,65 +1,66 @@
-//! The time service, in the words of AiFw.
+//! NTP in the AiFw dialect.
 
 use super::config::{TimeConfig, TimeSourceConfig};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-/// The time service of the node that answers.
+/// NTP status of the responding node.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct TimeStatus {
-    /// The node that answered.
+    /// Name of the responding node.
     pub node: String,
-    /// Whether chrony runs there.
+    /// Whether chrony is running.
     pub running: bool,
-    /// Its version; empty when the Debian package chrony is missing.
+    /// Version of chrony; empty if the Debian package is not installed.
     pub version: String,
-    /// Servers that are asked.
+    /// Number of enabled sources.
     pub sources_count: usize,
-    /// Whether it knows the time.
+    /// Whether the clock is synchronised.
     pub synchronised: bool,
-    /// How many steps away it is from a reference clock; absent while it does not know the time.
+    /// NTP stratum; absent while unsynchronised.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub stratum: Option<u8>,
-    /// The source that it goes by.
+    /// The selected source.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reference: Option<String>,
-    /// By how many milliseconds the machine's clock is ahead of the time.
+    /// Clock offset in milliseconds; positive if the host's clock is ahead.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub offset_ms: Option<f64>,
-    /// Why it does not run, or not as it should.
+    /// Reason why the service is not running or is degraded.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub problem: Option<String>,
 }
 
-/// Settings of the time service, the same on all data nodes. What a change leaves out stays.
+/// NTP settings for all data nodes. Absent fields are unchanged.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct TimeSettings {
-    /// Whether every data node runs it.
+    /// Run chrony on every data node.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub enabled: Option<bool>,
-    /// Keep the machines' clocks right.
+    /// Adjust the system clocks.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub clock_discipline: Option<bool>,
-    /// A clock that is wrong by more when the service starts is set at once, in milliseconds.
+    /// At startup, step the clock if its offset exceeds this many milliseconds.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub clock_step_threshold_ms: Option<u32>,
-    /// Later errors beyond this are believed only when they last, in milliseconds.
+    /// After startup, ignore offsets above this many milliseconds unless they persist.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub clock_panic_threshold_ms: Option<u32>,
-    /// Answer subscribers at their gateways, and the members of the cluster.
+    /// Serve NTP to subscribers on their gateway addresses, and to cluster nodes.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub ntp_enabled: Option<bool>,
-    /// Answers to one client per second; 0 is unlimited.
+    /// Maximum responses per second per client; 0 is unlimited.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub ntp_rate_limit: Option<u32>,
-    /// Answers that a client gets at once before that counts.
+    /// Number of responses that a client may get in a burst before the rate limit applies.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub ntp_rate_burst: Option<u8>,
-    /// Other networks that may ask.
+    /// Additional client networks.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub allowed: Option<Vec<String>>,
-    /// The stratum that clients are told while no source answers; 0 tells them that the time is unknown.
+    /// Stratum at which to serve the local clock while no source is reachable. With 0, clients are served as
+    /// unsynchronised.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub local_stratum: Option<u8>,
 }
@@ -80,36 +81,37 @@ impl From<&TimeConfig> for TimeSettings {
     }
 }
 
-/// A server that the nodes ask for the time.
+/// An upstream NTP server.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct TimeSource {
     /// Its key in `time.sources` of the configuration.
     pub id: String,
-    /// Its name or IP address.
+    /// Host name or IP address.
     #[schema(example = "ntp.example.net")]
     pub address: String,
-    /// Whether it is asked by NTS.
+    /// Whether the server is authenticated with NTS.
     pub nts: bool,
-    /// Shortest time between two questions, in seconds as a power of 2.
+    /// Minimum polling interval, as log2 of seconds.
     pub min_poll: u8,
-    /// Longest time between two questions, likewise.
+    /// Maximum polling interval, as log2 of seconds.
     pub max_poll: u8,
-    /// Whether it is asked.
+    /// Whether the source is used.
     pub enabled: bool,
-    /// What the node that answers makes of it: `selected`, `combined`, `spare`, `wrong`, `unstable` or `silent`; absent when it does not ask.
+    /// State on the responding node: `selected`, `combined`, `spare`, `wrong`, `unstable` or `silent`; absent if the
+    /// node does not poll it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(example = "selected")]
     pub state: Option<String>,
-    /// Its stratum, once it has answered.
+    /// Stratum of the source, once it has responded.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub stratum: Option<u8>,
-    /// By how many milliseconds the machine's clock was ahead of it.
+    /// Last measured offset in milliseconds; positive if the host's clock was ahead.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub offset_ms: Option<f64>,
 }
 
 impl TimeSource {
-    /// One of the configuration, of which nothing else is known.
+    /// Creates an entry from the configuration, without runtime state.
     #[must_use]
     pub fn new(id: &str, config: &TimeSourceConfig) -> Self {
         let TimeSourceConfig { address, nts, min_poll, max_poll, enabled } = config.clone();
@@ -119,11 +121,11 @@ impl TimeSource {
     }
 }
 
-/// The servers that the nodes ask.
+/// The upstream NTP servers.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct TimeSourceList {
-    /// By id.
+    /// Entries, sorted by ID.
     pub sources: Vec<TimeSource>,
-    /// How many.
+    /// Number of entries.
     pub count: usize,
 }

@@ -1,4 +1,4 @@
-//! Maintenance of the cluster: drain, lead, backup, recovery.
+//! Cluster maintenance: drain, leadership transfer, backup and recovery.
 
 use model::{ClusterId, NodeId, Revision, Secret};
 use serde::{Deserialize, Serialize};
@@ -6,117 +6,117 @@ use std::fs::File;
 use std::io::{self, Read as _};
 use utoipa::{IntoParams, ToSchema};
 
-/// Begins or ends the maintenance of a member.
+/// Drains a node for maintenance, or ends the drain.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct DrainRequest {
-    /// Whether it is in maintenance from now on.
+    /// `true` to drain the node, `false` to return it to service.
     pub drained: bool,
 }
 
-/// A member whose maintenance began or ended.
+/// Result of draining a node or ending its drain.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Drained {
-    /// Its id.
+    /// Unique ID.
     #[schema(value_type = u64)]
     pub id: NodeId,
-    /// Its name.
+    /// Name.
     pub name: String,
-    /// Whether it is in maintenance.
+    /// Whether the node is drained.
     pub drained: bool,
-    /// Groups that it owned at that moment: they go to others now.
+    /// Groups for which the node was active; they now fail over to other nodes.
     pub owns: Vec<String>,
 }
 
-/// A learner that votes now.
+/// A learner that was promoted to voter.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Promoted {
-    /// Its id.
+    /// Unique ID.
     #[schema(value_type = u64)]
     pub id: NodeId,
-    /// Its name.
+    /// Name.
     pub name: String,
 }
 
-/// Asks for another Raft leader.
+/// Request to transfer Raft leadership.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct LeaderRequest {
-    /// Name of the node that shall lead; the best one when absent.
+    /// Name of the new leader; default: the best candidate.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub to: Option<String>,
 }
 
-/// The lead went to another node.
+/// Result of a leadership transfer.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct LeaderMoved {
-    /// Who led before.
+    /// Previous leader.
     pub from: Option<String>,
-    /// Who leads now.
+    /// New leader.
     pub to: String,
 }
 
-/// Asks for a backup.
+/// Backup request.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct BackupRequest {
-    /// What the backup is encrypted with: `tandem-backup-key-1:` and 64 hexadecimal digits of the caller's choice. No node
-    /// keeps it.
+    /// Encryption key: `tandem-backup-key-1:` followed by 64 hexadecimal digits of the caller's choice. No node stores
+    /// it.
     #[schema(value_type = String)]
     pub key: Secret,
 }
 
 impl BackupRequest {
-    /// A key that nobody has had before.
+    /// Generates a random backup key.
     ///
     /// # Errors
-    /// When `/dev/urandom` cannot be read.
+    /// If `/dev/urandom` cannot be read.
     pub fn new_key() -> io::Result<Secret> {
-        let mut octets = [0_u8; 32];
-        File::open("/dev/urandom")?.read_exact(&mut octets)?;
-        Ok(Secret::new(format!("tandem-backup-key-1:{}", hex::encode(octets))))
+        let mut bytes = [0_u8; 32];
+        File::open("/dev/urandom")?.read_exact(&mut bytes)?;
+        Ok(Secret::new(format!("tandem-backup-key-1:{}", hex::encode(bytes))))
     }
 }
 
-/// The first line of a backup, in JSON. What follows it is encrypted.
+/// Backup header: the first line of the file, in JSON. The rest is encrypted.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct BackupInfo {
-    /// [`BackupInfo::FORMAT`].
+    /// File format identifier: `tandem-backup-1`.
     pub format: String,
-    /// The cluster.
+    /// Cluster ID.
     #[schema(value_type = String)]
     pub cluster_id: ClusterId,
-    /// The state is that of this revision.
+    /// Revision of the backed-up state.
     #[schema(value_type = u64)]
     pub revision: Revision,
     /// Version of the daemon that wrote it.
     pub version: String,
-    /// The cluster's time, in seconds since 1970.
+    /// Creation time in cluster time (Unix seconds).
     pub created_at: u64,
-    /// Octets after the first line.
-    pub octets: u64,
-    /// SHA-256 of them, in hexadecimal.
+    /// Size in bytes of the data after the header.
+    pub bytes: u64,
+    /// SHA-256 of that data, in hexadecimal.
     pub sha256: String,
 }
 
 impl BackupInfo {
-    /// Names the form of the file.
+    /// Identifier of the current file format.
     pub const FORMAT: &str = "tandem-backup-1";
-    /// The longest first line, in octets.
+    /// Maximum length of the header line, in bytes.
     pub const LINE_OCTETS_MAX: usize = 4096;
 
-    /// Reads the first line of a backup.
+    /// Parses the header line of a backup.
     ///
     /// # Errors
-    /// Why the text is none.
+    /// A message if the line is not a header of the supported format.
     pub fn parse(line: &str) -> Result<Self, String> {
         let info: Self =
-            serde_json::from_str(line).map_err(|_| "this is no backup of Tandem".to_owned())?;
+            serde_json::from_str(line).map_err(|_| "this is not a Tandem backup".to_owned())?;
         if info.format == Self::FORMAT {
             Ok(info)
         } else {
             Err(format!(
-                "a backup of format {:?}; this version reads {}",
+                "the backup has format {:?}, but this version reads {}",
                 info.format,
                 Self::FORMAT
             ))
@@ -124,60 +124,60 @@ impl BackupInfo {
     }
 }
 
-/// How a backup is restored.
+/// Restore options.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, IntoParams)]
 #[serde(deny_unknown_fields)]
 #[into_params(parameter_in = Query)]
 pub struct RestoreQuery {
-    /// Go on though members of the old cluster still answer. Two clusters then serve the same subscribers.
+    /// Proceed even if members of the old cluster still respond. Two clusters then serve the same subscribers.
     #[serde(default)]
     pub force: bool,
 }
 
-/// A cluster that was made from a backup.
+/// A cluster restored from a backup.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Restored {
-    /// The new cluster.
+    /// ID of the new cluster.
     #[schema(value_type = String)]
     pub cluster_id: ClusterId,
-    /// The cluster of the backup.
+    /// ID of the cluster that was backed up.
     #[schema(value_type = String)]
     pub former_id: ClusterId,
-    /// The id of this first node.
+    /// ID of this first node.
     #[schema(value_type = u64)]
     pub node_id: NodeId,
-    /// SHA-256 of the new authority's certificate, in hexadecimal, for clients to pin.
+    /// SHA-256 fingerprint of the new CA certificate, in hexadecimal, for clients to pin.
     pub ca_fingerprint: String,
-    /// Sessions that the backup held.
+    /// Number of sessions in the backup.
     pub sessions: u64,
 }
 
-/// Makes the asked node the only member of its cluster.
+/// Forced recovery: makes the responding node the only member of its cluster.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct RecoverRequest {
-    /// The cluster's id, typed by whoever is sure that the other members are gone for ever.
+    /// The cluster ID, as confirmation that the other members are permanently lost.
     #[schema(value_type = String)]
     pub cluster_id: ClusterId,
 }
 
-/// The node begins anew and restarts for it.
+/// Recovery has been accepted; the node restarts to complete it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Recovering {
-    /// Its name.
+    /// Node name.
     pub node: String,
-    /// The newest revision that it has.
+    /// Latest revision on the node.
     #[schema(value_type = u64)]
     pub revision: Revision,
-    /// Members that are written off.
+    /// Members that are declared lost.
     pub lost: Vec<String>,
 }
 
-/// Lets a node without a usable store come back.
+/// Request to rejoin the cluster after the node has lost its store.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct RejoinRequest {
-    /// A join token with `replace`; needed only when the node is no member any more.
+    /// A join token created with `replace`; required only if the node has been removed from the cluster.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(value_type = Option<String>)]
     pub token: Option<Secret>,

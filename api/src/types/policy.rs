@@ -1,4 +1,4 @@
-//! IPoE subscribers and whether they are allowed, bans, and sources that wait to be let in.
+//! IPoE access policy: allowed subscribers, bindings, bans and unknown hosts awaiting authorisation.
 
 use super::SessionType;
 use model::{BanScope, Ipv4Net, MacAddr, Revision, SessionId};
@@ -6,78 +6,77 @@ use serde::{Deserialize, Serialize};
 use std::net::Ipv4Addr;
 use utoipa::ToSchema;
 
-/// An IPoE subscriber: a static one, whose address an operator fixed, or a DHCP client.
+/// An IPoE subscriber: static or DHCP.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct IpoeSubscriber {
-    /// Its address.
+    /// IP address.
     #[schema(value_type = String, format = Ipv4)]
     pub ip_address: Ipv4Addr,
     /// `Static` or `DHCP`.
     #[serde(rename = "type")]
     pub session_type: SessionType,
-    /// The id of its session; absent while a DHCP client has no lease.
+    /// Session ID; absent while a DHCP client has no lease.
     #[schema(value_type = Option<u64>)]
     pub id: Option<SessionId>,
-    /// The redundancy group that serves it.
+    /// Redundancy group.
     pub group: String,
-    /// Whether its packets pass; else they are dropped both ways.
+    /// Whether its traffic is forwarded; otherwise it is dropped in both directions.
     pub allowed: bool,
-    /// The only MAC address that may use the address, if one is bound to it. A lease binds the client's.
+    /// The only MAC address that may use this IP address, if bound. A DHCP lease binds the client's.
     #[schema(value_type = Option<String>)]
     pub bound_mac: Option<MacAddr>,
-    /// The only access port with VLAN tags on which the address may be used, if it is bound to one. A lease
-    /// binds the client's.
+    /// The only access port and VLAN tags on which this address may be used, if bound. A DHCP lease binds the client's.
     #[serde(default)]
     #[schema(example = "port1.200")]
     pub bound_interface: Option<String>,
-    /// The MAC address it was heard from last, or is bound to; absent while neither is known.
+    /// Last seen or bound MAC address; absent if neither is known.
     #[schema(value_type = Option<String>)]
     pub mac_address: Option<MacAddr>,
-    /// Access port and VLAN tags on which it was heard last.
+    /// Access port and VLAN tags on which it was last seen.
     #[schema(example = "port1.200")]
     pub interface: Option<String>,
-    /// Rate towards the subscriber in bits per second, 0 for unlimited.
+    /// Download rate in bits per second; 0 is unlimited.
     pub rate_down: u64,
-    /// Rate from the subscriber in bits per second, 0 for unlimited.
+    /// Upload rate in bits per second; 0 is unlimited.
     pub rate_up: u64,
-    /// Packets from the subscriber, as the node that answers knows them.
+    /// Packets from the subscriber, as known to the responding node.
     pub packets_in: u64,
-    /// `active`, `disallowed`, or `unseen` until it was heard or has a lease.
+    /// `active`, `disallowed`, or `unseen` until it sends traffic or has a lease.
     #[schema(example = "active")]
     pub state: String,
-    /// Its version, for `If-Match`.
+    /// Version for `If-Match`.
     #[serde(default)]
     #[schema(value_type = u64)]
     pub revision: Revision,
 }
 
-/// IPoE subscribers in order of their addresses.
+/// IPoE subscribers, sorted by address.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct IpoeSubscriberList {
-    /// All of them.
+    /// The subscribers.
     pub subscribers: Vec<IpoeSubscriber>,
-    /// How many.
+    /// Number of entries.
     pub count: usize,
 }
 
-/// Whether the packets of a subscriber pass.
+/// Allows or blocks a subscriber's traffic.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct AllowedRequest {
-    /// `true` also makes an unknown address of an IPoE network a static subscriber.
+    /// `true` for an unknown address in an IPoE network also creates a static subscriber.
     pub allowed: bool,
 }
 
-/// The MAC address that an address is bound to.
+/// Binds an IP address to a MAC address.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct BindRequest {
-    /// Six octets.
+    /// MAC address.
     #[schema(value_type = String, example = "02:00:00:00:00:01")]
     pub mac: MacAddr,
 }
 
-/// The access line that an address is bound to.
+/// Binds an IP address to an access line.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct BindLineRequest {
@@ -86,37 +85,37 @@ pub struct BindLineRequest {
     pub interface: String,
 }
 
-/// A static subscriber that is no more.
+/// A removed static subscriber.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct RemovedStatic {
-    /// Its address.
+    /// IP address.
     #[schema(value_type = String, format = Ipv4)]
     pub ip_address: Ipv4Addr,
 }
 
-/// A network whose packets are dropped, as source and as destination.
+/// A banned network. Packets from and to it are dropped.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct BanInfo {
-    /// The network; a single address is one of 32 bits.
+    /// The network; a single address is a /32.
     #[schema(value_type = String, example = "198.51.100.0/24")]
     pub network: Ipv4Net,
     /// `all` of its packets, or only `icmp`.
     #[schema(value_type = String, example = "all")]
     pub scope: BanScope,
-    /// Since when, in seconds since 1970.
+    /// Start of the ban (Unix seconds).
     pub since: u64,
 }
 
-/// Bans in order of their networks.
+/// Bans, sorted by network.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct BanList {
-    /// All of them.
+    /// The bans.
     pub bans: Vec<BanInfo>,
-    /// How many.
+    /// Number of entries.
     pub count: usize,
 }
 
-/// A ban that was put on or lifted.
+/// Result of adding or lifting a ban.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct BanChanged {
     /// The network.
@@ -125,34 +124,34 @@ pub struct BanChanged {
     /// `all` of its packets, or only `icmp`.
     #[schema(value_type = String, example = "all")]
     pub scope: BanScope,
-    /// Whether the ban is in force now.
+    /// Whether the ban is now active.
     pub banned: bool,
 }
 
-/// A source in an IPoE network that belongs to no session.
+/// An unknown host: a source address in an IPoE network that belongs to no session.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct WaitingSource {
-    /// Its source address.
+    /// Source address.
     #[schema(value_type = String, format = Ipv4)]
     pub ip_address: Ipv4Addr,
-    /// Its Ethernet address.
+    /// MAC address.
     #[schema(value_type = String)]
     pub mac_address: MacAddr,
-    /// Access port and VLAN tags on which it was heard last.
+    /// Access port and VLAN tags on which it was last seen.
     pub interface: String,
-    /// The redundancy group whose owner heard it.
+    /// Redundancy group whose active node saw it.
     pub group: String,
-    /// When it was heard first, in seconds since 1970.
+    /// First seen (Unix seconds).
     pub first_seen: u64,
-    /// When it was heard last, in seconds since 1970.
+    /// Last seen (Unix seconds).
     pub last_seen: u64,
 }
 
-/// Sources that wait, by group and address.
+/// Unknown hosts awaiting authorisation, sorted by group and address.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct WaitingList {
-    /// All of them.
+    /// The hosts.
     pub sources: Vec<WaitingSource>,
-    /// How many.
+    /// Number of entries.
     pub count: usize,
 }

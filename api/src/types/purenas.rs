@@ -1,4 +1,4 @@
-//! Answers of the PureNAS dialect. Their shapes are those of its clients, not ours.
+//! Responses of the PureNAS dialect, in the formats that its clients expect.
 
 use super::policy::{IpoeSubscriber, WaitingSource};
 use serde::ser::SerializeSeq as _;
@@ -9,26 +9,26 @@ use utoipa::ToSchema;
 /// One subscriber of `getall`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct PureNasSubscriber {
-    /// Its address.
+    /// IP address.
     pub ip: String,
-    /// `ACTIVE` when its packets pass, else `INACTIVE`.
+    /// `ACTIVE` if its traffic is forwarded, otherwise `INACTIVE`.
     #[schema(example = "ACTIVE")]
     pub state: String,
-    /// Its MAC address, when it is known.
+    /// MAC address, if known.
     pub mac: Option<String>,
-    /// Rate towards it: `100 Mbit`, `512 Kbit` or `unlimited`.
+    /// Download rate: `100 Mbit`, `512 Kbit` or `unlimited`.
     #[schema(example = "100 Mbit")]
     pub ratedown: String,
-    /// Rate from it, in the same form.
+    /// Upload rate, in the same format.
     #[schema(example = "50 Mbit")]
     pub rateup: String,
-    /// Packets from it; `null` when it is not shaped.
+    /// Packets from the subscriber; `null` if it has no rate limit.
     pub hits: Option<u64>,
-    /// `R` when it was heard or has a lease, `S` behind it when a MAC address is bound, as each lease does.
+    /// `R` if it has been seen or has a lease, followed by `S` if a MAC address is bound, as with every lease.
     pub flag: String,
 }
 
-/// All subscribers by address. A table without any is `[]`, as clients of the dialect expect.
+/// All subscribers by address. An empty table is `[]`, as PureNAS clients expect.
 #[derive(Clone, Debug, Default, PartialEq, Eq, ToSchema)]
 pub struct PureNasSubscribers(pub BTreeMap<String, PureNasSubscriber>);
 
@@ -41,80 +41,80 @@ impl Serialize for PureNasSubscribers {
     }
 }
 
-/// What became of an action: `== … ==`, or `Error: …` with `success` false.
+/// Result of an action: `== … ==`, or `Error: …` with `success` false.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct PureNasOutput {
-    /// Whether it was done.
+    /// Whether the action succeeded.
     pub success: bool,
-    /// In words.
+    /// Result message.
     #[schema(example = "== Added 172.16.0.4 to allowed_clients set ==")]
     pub output: String,
 }
 
-/// A request that was not looked at: no key, or an argument that cannot be read.
+/// A rejected request: a missing key or an invalid argument.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct PureNasError {
-    /// In words.
+    /// Error message.
     #[schema(example = "Invalid API key")]
     pub error: String,
 }
 
-/// One source that waits.
+/// An unknown host awaiting authorisation.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct PureNasWaiting {
-    /// Its address.
+    /// IP address.
     pub ip: String,
-    /// Its MAC address; empty when it is not known.
+    /// MAC address; empty if unknown.
     pub mac: String,
 }
 
-/// The sources that wait.
+/// Unknown hosts awaiting authorisation.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct PureNasWaitingList {
     /// Always true.
     pub success: bool,
-    /// All of them.
+    /// The hosts.
     pub waitauth: Vec<PureNasWaiting>,
 }
 
-/// The processor of a node.
+/// The CPU of a node.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct CpuInfo {
-    /// Its model.
+    /// CPU model.
     pub name: String,
-    /// Logical processors.
+    /// Number of logical CPUs.
     pub cores: u32,
 }
 
-/// The memory of a node, in octets.
+/// The memory of a node, in bytes.
 #[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct MemoryInfo {
-    /// All of it.
+    /// Total memory.
     pub total: u64,
-    /// What programs may still get.
+    /// Available memory.
     pub free: u64,
-    /// The rest.
+    /// Total minus available memory.
     pub used: u64,
-    /// Share that is used, in percent.
+    /// Used memory in percent.
     pub used_percent: f64,
-    /// Share that is free, in percent.
+    /// Available memory in percent.
     pub free_percent: f64,
 }
 
-/// Time since the node was started.
+/// Uptime of a node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct UptimeInfo {
-    /// All of it in seconds.
+    /// Total uptime in seconds.
     pub seconds: u64,
     /// Whole days.
     pub days: u64,
-    /// Whole hours beside the days.
+    /// Remaining whole hours.
     pub hours: u64,
-    /// Whole minutes beside the hours.
+    /// Remaining whole minutes.
     pub minutes: u64,
 }
 
-/// Load averages; 100 percent is one runnable task for each processor.
+/// Load averages; 100 percent is one runnable task per CPU.
 #[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct LoadInfo {
     /// Over one minute.
@@ -123,7 +123,7 @@ pub struct LoadInfo {
     pub la5: f64,
     /// Over 15 minutes.
     pub la15: f64,
-    /// As `load_percent1`.
+    /// Same as `load_percent1`.
     pub load_percent: f64,
     /// Over one minute, in percent.
     pub load_percent1: f64,
@@ -135,7 +135,7 @@ pub struct LoadInfo {
     pub load_avg_percent: f64,
 }
 
-/// The machine of the node that answers.
+/// The host of the responding node.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct HostInfo {
     /// Operating system.
@@ -152,17 +152,17 @@ pub struct HostInfo {
     pub machine_arch: String,
     /// Always empty: there is no PHP. Clients expect the key.
     pub php_version: String,
-    /// Processor.
+    /// CPU.
     pub cpu: CpuInfo,
     /// Memory.
     pub memory: MemoryInfo,
-    /// Time since the start.
+    /// Uptime.
     pub uptime: UptimeInfo,
     /// Load.
     pub load: LoadInfo,
 }
 
-/// Megabits, truncated, from 1 Mbit/s on; else kilobits.
+/// Formats a rate in whole megabits from 1 Mbit/s up, otherwise in kilobits.
 fn rate(bps: u64) -> String {
     match bps {
         0 => "unlimited".to_owned(),
@@ -173,7 +173,7 @@ fn rate(bps: u64) -> String {
 
 impl From<&IpoeSubscriber> for PureNasSubscriber {
     fn from(subscriber: &IpoeSubscriber) -> Self {
-        let heard = if subscriber.interface.is_some() { "R" } else { "" };
+        let seen = if subscriber.interface.is_some() { "R" } else { "" };
         let bound = if subscriber.bound_mac.is_some() { "S" } else { "" };
         let is_shaped = subscriber.rate_down != 0 || subscriber.rate_up != 0;
         Self {
@@ -183,7 +183,7 @@ impl From<&IpoeSubscriber> for PureNasSubscriber {
             ratedown: rate(subscriber.rate_down),
             rateup: rate(subscriber.rate_up),
             hits: is_shaped.then_some(subscriber.packets_in),
-            flag: format!("{heard}{bound}"),
+            flag: format!("{seen}{bound}"),
         }
     }
 }
@@ -199,7 +199,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn rates_are_written_as_the_dialect_does() {
+    fn rates_use_the_purenas_format() {
         for (bps, want) in [
             (0, "unlimited"),
             (64_000, "64 Kbit"),

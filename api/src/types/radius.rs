@@ -1,4 +1,4 @@
-//! What a RADIUS server asks and tells, in the words of django-freeradius.
+//! The django-freeradius dialect: authorisation, accounting and user batches for a FreeRADIUS server.
 
 mod manage;
 
@@ -14,21 +14,21 @@ use serde::{Deserialize, Serialize};
 use std::net::Ipv4Addr;
 use utoipa::ToSchema;
 
-/// A user wants to be let in.
+/// An authorisation request from a RADIUS server.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct AccessRequest {
-    /// Its name.
+    /// Username.
     pub username: String,
-    /// How it shows who it is.
+    /// The user's credential.
     pub proof: Proof,
 }
 
-/// What a user offers as proof.
+/// The credential in an authorisation request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Proof {
-    /// The password itself (PAP).
+    /// Clear-text password (PAP).
     Password(Secret),
-    /// The answer to a challenge (CHAP-MD5, RFC 2865 §5.3).
+    /// CHAP-MD5 response (RFC 2865 §5.3).
     Chap {
         /// Identifier of the challenge.
         id: u8,
@@ -39,18 +39,18 @@ pub enum Proof {
     },
 }
 
-/// What becomes of an [`AccessRequest`].
+/// Outcome of an [`AccessRequest`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Verdict {
-    /// The user may come in.
+    /// The user is accepted.
     Accept(AccessAccept),
-    /// It may not, and the RADIUS server goes on without an answer.
+    /// The user is not accepted; the RADIUS server gets an empty response and continues.
     Refuse,
-    /// It may not, and the RADIUS server is told so: `api.freeradius.authorize_reject`.
+    /// The user is explicitly rejected; see `api.freeradius.authorize_reject`.
     Reject,
 }
 
-/// What the RADIUS server should add to its own answer.
+/// Attributes that the RADIUS server should add to its Access-Accept.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct AccessAccept {
     /// The user's fixed address.
@@ -62,47 +62,47 @@ pub struct AccessAccept {
     pub session_timeout_s: Option<u32>,
 }
 
-/// The answer to a user that may come in.
+/// Response to an authorisation request.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Authorized {
     /// `Accept`, or `Reject` with the status 401.
     #[serde(rename = "control:Auth-Type")]
     #[schema(example = "Accept")]
     pub auth_type: String,
-    /// Attributes of the answer.
+    /// Reply attributes.
     #[serde(flatten)]
     pub reply: AccessAccept,
 }
 
-/// The outcome of an authentication. The password of a refused user is not kept: it is often the
-/// right one of somebody else, or nearly.
+/// The outcome of an authentication. The password of a rejected attempt is not stored: it is often someone else's, or
+/// nearly correct.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct PostAuth {
-    /// Who asked.
+    /// Username.
     pub username: String,
     /// `Access-Accept` or `Access-Reject`.
     #[schema(example = "Access-Reject")]
     pub reply: String,
-    /// Where.
+    /// Called-Station-Id.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub called_station_id: Option<String>,
-    /// From where.
+    /// Calling-Station-Id.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub calling_station_id: Option<String>,
 }
 
-/// Which report of a session this is.
+/// Acct-Status-Type of an accounting report.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum AccountingStatus {
-    /// The first.
+    /// Start.
     Start,
-    /// One in between.
+    /// Interim-Update.
     Interim,
-    /// The last.
+    /// Stop.
     Stop,
 }
 
-/// The attributes of a session that are only kept and shown.
+/// Session attributes that are stored and displayed but not interpreted.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(default)]
 #[expect(missing_docs, reason = "the names are those of the RADIUS attributes")]
@@ -132,7 +132,7 @@ pub struct AccountingAttributes {
 }
 
 impl AccountingAttributes {
-    /// All of them with their names.
+    /// Returns all attributes with their names.
     pub fn all(&mut self) -> [(&'static str, &mut Option<String>); 20] {
         [
             ("session_id", &mut self.session_id),
@@ -159,88 +159,88 @@ impl AccountingAttributes {
     }
 }
 
-/// How far a session has come: the same in a report, in the log and in an answer.
+/// Usage counters of a session; the same in reports, in the Raft log and in responses.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(default)]
 pub struct Usage {
-    /// Seconds between the last two reports, when the RADIUS server says so.
+    /// Seconds between the last two reports, if the RADIUS server provides it.
     pub interval: Option<u64>,
-    /// Seconds.
+    /// Session time in seconds.
     pub session_time: Option<u64>,
-    /// From the subscriber.
+    /// Octets from the subscriber.
     pub input_octets: Option<u64>,
-    /// Towards the subscriber.
+    /// Octets to the subscriber.
     pub output_octets: Option<u64>,
 }
 
-/// One report about a session.
+/// One accounting report for a session.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct AccountingReport {
     /// The same in all reports of a session (`Acct-Unique-Session-Id`).
     pub unique_id: String,
-    /// Which it is.
+    /// Report type.
     pub status: AccountingStatus,
-    /// When the session began, if the report says so.
+    /// Session start time, if reported.
     pub start_time: Option<UnixMs>,
-    /// When this was so, if the report says so.
+    /// Time of this update, if reported.
     pub update_time: Option<UnixMs>,
-    /// When the session ended, if the report says so.
+    /// Session end time, if reported.
     pub stop_time: Option<UnixMs>,
     /// Counters.
     pub usage: Usage,
-    /// Everything else.
+    /// Other attributes.
     pub attributes: AccountingAttributes,
 }
 
-/// One session as all its reports together tell it.
+/// An accounting session, merged from all its reports.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct AccountingRecord {
-    /// Made of `unique_id`.
+    /// Numeric ID derived from `unique_id`.
     pub id: u64,
-    /// The session.
+    /// Acct-Unique-Session-Id.
     #[schema(example = "75058e50")]
     pub unique_id: String,
-    /// Its beginning.
+    /// Start time.
     #[schema(example = "2018-03-10T14:44:17.234Z")]
     pub start_time: Option<String>,
-    /// The last report after the first.
+    /// Time of the last update after the start.
     pub update_time: Option<String>,
-    /// Its end; `null` while it is open.
+    /// End time; `null` while the session is open.
     pub stop_time: Option<String>,
-    /// Counters; they never run backwards.
+    /// Counters; they never decrease.
     #[serde(flatten)]
     pub usage: Usage,
-    /// Everything else.
+    /// Other attributes.
     #[serde(flatten)]
     pub attributes: AccountingAttributes,
 }
 
 impl AccountingRecord {
-    /// An instant as records show it.
+    /// Formats a time for an accounting record.
     #[must_use]
     pub fn time(at: Option<UnixMs>) -> Option<String> {
         at.map(timestamp)
     }
 }
 
-/// Which records to show.
+/// Accounting record query.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct AccountingQuery {
-    /// Of this user.
+    /// Only this user.
     pub username: Option<String>,
-    /// At this station.
+    /// Only this Called-Station-Id.
     pub called_station_id: Option<String>,
-    /// From this station.
+    /// Only this Calling-Station-Id.
     pub calling_station_id: Option<String>,
-    /// Begun then or later.
+    /// Only sessions that started at or after this time.
     pub start_time: Option<UnixMs>,
-    /// Ended then or earlier.
+    /// Only sessions that ended at or before this time.
     pub stop_time: Option<UnixMs>,
     /// Whether the session is open.
     pub is_open: Option<bool>,
-    /// From 1.
+    /// Page number, from 1.
     pub page: usize,
-    /// Records of a page.
+    /// Number of records per page.
     pub page_size: usize,
 }
 
@@ -249,51 +249,51 @@ pub struct AccountingQuery {
 pub struct AccountingPage {
     /// The records.
     pub records: Vec<AccountingRecord>,
-    /// Of all pages together.
+    /// Total number of records on all pages.
     pub count: usize,
 }
 
-/// A user to be made.
+/// A user to create.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct NewRadiusUser {
-    /// Wished for; when it is taken, a number is put behind it.
+    /// Requested username; a number is appended if it is taken.
     pub username: String,
-    /// Made up when absent.
+    /// Password; generated if absent.
     pub password: Option<Secret>,
-    /// For the operator.
+    /// Email address; informational.
     pub email: String,
-    /// For the operator.
+    /// First name; informational.
     pub first_name: String,
-    /// For the operator.
+    /// Last name; informational.
     pub last_name: String,
 }
 
-/// Users to be made together.
+/// A batch of users to create.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct BatchRequest {
-    /// Unique.
+    /// Unique batch name.
     pub name: String,
-    /// Last day of all of them, `YYYY-MM-DD` in UTC.
+    /// Last valid day of the users, as `YYYY-MM-DD` in UTC.
     pub expiration_date: Option<String>,
-    /// Who.
+    /// The users.
     pub users: BatchUsers,
 }
 
-/// Where the users of a batch come from.
+/// Source of a batch's users.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum BatchUsers {
-    /// A file.
+    /// A CSV file.
     Csv {
-        /// Its name.
+        /// File name.
         file: String,
-        /// Its rows.
+        /// Users in the file.
         rows: Vec<NewRadiusUser>,
     },
-    /// Numbers behind a prefix.
+    /// Numbered usernames with a common prefix.
     Prefix {
         /// The prefix.
         prefix: String,
-        /// How many.
+        /// Number of users.
         count: usize,
     },
 }
@@ -301,31 +301,31 @@ pub enum BatchUsers {
 /// A user of a batch, without its password.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct RadiusUser {
-    /// Its name.
+    /// Username.
     pub username: String,
-    /// As imported.
+    /// Imported email address.
     pub email: String,
-    /// As imported.
+    /// Imported first name.
     pub first_name: String,
-    /// As imported.
+    /// Imported last name.
     pub last_name: String,
-    /// Whether it may come in.
+    /// Whether the user may log in.
     pub is_active: bool,
 }
 
 /// A batch of users.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct RadiusBatch {
-    /// Unique in the cluster.
+    /// Batch ID, unique in the cluster.
     pub id: u64,
-    /// When it was made.
+    /// Creation time.
     pub created: String,
-    /// When it was changed.
+    /// Time of the last change.
     pub modified: String,
     /// `csv` or `prefix`.
     #[schema(example = "prefix")]
     pub strategy: String,
-    /// Its name.
+    /// Name.
     pub name: String,
     /// Name of the file.
     pub csvfile: Option<String>,
@@ -333,11 +333,11 @@ pub struct RadiusBatch {
     pub prefix: Option<String>,
     /// Always `null`: passwords are in `user_credentials`.
     pub pdf: Option<String>,
-    /// Last day of its users, in UTC.
+    /// Last valid day of its users, in UTC.
     #[schema(example = "2026-12-31")]
     pub expiration_date: Option<String>,
     /// Its users.
     pub users: Vec<RadiusUser>,
-    /// Name and password of each user whose password was made up. No other answer has them.
+    /// Username and password of each user with a generated password. Returned only in this response.
     pub user_credentials: Vec<(String, String)>,
 }

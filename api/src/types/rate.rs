@@ -1,4 +1,4 @@
-//! Rates in requests: bits per second as a number, or as people write them.
+//! Deserialisation of rates: a number of bits per second, or text such as `100M`.
 
 use model::parse_rate;
 use serde::Deserializer;
@@ -27,12 +27,12 @@ impl Visitor<'_> for Bps {
     }
 }
 
-/// Reads a rate.
+/// Deserialises a rate.
 pub(crate) fn bps<'de, D: Deserializer<'de>>(deserializer: D) -> Result<u64, D::Error> {
     deserializer.deserialize_any(Bps)
 }
 
-/// Reads a rate that need not be there.
+/// Deserialises an optional rate.
 pub(crate) fn maybe_bps<'de, D: Deserializer<'de>>(d: D) -> Result<Option<u64>, D::Error> {
     #[derive(serde::Deserialize)]
     struct Rate(#[serde(deserialize_with = "bps")] u64);
@@ -46,7 +46,7 @@ mod tests {
     use serde_json::{Value, json};
 
     #[test]
-    fn a_rate_is_a_number_or_what_people_write() {
+    fn a_rate_is_a_number_or_text_with_a_unit() {
         let read = |rate: Value| {
             let request = json!({ "rate_down": rate, "rate_up": 0 });
             serde_json::from_value::<RateRequest>(request).map(|request| request.rate_down)

@@ -7,27 +7,27 @@ use utoipa::ToSchema;
 /// A static route, the same on every data node.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct StaticRouteInfo {
-    /// Its destination with `-` for the slash, and `@100` behind it in routing table 100.
+    /// Route ID: the destination with `-` instead of the slash, followed by `@100` for routing table 100.
     #[schema(example = "192.0.2.0-24")]
     pub id: String,
-    /// Where to.
+    /// Destination network.
     #[schema(example = "192.0.2.0/24")]
     pub destination: String,
     /// Next hop.
     pub gateway: String,
-    /// Linux name of the interface; absent is the one that leads to the gateway.
+    /// Linux interface name; if absent, the interface that reaches the next hop.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub interface: Option<String>,
-    /// Routing table of the kernel; 0 is `main`.
+    /// Kernel routing table; 0 is `main`.
     #[serde(default)]
     pub fib: u32,
-    /// Metric in the kernel.
+    /// Route metric.
     pub metric: u32,
-    /// Whether it is to be in the kernels.
+    /// Whether the route is enabled.
     pub enabled: bool,
-    /// Words about it.
+    /// Free-text description.
     pub description: String,
-    /// Whether the kernel of the node that answers has it; absent on a witness, and in the answer to a change.
+    /// Whether the route is in the responding node's kernel; absent on a witness and in the response to a change.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub installed: Option<bool>,
 }
@@ -35,37 +35,37 @@ pub struct StaticRouteInfo {
 /// All static routes.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct StaticRouteList {
-    /// The node that answers.
+    /// Name of the responding node.
     pub node: String,
-    /// By destination.
+    /// Entries, sorted by destination.
     pub routes: Vec<StaticRouteInfo>,
-    /// How many.
+    /// Number of entries.
     pub count: usize,
 }
 
-/// A new static route, or what a known one is from now on.
+/// Creates or replaces a static route.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct StaticRouteRequest {
-    /// Where to: a network, or `default`.
+    /// Destination network, or `default`.
     #[schema(example = "192.0.2.0/24")]
     pub destination: String,
-    /// Next hop, on a network that the data nodes are connected to.
+    /// Next hop, on a network directly connected to the data nodes.
     #[schema(value_type = String, format = Ipv4)]
     pub gateway: Ipv4Addr,
-    /// Linux name of the interface, the same on every data node; absent is the one that leads to the gateway.
+    /// Linux interface name, the same on every data node. Default: the interface that reaches the next hop.
     #[serde(default)]
     pub interface: Option<String>,
-    /// Routing table of the kernel; 0 is `main`. Which packets ask another one is for the rules of the machine (`ip rule`).
+    /// Kernel routing table; 0 is `main`. The host's policy rules (`ip rule`) select the traffic for other tables.
     #[serde(default)]
     pub fib: u32,
-    /// Metric in the kernel: among routes to one destination the lowest counts.
+    /// Route metric; the lowest wins among routes to the same destination.
     #[serde(default)]
     pub metric: u32,
-    /// Whether it is to be in the kernels.
+    /// Whether the route is enabled.
     #[serde(default = "yes")]
     pub enabled: bool,
-    /// Words about it.
+    /// Free-text description.
     #[serde(default)]
     #[schema(max_length = 255)]
     pub description: String,

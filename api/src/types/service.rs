@@ -1,92 +1,92 @@
-//! Daemons of others that run beside ours on every data node.
+//! Managed services: third-party daemons that run on every data node.
 
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 
-/// A daemon on one node.
+/// Status of a managed service on one node.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ServiceInfo {
-    /// Its section of the configuration; `frr` has none, for the machine runs it itself.
+    /// Its configuration section. `frr` has none, because the host runs it.
     #[schema(example = "time")]
     pub name: String,
     /// The program.
     #[schema(example = "chronyd")]
     pub program: String,
-    /// The Debian package that has it.
+    /// Debian package that provides the program.
     #[schema(example = "chrony")]
     pub package: String,
-    /// Whether that is there.
+    /// Whether the package is installed.
     pub installed: bool,
-    /// Version of the program; empty when it is not there.
+    /// Program version; empty if not installed.
     #[schema(example = "4.3")]
     pub version: String,
-    /// Whether the configuration wants it to run.
+    /// Whether the service is enabled in the configuration.
     pub enabled: bool,
-    /// Whether it does.
+    /// Whether the service is running.
     pub running: bool,
-    /// How often it died and was started again since the start of `bngd`.
+    /// Number of restarts after a crash since `bngd` started.
     pub restarts: u64,
-    /// Why it does not run, or not as it should.
+    /// Reason why the service is not running or is degraded.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub problem: Option<String>,
 }
 
-/// The daemons of one node.
+/// The managed services of one node.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct NodeServices {
     /// Name of the node.
     pub node: String,
-    /// Its daemons; `null` when it does not answer.
+    /// Services; `null` if the node does not respond.
     pub services: Option<Vec<ServiceInfo>>,
 }
 
-/// The daemons of all data nodes.
+/// The managed services of all data nodes.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ServiceList {
-    /// By node.
+    /// One entry per node.
     pub nodes: Vec<NodeServices>,
-    /// How many nodes.
+    /// Number of nodes.
     pub count: usize,
 }
 
-/// Which lines of a log.
+/// Service log query.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, IntoParams)]
 #[serde(default, deny_unknown_fields)]
 #[into_params(parameter_in = Query)]
 pub struct ServiceLogQuery {
-    /// At most so many, the newest; 200 when absent.
+    /// Number of most recent lines; default 200.
     #[param(minimum = 1, maximum = 1000)]
     pub lines: Option<u32>,
-    /// Only those that have this text, in any case.
+    /// Only lines that contain this text, ignoring case.
     pub search: Option<String>,
 }
 
 impl ServiceLogQuery {
-    /// Lines without a wish.
+    /// Default number of lines.
     pub const LINES_DEFAULT: u32 = 200;
-    /// The most lines.
+    /// Maximum number of lines.
     pub const LINES_MAX: u32 = 1000;
 }
 
-/// The newest lines of a daemon's log.
+/// The most recent lines of a service's log.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ServiceLog {
-    /// The node that answered.
+    /// Name of the responding node.
     pub node: String,
-    /// The oldest first.
+    /// Lines, oldest first.
     pub lines: Vec<String>,
-    /// How many.
+    /// Number of entries.
     pub count: usize,
 }
 
-/// What became of a daemon, on all data nodes.
+/// Result of enabling or disabling a service on all data nodes.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ServiceSwitched {
-    /// Its section of the configuration.
+    /// Its configuration section.
     pub name: String,
-    /// Whether it is to run.
+    /// Whether the service is enabled.
     pub enabled: bool,
-    /// Where it does not work yet, and why.
+    /// Nodes on which the service does not work yet, with the reason.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub warnings: Vec<String>,
 }

@@ -1,4 +1,4 @@
-//! What one node does, now and over time.
+//! Node status, metrics, conntrack entries, logs and live updates.
 
 use super::network::{Interface, SystemHealth};
 use super::system::Version;
@@ -7,44 +7,43 @@ use std::collections::BTreeMap;
 use std::net::IpAddr;
 use utoipa::{IntoParams, ToSchema};
 
-/// How the node is and what it carries. The names with `pf` are AiFw's; here they tell of nftables and
-/// connection tracking.
+/// Status and traffic totals of a node. The `pf` field names come from AiFw; here they refer to nftables and conntrack.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct NodeOverview {
-    /// The rest of what the node says of itself.
+    /// Node health.
     #[serde(flatten)]
     pub health: SystemHealth,
-    /// Whether it has a packet side, and the kernel accepts the replicated state.
+    /// Whether the node has a data plane and its kernel accepts the replicated state.
     pub pf_running: bool,
-    /// Connections that the kernel tracks.
+    /// Number of conntrack entries.
     pub pf_states: u64,
-    /// Rules of the configured firewall.
+    /// Number of configured filter rules.
     pub aifw_rules: usize,
-    /// Those that are switched on.
+    /// Number of enabled filter rules.
     pub aifw_active_rules: usize,
-    /// Rules of its address translation.
+    /// Number of NAT rules.
     pub nat_rules: usize,
-    /// Packets received on all interfaces but loopback, since they were made.
+    /// Packets received on all interfaces except loopback since they were created.
     pub packets_in: u64,
     /// Packets sent.
     pub packets_out: u64,
-    /// Octets received.
+    /// Bytes received.
     pub bytes_in: u64,
-    /// Octets sent.
+    /// Bytes sent.
     pub bytes_out: u64,
 }
 
-/// What runs on the node.
+/// Software version and build information.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct About {
     /// Product and versions.
     #[serde(flatten)]
     pub version: Version,
-    /// Commit of the source; absent when it was not built as a package.
+    /// Source commit; absent unless built as a package.
     pub git_commit: Option<String>,
-    /// When the source was last changed, in seconds since 1970: the same source gives the same programs.
+    /// Time of the last source change (Unix seconds). Builds are reproducible, so this stands in for the build time.
     pub built_at: Option<u64>,
-    /// Level of the replicated format.
+    /// Feature level of the replicated state format.
     pub cluster_level: u32,
     /// The daemon's memory.
     pub memory: ProcessMemory,
@@ -53,18 +52,18 @@ pub struct About {
 /// Memory of the daemon.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ProcessMemory {
-    /// In use now, in octets.
+    /// Current resident size in bytes.
     pub resident_bytes: u64,
-    /// The most that was in use, in octets.
+    /// Peak resident size in bytes.
     pub peak_bytes: u64,
 }
 
 /// The newest value of every series.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct MetricsSnapshot {
-    /// The node that answered.
+    /// Name of the responding node.
     pub node: String,
-    /// When they were taken, in seconds since 1970; absent in the first second of the daemon.
+    /// Sample time (Unix seconds); absent during the daemon's first second.
     pub at: Option<u64>,
     /// By name, as in `/metrics/list`.
     pub values: BTreeMap<String, f64>,
@@ -73,35 +72,35 @@ pub struct MetricsSnapshot {
 /// The series that a node records.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct MetricNames {
-    /// Their names.
+    /// Series names.
     pub names: Vec<String>,
-    /// How many.
+    /// Number of entries.
     pub count: usize,
 }
 
-/// Which points of a series.
+/// Time series query.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, IntoParams)]
 #[serde(deny_unknown_fields)]
 #[into_params(parameter_in = Query)]
 pub struct SeriesQuery {
-    /// Its name.
+    /// Series name.
     #[param(example = "traffic.bps_in")]
     pub name: String,
-    /// How far back, in seconds; 1800 when absent.
+    /// Time range in seconds; default 1800.
     #[param(minimum = 1, maximum = 2_592_000)]
     pub range_secs: Option<u32>,
-    /// Only the newest so many.
+    /// Return only this many of the newest points.
     #[param(minimum = 1, maximum = 10_080)]
     pub limit: Option<u32>,
 }
 
 impl SeriesQuery {
-    /// The longest time that is recorded, in seconds.
+    /// Retention of the longest tier, in seconds.
     pub const RANGE_MAX: u32 = 2_592_000;
-    /// The most points of one tier.
+    /// Maximum number of points in one tier.
     pub const LIMIT_MAX: u32 = 10_080;
 
-    /// How far back, in seconds.
+    /// Returns the time range in seconds.
     #[must_use]
     pub fn range_secs(&self) -> u32 {
         self.range_secs.unwrap_or(1800)
@@ -113,58 +112,58 @@ impl SeriesQuery {
 pub struct Series {
     /// The node that recorded it.
     pub node: String,
-    /// Its name.
+    /// Name.
     pub name: String,
-    /// `live`, `short`, `mid` or `long`: the finest that reaches back far enough.
+    /// `live`, `short`, `mid` or `long`: the finest tier that covers the range.
     pub tier: String,
-    /// Seconds that one point stands for.
+    /// Seconds per point.
     pub interval_secs: u32,
     /// The points.
     pub points: Vec<Point>,
-    /// How many.
+    /// Number of entries.
     pub count: usize,
 }
 
-/// What a series was in one interval.
+/// One interval of a time series.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct Point {
-    /// The beginning of the interval, in seconds since 1970.
+    /// Start of the interval (Unix seconds).
     pub t: u64,
-    /// The mean.
+    /// Average.
     pub v: f64,
-    /// The least.
+    /// Minimum.
     pub min: f64,
-    /// The most.
+    /// Maximum.
     pub max: f64,
 }
 
-/// Which connections.
+/// Pagination of the connection list.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, IntoParams)]
 #[serde(deny_unknown_fields)]
 #[into_params(parameter_in = Query)]
 pub struct ConnectionQuery {
-    /// At most so many; 100 when absent.
+    /// Maximum number of entries; default 100.
     #[param(minimum = 1, maximum = 1000)]
     pub limit: Option<u32>,
-    /// How many to pass over first.
+    /// Number of entries to skip.
     #[param(maximum = 1_000_000)]
     pub offset: Option<u32>,
 }
 
 impl ConnectionQuery {
-    /// The longest page.
+    /// Maximum page size.
     pub const LIMIT_MAX: u32 = 1000;
-    /// The farthest page.
+    /// Maximum offset.
     pub const OFFSET_MAX: u32 = 1_000_000;
 
-    /// Length of the page.
+    /// Returns the page size.
     #[must_use]
     pub fn limit(&self) -> u32 {
         self.limit.unwrap_or(100)
     }
 }
 
-/// The usual name of a protocol above IP.
+/// Returns the common name of an IP protocol, or its number as text.
 #[must_use]
 pub fn protocol_name(number: u8) -> String {
     let name = match number {
@@ -180,127 +179,128 @@ pub fn protocol_name(number: u8) -> String {
     name.to_owned()
 }
 
-/// A connection that the kernel tracks.
+/// A conntrack entry.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Connection {
-    /// The kernel's number of it.
+    /// Conntrack ID.
     pub id: u32,
     /// `tcp`, `udp`, `icmp`, or the protocol's number.
     pub protocol: String,
-    /// Who opened it, as seen before translation.
+    /// Address of the initiator, before NAT.
     #[schema(value_type = String)]
     pub src_addr: IpAddr,
-    /// Its port; 0 when the protocol has none.
+    /// Source port; 0 if the protocol has no ports.
     pub src_port: u16,
-    /// Whom it asked.
+    /// Destination address.
     #[schema(value_type = String)]
     pub dst_addr: IpAddr,
-    /// Its port; 0 when the protocol has none.
+    /// Destination port; 0 if the protocol has no ports.
     pub dst_port: u16,
-    /// The address that answers go to: another than `src_addr` when the source is translated.
+    /// Address that replies are sent to; differs from `src_addr` under source NAT.
     #[schema(value_type = String)]
     pub reply_addr: IpAddr,
-    /// The port that answers go to.
+    /// Port that replies are sent to.
     pub reply_port: u16,
-    /// Of TCP, such as `established`; else `assured` once both sides have spoken, or `new`.
+    /// TCP state, such as `established`. For other protocols, `assured` after traffic in both directions, otherwise
+    /// `new`.
     pub state: String,
-    /// Packets from the opener; absent unless the kernel counts them (`nf_conntrack_acct`).
+    /// Packets from the initiator; absent unless `nf_conntrack_acct` is enabled.
     pub packets_in: Option<u64>,
-    /// Packets to the opener.
+    /// Packets to the initiator.
     pub packets_out: Option<u64>,
-    /// Octets from the opener.
+    /// Bytes from the initiator.
     pub bytes_in: Option<u64>,
-    /// Octets to the opener.
+    /// Bytes to the initiator.
     pub bytes_out: Option<u64>,
-    /// Seconds until the kernel forgets it, unless more packets come.
+    /// Seconds until the entry expires without further traffic.
     pub expires_secs: u32,
 }
 
 /// A page of the connections of one node, in the kernel's order.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ConnectionList {
-    /// The node that answered.
+    /// Name of the responding node.
     pub node: String,
     /// The connections.
     pub connections: Vec<Connection>,
-    /// How many are in this page.
+    /// Number of entries on this page.
     pub count: usize,
-    /// How many the kernel tracks.
+    /// Total number of conntrack entries.
     pub total: u64,
 }
 
-/// How many lines of the log.
+/// Daemon log query.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, IntoParams)]
 #[serde(deny_unknown_fields)]
 #[into_params(parameter_in = Query)]
 pub struct LogQuery {
-    /// At most so many; 100 when absent.
+    /// Maximum number of lines; default 100.
     #[param(minimum = 1, maximum = 1000)]
     pub limit: Option<u32>,
 }
 
 impl LogQuery {
-    /// As many as a node keeps.
+    /// Maximum limit: the number of lines that a node retains.
     pub const LIMIT_MAX: u32 = 1000;
 
-    /// How many.
+    /// Returns the requested limit or the default.
     #[must_use]
     pub fn limit(&self) -> usize {
         usize::try_from(self.limit.unwrap_or(100)).unwrap_or(usize::MAX)
     }
 }
 
-/// A line that the daemon has logged.
+/// A line of the daemon log.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct LogLine {
-    /// Counted since the daemon started.
+    /// Sequence number since the daemon started.
     pub id: u64,
-    /// When, in seconds since 1970.
+    /// Time (Unix seconds).
     pub timestamp: u64,
     /// `error`, `warn` or `info`.
     pub level: String,
-    /// The stable name of the event, as in docs/events.md; empty when it has none.
+    /// Stable event ID, as in docs/reference/events.md; empty if there is none.
     #[schema(example = "TANDEM-CARRIER-LOST")]
     pub action: String,
-    /// What happened, with its fields.
+    /// Message with its fields.
     pub details: String,
-    /// The part of the daemon that said it.
+    /// Daemon module that logged the line.
     pub source: String,
 }
 
-/// What a node has logged, newest first.
+/// The daemon log of a node, newest first.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct LogList {
-    /// The node that answered.
+    /// Name of the responding node.
     pub node: String,
     /// The lines.
     pub logs: Vec<LogLine>,
-    /// How many.
+    /// Number of entries.
     pub count: usize,
 }
 
-/// What became of a node when it was told to compare its kernel with the replicated state.
+/// Result of resynchronising a node's kernel with the replicated state.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Reloaded {
-    /// The node.
+    /// Node name.
     pub node: String,
-    /// Whether the kernel holds the replicated state now.
+    /// Whether the kernel now matches the replicated state.
     pub ok: bool,
-    /// Why not.
+    /// Error, if it does not.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub error: Option<String>,
 }
 
-/// What became of a reload.
+/// Result of a reload.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ReloadResponse {
     /// Every data node.
     pub nodes: Vec<Reloaded>,
-    /// How many.
+    /// Number of entries.
     pub count: usize,
 }
 
-/// What a protocol does on this node.
+/// State of a service on this node.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ServiceState {
     /// `pppoe`, `dhcp`, or `cluster`.
@@ -311,16 +311,16 @@ pub struct ServiceState {
     pub enabled: bool,
 }
 
-/// One second of a node, for the beginning of a graph.
+/// One second of a node's metrics, to prefill graphs.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct LiveTick {
-    /// In seconds since 1970.
+    /// Sample time (Unix seconds).
     pub t: u64,
     /// By name, as in `/metrics/list`.
     pub values: BTreeMap<String, f64>,
 }
 
-/// What a node does now.
+/// Current status of a node.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct StatusUpdate {
     /// As in `GET /api/v1/status`.
@@ -331,37 +331,37 @@ pub struct StatusUpdate {
     pub connections: Vec<Connection>,
     /// As in `GET /api/v1/interfaces`.
     pub interfaces: Vec<Interface>,
-    /// What the node serves.
+    /// Services of the node.
     pub services: Vec<ServiceState>,
     /// The newest value of every series.
     pub metrics: BTreeMap<String, f64>,
 }
 
-/// Something that changed in the cluster.
+/// A change in the cluster.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(tag = "type", rename_all = "snake_case")]
 pub enum ClusterEvent {
-    /// A group has another owner, or the same one anew.
+    /// A group has a new active node, or the same one in a new epoch.
     RoleChanged {
-        /// The group.
+        /// Group name.
         group: String,
-        /// The node that owns it.
+        /// The active node.
         owner: Option<String>,
-        /// How many ownerships there were.
+        /// Ownership epoch.
         epoch: u64,
     },
-    /// Another node leads, or none.
+    /// The Raft leader changed or was lost.
     LeaderChanged {
-        /// The node.
+        /// The new leader, if any.
         leader: Option<String>,
     },
-    /// The node that the socket is connected to became fit or unfit to own groups.
+    /// The connected node became eligible or ineligible to be active.
     HealthChanged {
-        /// The node.
+        /// Node name.
         node: String,
-        /// Whether it would own one.
+        /// Whether the node is eligible.
         healthy: bool,
-        /// Why not.
+        /// Reason why it is not.
         reason: Option<String>,
     },
 }
@@ -395,7 +395,7 @@ pub struct ClusterFrame {
     /// Always `cluster`.
     #[schema(example = "cluster")]
     pub channel: String,
-    /// What happened.
+    /// The event.
     pub event: ClusterEvent,
 }
 

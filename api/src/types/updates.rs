@@ -1,125 +1,125 @@
-//! Packages and power of the machine below a node.
+//! Host administration: package updates, reboot, SSH and console settings.
 
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-/// The packages of a machine, by the lists that it has fetched last.
+/// Update status of a host, based on its last package list refresh.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct UpdateStatus {
-    /// The node that answered.
+    /// Name of the responding node.
     pub node: String,
     /// Distribution.
     pub os_version: String,
-    /// When this API had the lists fetched last, in seconds since 1970.
+    /// Time of the last package list refresh through this API (Unix seconds).
     pub last_check: Option<u64>,
-    /// Packages that have a newer version, besides Tandem: each with both versions.
+    /// Upgradable packages other than Tandem, each with its current and new version.
     #[schema(example = json!(["openssl 3.0.16-1 -> 3.0.17-1"]))]
     pub pending_packages: Vec<String>,
-    /// Whether a kernel was installed since the machine started, or a package has asked for a reboot.
+    /// Whether a kernel was installed since boot, or a package requires a reboot.
     pub needs_reboot: bool,
-    /// Whether lists are being fetched.
+    /// Whether the package lists are being refreshed.
     pub checking: bool,
     /// Whether packages are being installed.
     pub installing: bool,
 }
 
-/// The versions of Tandem on a machine.
+/// Tandem versions on a host.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ProductStatus {
-    /// The node that answered.
+    /// Name of the responding node.
     pub node: String,
-    /// That of this process.
+    /// Version of the running process.
     pub running_version: String,
-    /// That of the package; absent where none is installed.
+    /// Version of the installed package; absent if none is installed.
     pub current_version: Option<String>,
-    /// The one that apt would install.
+    /// Version that apt would install.
     pub latest_version: Option<String>,
-    /// The one that this API has replaced last.
+    /// Version that the last update through this API replaced.
     pub backup_version: Option<String>,
-    /// Whether the program was replaced since this process began.
+    /// Whether the binary was replaced after this process started.
     pub restart_pending: bool,
 }
 
-/// Something that the machine did for the API.
+/// A job that the host ran for the API.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct MachineJob {
-    /// When it ended, in seconds since 1970.
+    /// End time (Unix seconds).
     pub at: u64,
-    /// What it was.
+    /// Job type.
     #[schema(example = "install")]
     pub action: String,
-    /// Whether it was done.
+    /// Whether the job succeeded.
     pub is_done: bool,
-    /// What came of it.
+    /// Result details.
     pub details: String,
 }
 
-/// The last 100 of them.
+/// The last 100 jobs of a host.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct MachineJobList {
-    /// The node that answered.
+    /// Name of the responding node.
     pub node: String,
-    /// The newest first.
+    /// Entries, newest first.
     pub jobs: Vec<MachineJob>,
-    /// How many.
+    /// Number of entries.
     pub count: usize,
 }
 
-/// What came of an order to a machine.
+/// Result of starting a job on a host.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct MachineOrder {
-    /// The node that answered.
+    /// Name of the responding node.
     pub node: String,
-    /// `false` for one that takes more than 20 seconds and goes on: the history tells of its end.
+    /// `false` if the job is still running after 20 seconds. Its result then appears in the job history.
     pub is_over: bool,
 }
 
-/// How a node is taken out of service.
+/// Options for rebooting or shutting down a host.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct PowerRequest {
-    /// Also when subscribers lose their service by it, or the cluster its majority.
+    /// Proceed even if subscribers lose service or the cluster loses its quorum.
     pub force: bool,
 }
 
-/// The SSH server of a machine.
+/// SSH server settings of a host.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct SshSettings {
-    /// Whether it runs, and starts with the machine.
+    /// Whether the server runs and starts at boot.
     pub enabled: bool,
-    /// Its port.
+    /// TCP port.
     #[schema(minimum = 1)]
     pub port: u16,
-    /// Whether passwords let people in, besides keys.
+    /// Whether password authentication is allowed in addition to keys.
     pub password_auth: bool,
-    /// Whether root may log in. That is by key alone, unless the machine's own settings allow more.
+    /// Whether root may log in; by key only, unless the host's own settings allow more.
     pub permit_root_login: bool,
 }
 
-/// Where a machine shows how it starts, and asks for a login.
+/// Device for boot messages and the login prompt.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "lowercase")]
 pub enum ConsoleKind {
-    /// On its screen.
+    /// The screen.
     Video,
-    /// On its first serial port.
+    /// The first serial port.
     Serial,
-    /// On both.
+    /// Both.
     Dual,
 }
 
-/// The console of a machine from its next start on.
+/// System console of a host; takes effect at the next boot.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct ConsoleSettings {
-    /// Where it is.
+    /// Console device.
     pub kind: ConsoleKind,
     /// Speed of the serial port: 9600, 19200, 38400, 57600 or 115200.
     pub baud: u32,
 }
 
-/// The name servers that a machine is to ask.
+/// Sets the name servers that a host uses.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct NameServersRequest {

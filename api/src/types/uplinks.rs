@@ -1,4 +1,4 @@
-//! Several ways out: what is set, how the gateways are, and which way flows take.
+//! Multi-WAN: configured items, gateway health and the routing of flows.
 
 use super::config::{
     InstanceConfig, LeakConfig, UplinkGatewayConfig, UplinkGroupConfig, UplinkMemberConfig,
@@ -9,60 +9,60 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use utoipa::{IntoParams, ToSchema};
 
-/// An item of the section `uplinks` with its id, and a list of them.
+/// Defines the response types for an item of the `uplinks` section and for a list of such items.
 macro_rules! item {
     ($($what:literal: $one:ident($config:ty $(, $more:ident: $of:ty)?), $list:ident.$all:ident;)+) => {$(
         #[doc = $what]
         #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
-        #[allow(clippy::derive_partial_eq_without_eq, reason = "one of them has fractions")]
+        #[allow(clippy::derive_partial_eq_without_eq, reason = "one expansion has float fields")]
         pub struct $one {
-            /// Its id.
+            /// Unique ID.
             pub id: String,
-            /// What is set.
+            /// Configured values.
             #[serde(flatten)]
             pub config: $config,
             $(
-                /// How it is for the owner of the first redundancy group.
+                /// Health as seen by the active node of the first redundancy group.
                 pub $more: $of,
             )?
         }
 
-        /// All of their kind.
+        /// All items of one type.
         #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
         pub struct $list {
-            /// By id; policies in the order in which they are asked.
+            /// Items sorted by ID; policies in evaluation order.
             pub $all: Vec<$one>,
-            /// How many.
+            /// Number of entries.
             pub count: usize,
         }
     )+};
 }
 
 item! {
-    "A router that leads out.": UplinkGateway(UplinkGatewayConfig, health: GatewayHealth), UplinkGatewayList.gateways;
-    "Gateways that stand in for each other.": UplinkGroup(UplinkGroupConfig), UplinkGroupList.groups;
-    "Which packets take which way.": UplinkPolicy(UplinkPolicyConfig), UplinkPolicyList.policies;
-    "A routing table.": Instance(InstanceConfig), InstanceList.instances;
-    "A destination that is reached through another instance.": Leak(LeakConfig), LeakList.leaks;
+    "An uplink gateway.": UplinkGateway(UplinkGatewayConfig, health: GatewayHealth), UplinkGatewayList.gateways;
+    "A group of gateways for failover or load balancing.": UplinkGroup(UplinkGroupConfig), UplinkGroupList.groups;
+    "A routing policy.": UplinkPolicy(UplinkPolicyConfig), UplinkPolicyList.policies;
+    "A routing instance.": Instance(InstanceConfig), InstanceList.instances;
+    "A route leak between instances.": Leak(LeakConfig), LeakList.leaks;
 }
 
-/// What probes say of a gateway.
+/// State of a gateway according to its probes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "lowercase")]
 pub enum GatewayState {
-    /// Nothing yet, or it is switched off. One that is on is used meanwhile.
+    /// Not probed yet, or disabled. An enabled gateway is used in this state.
     #[default]
     Unknown,
-    /// It is good.
+    /// Healthy.
     Up,
-    /// It is used, but loses probes or is slow.
+    /// In use, but with packet loss or high latency.
     Warning,
-    /// It is not used.
+    /// Failed and not in use.
     Down,
 }
 
 impl GatewayState {
-    /// Its word in the API.
+    /// Returns the name used in the API.
     #[must_use]
     pub fn label(self) -> &'static str {
         match self {
@@ -74,139 +74,139 @@ impl GatewayState {
     }
 }
 
-/// How a gateway is, by one node's last 20 probes.
+/// Health of a gateway, from one node's last 20 probes.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct GatewayHealth {
-    /// Whether it is used.
+    /// Gateway state.
     pub state: GatewayState,
-    /// Mean time to an answer, in milliseconds.
+    /// Average round-trip time in milliseconds.
     pub rtt_ms: Option<f64>,
-    /// Mean difference between one such time and the next.
+    /// Jitter in milliseconds: the average difference between consecutive round-trip times.
     pub jitter_ms: Option<f64>,
-    /// How many have failed, in percent.
+    /// Probe loss in percent.
     pub loss_pct: Option<f64>,
-    /// When the last one ended, in seconds since 1970.
+    /// End of the last probe (Unix seconds).
     pub probed_at: Option<u64>,
-    /// Why that one failed.
+    /// Error of the last probe.
     pub problem: Option<String>,
 }
 
 /// A change of a gateway's state.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct GatewayEvent {
-    /// When, in seconds since 1970.
+    /// Time of the change (Unix seconds).
     pub at: u64,
-    /// The state before.
+    /// Previous state.
     pub from: GatewayState,
-    /// The state since.
+    /// New state.
     pub to: GatewayState,
-    /// Why.
+    /// Reason for the change.
     pub reason: String,
 }
 
-/// The probes of a minute or an hour.
+/// Probe statistics for one minute or one hour.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct GatewaySample {
-    /// When it began, in seconds since 1970.
+    /// Start of the interval (Unix seconds).
     pub at: u64,
-    /// How many.
+    /// Number of probes.
     pub samples: u32,
-    /// Mean time to an answer, in milliseconds.
+    /// Average round-trip time in milliseconds.
     pub rtt_avg: Option<f64>,
-    /// The time that 95 % of the answers took at most.
+    /// 95th percentile of the round-trip time, in milliseconds.
     pub rtt_p95: Option<f64>,
-    /// The same for 99 %.
+    /// 99th percentile of the round-trip time, in milliseconds.
     pub rtt_p99: Option<f64>,
-    /// Mean difference between one such time and the next.
+    /// Average jitter in milliseconds.
     pub jitter_avg: Option<f64>,
-    /// How many have failed, in percent.
+    /// Probe loss in percent.
     pub loss_pct: f64,
-    /// For how long the gateway was used.
+    /// Seconds for which the gateway was in use.
     pub up_seconds: u64,
 }
 
-/// What one node has seen of a gateway since it started, or since the gateway's address was changed.
+/// History of a gateway on one node, since the node started or the gateway's address changed.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct GatewayHistory {
-    /// That node: the owner of the first redundancy group.
+    /// The reporting node: the active node of the first redundancy group.
     pub node: String,
-    /// The last 100 changes of its state, the newest first.
+    /// The last 100 state changes, newest first.
     pub events: Vec<GatewayEvent>,
-    /// Its probes, the oldest first.
+    /// Probe statistics, oldest first.
     pub samples: Vec<GatewaySample>,
 }
 
-/// How far back.
+/// Time range of probe statistics.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub enum SlaWindow {
-    /// A day, by minutes.
+    /// One day at one-minute resolution.
     #[default]
     #[serde(rename = "24h")]
     Day,
-    /// A week, by hours.
+    /// One week at one-hour resolution.
     #[serde(rename = "7d")]
     Week,
-    /// 30 days, by hours.
+    /// 30 days at one-hour resolution.
     #[serde(rename = "30d")]
     Month,
 }
 
-/// Which probes.
+/// Probe statistics query.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, IntoParams)]
 #[serde(default, deny_unknown_fields)]
 #[into_params(parameter_in = Query)]
 pub struct SlaQuery {
-    /// How far back; a day when absent.
+    /// Time range; default `24h`.
     #[param(inline)]
     pub window: SlaWindow,
 }
 
-/// The uplinks as one data node has them.
+/// Uplink status of one data node.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct NodeUplinks {
-    /// Its name.
+    /// Node name.
     pub node: String,
-    /// The gateways that are on, by id.
+    /// Health of the enabled gateways, by ID.
     pub gateways: BTreeMap<String, GatewayHealth>,
-    /// The gateways that carry the packets of each group.
+    /// Active gateways of each group.
     pub groups: BTreeMap<String, Vec<String>>,
-    /// What is not in its kernel as it should be.
+    /// Error programming the kernel, if any.
     pub problem: Option<String>,
 }
 
 /// The uplinks on all data nodes.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct UplinkStatus {
-    /// By name.
+    /// Entries, sorted by name.
     pub nodes: Vec<NodeUplinks>,
-    /// How many.
+    /// Number of entries.
     pub count: usize,
 }
 
-/// The gateways that carry the packets of a group.
+/// The active gateways of a group.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ActiveGateways {
-    /// For whom: the owner of the first redundancy group.
+    /// The reporting node: the active node of the first redundancy group.
     pub node: String,
-    /// Their ids; none when all are down.
+    /// Gateway IDs; empty if all are down.
     pub gateways: Vec<String>,
 }
 
-/// A gateway for a group.
+/// Adds a gateway to a group.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct UplinkMemberRequest {
-    /// Its id.
+    /// Gateway ID.
     pub gateway_id: String,
-    /// Its place there.
+    /// Tier and weight in the group.
     #[serde(flatten)]
     pub member: UplinkMemberConfig,
 }
 
-/// An interface for an instance.
+/// Adds an interface to a routing instance.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct InstanceMemberRequest {
-    /// Its Linux name.
+    /// Linux interface name.
     pub interface: String,
 }
 
@@ -214,26 +214,26 @@ pub struct InstanceMemberRequest {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct PolicyOrder {
-    /// Ids of policies, the first to be asked first. Those that are left out follow in the order that they have.
+    /// Policy IDs in evaluation order. Omitted policies follow in their current order.
     pub policy_ids: Vec<String>,
 }
 
-/// Whether a policy is to be in force.
+/// Enables or disables a policy.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct PolicySwitch {
-    /// On or off.
+    /// Whether the policy is enabled.
     pub enabled: bool,
 }
 
-/// The way that a flow takes.
+/// The route of a flow.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct FlowWay {
-    /// What has chosen it, as the configuration calls it, such as `policies.video`; absent for the routes of the machine.
+    /// Configuration item that selected the route, such as `policies.video`; absent for the host's routes.
     pub by: Option<String>,
-    /// Ids of the gateways of which the kernel takes one; none where a static route or a route of the machine leads.
+    /// IDs of the gateways among which the kernel chooses; empty for a static route or a host route.
     pub gateways: Vec<String>,
-    /// Number of the instance's routing table, where one is asked.
+    /// Routing table number of the instance, if one is used.
     pub fib_number: Option<u32>,
 }
 
@@ -242,36 +242,36 @@ pub struct FlowWay {
 pub struct UplinkFlow {
     /// `tcp`, `udp`, `icmp`, or a number.
     pub protocol: String,
-    /// The subscriber's end.
+    /// Address and port of the subscriber.
     #[schema(value_type = String)]
     pub src: SocketAddr,
-    /// The far one.
+    /// Remote address and port.
     #[schema(value_type = String)]
     pub dst: SocketAddr,
-    /// Octets both ways, where the kernel counts them.
+    /// Bytes in both directions, if the kernel counts them.
     pub bytes: Option<u64>,
-    /// Its way now.
+    /// Current route.
     pub way: FlowWay,
-    /// In a preview, its way then.
+    /// In a preview, the route under the proposed policies.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub future_way: Option<FlowWay>,
 }
 
-/// Flows that data nodes know: those behind NAT, and all while there are firewall rules.
+/// Flows tracked by the data nodes: those behind CGNAT, or all flows while there are firewall rules.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct UplinkFlowList {
-    /// At most 1,000 of each node.
+    /// Flows; at most 1,000 per node.
     pub flows: Vec<UplinkFlow>,
-    /// How many.
+    /// Number of entries.
     pub count: usize,
-    /// Whether there may be others: a node looks at 20,000, and may be silent.
+    /// Whether flows may be missing: each node examines at most 20,000, and a node may not respond.
     pub is_partial: bool,
 }
 
-/// Policies in the place of all that there are.
+/// Proposed policies that replace all current ones in a preview.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct PreviewRequest {
-    /// By id.
+    /// Entries, sorted by ID.
     pub policies: BTreeMap<String, UplinkPolicyConfig>,
 }

@@ -1,4 +1,4 @@
-//! Tunnels of WireGuard and their peers.
+//! Status of WireGuard tunnels and peers, and of IPsec tunnels.
 
 use super::config::{PeerConfig, TunnelConfig};
 use model::Secret;
@@ -6,147 +6,148 @@ use serde::{Deserialize, Serialize};
 use std::net::{IpAddr, SocketAddr};
 use utoipa::ToSchema;
 
-/// A tunnel.
+/// A WireGuard tunnel.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Tunnel {
-    /// The name of its device.
+    /// Device name.
     #[schema(example = "wg0")]
     pub id: String,
-    /// The key that its peers need.
+    /// The tunnel's public key, for its peers.
     pub public_key: String,
-    /// As it is set, without its private key and its peers.
+    /// Configuration, without the private key and the peers.
     pub tunnel: TunnelConfig,
-    /// How many peers it has.
+    /// Number of peers.
     pub peer_count: usize,
 }
 
-/// All of them.
+/// All WireGuard tunnels.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct TunnelList {
-    /// By device.
+    /// Entries, sorted by device name.
     pub tunnels: Vec<Tunnel>,
-    /// How many there are.
+    /// Number of entries.
     pub count: usize,
 }
 
-/// A peer.
+/// A WireGuard peer.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Peer {
     /// Its key in `peers`.
     pub id: String,
-    /// As it is set, without its secrets.
+    /// Configuration, without secrets.
     pub peer: PeerConfig,
     /// Whether it has a preshared key.
     pub has_preshared_key: bool,
 }
 
-/// Those of one tunnel.
+/// The peers of one tunnel.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct PeerList {
-    /// By id.
+    /// Entries, sorted by ID.
     pub peers: Vec<Peer>,
-    /// How many there are.
+    /// Number of entries.
     pub count: usize,
 }
 
 /// The address that the next peer would get.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct FreeAddress {
-    /// Within the tunnel.
+    /// Address inside the tunnel.
     #[schema(value_type = String)]
     pub address: IpAddr,
 }
 
-/// Files for a peer, as `wg-quick` and the apps of WireGuard read them. They have its private key if that was made here.
+/// Configuration files for a peer, for `wg-quick` and the WireGuard apps. They include the private key if the API
+/// generated it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct PeerFiles {
-    /// All its packets go through the tunnel.
+    /// Configuration that routes all traffic through the tunnel.
     #[schema(value_type = String)]
     pub full_tunnel: Secret,
-    /// Only those for the tunnel's network and its `split_routes`.
+    /// Configuration that routes only the tunnel's network and its `split_routes`.
     #[schema(value_type = String)]
     pub split_tunnel: Secret,
 }
 
-/// A peer, as the node that has the tunnel sees it.
+/// State of a peer on the node that terminates the tunnel.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct PeerState {
-    /// Its key.
+    /// Public key.
     pub public_key: String,
-    /// Where it was heard from last.
+    /// Last known endpoint.
     #[schema(value_type = Option<String>)]
     pub endpoint: Option<SocketAddr>,
-    /// What it may send from, separated by commas.
+    /// Allowed IPs, separated by commas.
     pub allowed_ips: String,
-    /// Seconds since both agreed on keys; null when they never have at this node.
+    /// Seconds since the last handshake; null if there has been none on this node.
     pub handshake_s_ago: Option<u64>,
-    /// Octets from it, at this node.
+    /// Bytes received from the peer on this node.
     pub bytes_in: u64,
-    /// Octets to it.
+    /// Bytes sent to the peer on this node.
     pub bytes_out: u64,
-    /// Seconds between packets that keep its way open.
+    /// Persistent keepalive interval in seconds.
     pub keepalive: Option<u16>,
 }
 
-/// Where a tunnel is, and who is connected.
+/// Status of a WireGuard tunnel and its peers.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct TunnelStatus {
-    /// The node that has it; null when none has.
+    /// Node that terminates the tunnel; null if none does.
     pub node: Option<String>,
-    /// Why the node that should have it has not.
+    /// Reason why the responsible node has not set up the tunnel.
     pub problem: Option<String>,
-    /// Its peers there.
+    /// State of the peers on that node.
     pub peers: Vec<PeerState>,
 }
 
-/// A tunnel of IPsec, without its key.
+/// An IPsec tunnel, without its pre-shared key.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct IpsecTunnel {
-    /// Its id.
+    /// Unique ID.
     pub id: String,
-    /// What is set.
+    /// Configured values.
     #[serde(flatten)]
     pub config: super::config::IpsecTunnelConfig,
-    /// This end: `vpn.address` of the configuration.
+    /// Local endpoint (`vpn.address`).
     #[schema(value_type = Option<String>)]
     pub local_addr: Option<std::net::Ipv4Addr>,
-    /// How it is.
+    /// Tunnel state.
     pub state: IpsecState,
 }
 
-/// How a tunnel of IPsec is.
+/// State of an IPsec tunnel.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct IpsecState {
-    /// The node that is to have it.
+    /// Node responsible for the tunnel.
     pub node: Option<String>,
-    /// Whether both ends have keys for packets.
+    /// Whether the child SA is established.
     pub is_up: bool,
-    /// Why that node cannot set it up.
+    /// Reason why that node cannot set up the tunnel.
     pub problem: Option<String>,
-    /// The cipher of packets.
+    /// ESP cipher.
     #[schema(example = "AES_GCM_16-256")]
     pub cipher: Option<String>,
-    /// The number that packets to this end bear (SPI).
+    /// Inbound SPI.
     pub spi: Option<u32>,
-    /// Octets that came, under the present keys.
+    /// Bytes received on the current SA.
     pub bytes_in: u64,
-    /// Octets that went.
+    /// Bytes sent on the current SA.
     pub bytes_out: u64,
 }
 
-/// All tunnels of IPsec.
+/// All IPsec tunnels.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct IpsecTunnelList {
-    /// By id.
+    /// Entries, sorted by ID.
     pub tunnels: Vec<IpsecTunnel>,
-    /// How many.
+    /// Number of entries.
     pub count: usize,
 }
 
-/// What the other end of a tunnel needs.
+/// Configuration for the remote end of a tunnel.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct IpsecFile {
-    /// A file for strongSwan's `/etc/swanctl/conf.d`, with the key.
+    /// A file for strongSwan's `/etc/swanctl/conf.d`, including the pre-shared key.
     #[schema(value_type = String, format = Password)]
     pub swanctl: model::Secret,
 }

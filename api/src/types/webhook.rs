@@ -9,29 +9,29 @@ use utoipa::{IntoParams, ToSchema};
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct WebhookRequest {
-    /// Where to post, `http` or `https`.
+    /// Target URL, `http` or `https`.
     #[schema(example = "https://crm.example.net/tandem", max_length = 2048)]
     pub url: String,
-    /// Which events.
+    /// Event types to deliver.
     #[schema(value_type = Vec<EventKind>, example = json!(["session.up", "session.down"]))]
     pub events: Vec<EventKind>,
-    /// Key of the signature; one is made when absent.
+    /// Signing secret; generated if absent.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(value_type = Option<String>, min_length = 16, max_length = 256)]
     pub secret: Option<Secret>,
 }
 
-/// A webhook that was just made.
+/// A newly created webhook.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct WebhookCreated {
-    /// Eight hexadecimal digits.
+    /// Webhook ID: eight hexadecimal digits.
     #[schema(example = "a1b2c3d4")]
     pub id: String,
-    /// Where to.
+    /// Target URL.
     pub url: String,
-    /// Which events.
+    /// Event types to deliver.
     pub events: Vec<EventKind>,
-    /// Key of the signature. Shown this once.
+    /// Signing secret. Shown only once.
     #[schema(value_type = String)]
     pub secret: Secret,
 }
@@ -39,68 +39,68 @@ pub struct WebhookCreated {
 /// A webhook.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Webhook {
-    /// Eight hexadecimal digits.
+    /// Webhook ID: eight hexadecimal digits.
     #[schema(example = "a1b2c3d4")]
     pub id: String,
-    /// Where to.
+    /// Target URL.
     pub url: String,
-    /// Which events.
+    /// Event types to deliver.
     pub events: Vec<EventKind>,
-    /// Who made it.
+    /// User who created the webhook.
     pub created_by: String,
-    /// When, in seconds since 1970.
+    /// Creation time (Unix seconds).
     pub created_at: u64,
-    /// Everything up to here was taken, or given up. Behind by up to a second.
+    /// All events up to this position were delivered or abandoned. May lag by up to a second.
     #[schema(value_type = String)]
     pub cursor: EventId,
     /// Present while deliveries fail.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub failing: Option<WebhookFailing>,
-    /// Deliveries that were given up and are still listed.
+    /// Number of retained dead letters.
     pub dead_letters: usize,
-    /// Its version, for `If-Match`.
+    /// Version for `If-Match`.
     #[serde(default)]
     #[schema(value_type = u64)]
     pub revision: Revision,
 }
 
-/// Why a webhook is behind.
+/// Details of a webhook's current delivery failure.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct WebhookFailing {
-    /// Since when, in seconds since 1970.
+    /// Start of the failure (Unix seconds).
     pub since: u64,
-    /// What went wrong first.
+    /// The first error.
     pub error: String,
 }
 
 /// All webhooks.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct WebhookList {
-    /// By id.
+    /// Entries, sorted by ID.
     pub webhooks: Vec<Webhook>,
-    /// How many.
+    /// Number of entries.
     pub count: usize,
 }
 
-/// Answer to a deletion.
+/// Response to a deletion.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct WebhookDeleted {
-    /// Its id.
+    /// Unique ID.
     pub id: String,
 }
 
-/// A delivery that was given up.
+/// A dead letter: a delivery abandoned after its last attempt.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct DeadLetter {
-    /// Its own id, for deleting it and for paging.
+    /// Dead letter ID, for deletion and pagination.
     pub id: String,
-    /// The webhook.
+    /// Webhook ID.
     pub webhook: String,
-    /// When it was given up, in seconds since 1970.
+    /// Time when the delivery was abandoned (Unix seconds).
     pub at: u64,
-    /// How often it was tried.
+    /// Number of attempts.
     pub attempts: u32,
-    /// What went wrong last.
+    /// The last error.
     pub error: String,
     /// The event; absent when events were lost before they could be read.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -110,32 +110,32 @@ pub struct DeadLetter {
 /// A page of dead letters, newest first.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct DeadLetterList {
-    /// Newest first.
+    /// Entries, newest first.
     pub dead_letters: Vec<DeadLetter>,
-    /// How many are on this page.
+    /// Number of entries on this page.
     pub count: usize,
-    /// Pass it as `before` to get the next page.
+    /// Cursor for the next page; pass it as `before`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub next: Option<String>,
 }
 
-/// Which dead letters to list.
+/// Dead letter query.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 #[serde(deny_unknown_fields)]
 pub struct DeadLetterQuery {
-    /// At most so many, 1 to 100; 50 when absent.
+    /// Maximum number of entries, 1 to 100; default 50.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[param(minimum = 1, maximum = 100)]
     pub limit: Option<u32>,
-    /// Only older ones than this: the `next` of the page before.
+    /// Return only older entries; use `next` of the previous page.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub before: Option<String>,
 }
 
 impl DeadLetterQuery {
-    /// The limit when the caller names none.
+    /// Default page size.
     pub const LIMIT_DEFAULT: u32 = 50;
-    /// The largest page.
+    /// Maximum page size.
     pub const LIMIT_MAX: u32 = 100;
 }

@@ -1,19 +1,20 @@
-//! The time of the place.
+//! Time zone conversions.
 
 use super::parse_timestamp;
 use chrono::{DateTime, Offset as _, TimeZone as _};
 use chrono_tz::Tz;
 use model::UnixMs;
 
-/// Seconds of a day.
+/// Seconds per day.
 const DAY_S: u64 = 86_400;
 
-/// Whether there is a time zone of that name; none at all is UTC.
+/// Returns whether `name` is a known time zone; empty means UTC.
 pub(crate) fn is_zone(name: &str) -> bool {
     name.is_empty() || name.parse::<Tz>().is_ok()
 }
 
-/// What the clocks of a time zone show, as if it were UTC. An unknown zone counts as UTC.
+/// Shifts `at` by the zone's offset, so that it reads as local time when formatted as UTC. An unknown zone counts as
+/// UTC.
 #[must_use]
 pub fn local(zone: &str, at: UnixMs) -> UnixMs {
     let utc = i64::try_from(at.0).ok().and_then(DateTime::from_timestamp_millis);
@@ -23,7 +24,7 @@ pub fn local(zone: &str, at: UnixMs) -> UnixMs {
     UnixMs(at.0.saturating_add_signed(i64::from(offset_s) * 1000))
 }
 
-/// Reads a time as [`parse_timestamp`] does, and one that stands on a clock of a time zone whose name follows it.
+/// Parses a time like [`parse_timestamp`], optionally followed by an offset or a time zone name.
 #[must_use]
 pub fn parse_time(text: &str) -> Option<UnixMs> {
     let text = text.trim();
@@ -32,14 +33,14 @@ pub fn parse_time(text: &str) -> Option<UnixMs> {
         return parse_timestamp(&format!("{}{last}", clock.trim()));
     }
     let Ok(zone) = last.parse::<Tz>() else { return parse_timestamp(text) };
-    let shown = i64::try_from(parse_timestamp(clock)?.0).ok()?;
-    let shown = DateTime::from_timestamp_millis(shown)?.naive_utc();
-    // Of an hour that comes twice, the first one.
-    let at = zone.from_local_datetime(&shown).earliest()?;
+    let local_time = i64::try_from(parse_timestamp(clock)?.0).ok()?;
+    let local_time = DateTime::from_timestamp_millis(local_time)?.naive_utc();
+    // For an ambiguous time at the end of daylight saving, take the earlier one.
+    let at = zone.from_local_datetime(&local_time).earliest()?;
     u64::try_from(at.timestamp_millis()).ok().map(UnixMs)
 }
 
-/// The day in a time zone, counted from 1970.
+/// Returns the local day number, counted from 1970-01-01.
 #[must_use]
 pub fn local_day(zone: &str, at: UnixMs) -> u32 {
     u32::try_from(local(zone, at).as_secs() / DAY_S).unwrap_or(u32::MAX)
@@ -50,7 +51,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn clocks_go_with_the_place_and_its_summer() {
+    fn local_time_follows_the_zone_and_daylight_saving() {
         let hours = |zone: &str, at: &str| {
             let at = crate::types::parse_timestamp(at).unwrap();
             (local(zone, at).0 as i128 - at.0 as i128) / 3_600_000

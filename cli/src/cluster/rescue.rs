@@ -1,4 +1,4 @@
-//! Backup, restore, and the way out when the majority is gone for ever.
+//! Backup, restore and forced recovery after a permanent loss of quorum.
 
 use super::{Bootstrap, read_file};
 use crate::error::CliError;
@@ -14,27 +14,26 @@ use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-/// How often a node is asked whether it is back.
+/// Polling interval while the node restarts.
 const POLL: Duration = Duration::from_millis(500);
 
 #[derive(Args)]
 pub(crate) struct BackupArgs {
-    /// Where to write the backup; a file that exists is not touched.
+    /// Output file; must not exist.
     file: PathBuf,
-    /// The key that encrypts it; made when the file does not exist. Keep it apart from the backups.
+    /// File with the encryption key; created if it does not exist. Store it separately from the backups.
     #[arg(long, value_name = "FILE")]
     key_file: PathBuf,
 }
 
 #[derive(Args)]
 pub(crate) struct RestoreArgs {
-    /// The backup.
+    /// Backup file.
     file: PathBuf,
-    /// The key that it was written with.
+    /// File with the backup's encryption key.
     #[arg(long, value_name = "FILE")]
     key_file: PathBuf,
-    /// Go on though members of the old cluster answer. Both clusters then serve the same
-    /// subscribers.
+    /// Proceed even if members of the old cluster respond. Both clusters then serve the same subscribers.
     #[arg(long)]
     force: bool,
     #[command(flatten)]
@@ -43,30 +42,31 @@ pub(crate) struct RestoreArgs {
 
 #[derive(Args)]
 pub(crate) struct RecoverArgs {
-    /// Do not ask to type the cluster's id.
+    /// Skip the confirmation prompt for the cluster ID.
     #[arg(long)]
     yes_i_know: bool,
     #[command(flatten)]
     bootstrap: Bootstrap,
 }
 
-/// Makes a file that did not exist, for its owner alone.
+/// Creates a new file with mode 0600.
 fn create(path: &Path) -> Result<File, CliError> {
     let new = OpenOptions::new().write(true).create_new(true).mode(0o600).open(path);
     new.map_err(|e| CliError::file(path, e))
 }
 
-/// Reads the key; makes one when there is none yet.
+/// Reads the backup key, creating it if the file does not exist.
 fn backup_key(path: &Path) -> Result<Secret, CliError> {
     if path.exists() {
         return Ok(Secret::new(read_file(path)?.trim()));
     }
     let key = BackupRequest::new_key().map_err(|e| CliError::file("/dev/urandom", e))?;
     let mut file = create(path)?;
-    let kept = writeln!(file, "{}", key.expose()).and_then(|()| file.sync_all());
-    kept.map_err(|e| CliError::file(path, e))?;
-    let text = "made the backup key; without it no backup can be read: keep a copy apart from them";
-    output::remark(format!("{}: {text}", path.display()));
+    let written_key = writeln!(file, "{}", key.expose()).and_then(|()| file.sync_all());
+    written_key.map_err(|e| CliError::file(path, e))?;
+    let text =
+        "created the backup key; backups are unreadable without it, so store a copy separately";
+    output::notice(format!("{}: {text}", path.display()));
     Ok(key)
 }
 
@@ -77,15 +77,15 @@ pub(super) async fn backup(global: &Global, args: &BackupArgs) -> Result<(), Cli
     let failed = |e: std::io::Error| CliError::file(&args.file, e);
     let written = async {
         let mut download = client.backup(key).await?;
-        while let Some(octets) = download.next().await? {
-            file.write_all(&octets).map_err(failed)?;
+        while let Some(chunk) = download.next().await? {
+            file.write_all(&chunk).map_err(failed)?;
         }
         file.sync_all().map_err(failed)?;
         Ok::<_, CliError>(download.info)
     };
     match written.await {
         Ok(info) if global.json => output::line(serde_json::json!(info)),
-        Ok(info) => output::words(output::pairs(&[
+        Ok(info) => output::text(output::pairs(&[
             ("backup", args.file.display().to_string()),
             ("cluster", info.cluster_id.to_string()),
             ("revision", info.revision.to_string()),
@@ -94,7 +94,7 @@ pub(super) async fn backup(global: &Global, args: &BackupArgs) -> Result<(), Cli
             ("sha256", info.sha256),
         ])),
         Err(e) => {
-            // A part of a backup is none.
+            // Do not leave a partial backup behind.
             let _best_effort = std::fs::remove_file(&args.file);
             Err(e)
         }
@@ -106,31 +106,31 @@ pub(super) async fn restore(global: &Global, args: &RestoreArgs) -> Result<(), C
     let file = File::open(&args.file).map_err(|e| CliError::file(&args.file, e))?;
     let client = global.bootstrap_client()?;
     let answer = client.restore(file, &key, args.force, &args.bootstrap.token()?).await?;
-    output::answer(global.json, &answer, |made| {
+    output::answer(global.json, &answer, |restored| {
         format!(
-            "cluster {} made from a backup of {}, with {} sessions; this is node {}\nfingerprint {}\n\
+            "cluster {} restored from a backup of {}, with {} sessions; this is node {}\nfingerprint {}\n\
              next: bngctl --fingerprint {} login, then `bngctl cluster add` for each other node",
-            made.cluster_id,
-            made.former_id,
-            made.sessions,
-            made.node_id,
-            made.ca_fingerprint,
-            made.ca_fingerprint,
+            restored.cluster_id,
+            restored.former_id,
+            restored.sessions,
+            restored.node_id,
+            restored.ca_fingerprint,
+            restored.ca_fingerprint,
         )
     })
 }
 
-/// Asks for the id to be typed: nobody does that by accident.
-fn typed_id() -> Result<ClusterId, CliError> {
+/// Prompts for the cluster ID, so that a recovery cannot start by accident.
+fn prompt_cluster_id() -> Result<ClusterId, CliError> {
     let mut input = std::io::stdin();
     if !input.is_terminal() {
-        let text = "there is no terminal to confirm at: give --yes-i-know when you are sure";
+        let text = "cannot confirm without a terminal: pass --yes-i-know to proceed";
         return Err(CliError::Usage(text.to_owned()));
     }
-    output::remark(
-        "This node will be the only member of its cluster. Every other member is written off: what only they\n\
-         knew is lost, and they must never run again with what is on their disks. Switch them off first.\n\
-         Type the id of the cluster (`bngctl cluster status --url https://127.0.0.1:8443`) to go on:",
+    output::notice(
+        "This node will become the only member of its cluster. Changes that only the other members have are\n\
+         lost, and those members must never run again with their old data. Shut them down first.\n\
+         Type the cluster ID (`bngctl cluster status --url https://127.0.0.1:8443`) to continue:",
     );
     let mut line = String::new();
     let read = std::io::BufRead::read_line(&mut std::io::BufReader::new(&mut input), &mut line);
@@ -147,15 +147,15 @@ pub(super) async fn recover(global: &Global, args: &RecoverArgs) -> Result<(), C
         let name = read_file(&identity)?;
         let cluster = name.trim().strip_suffix(".tandem").and_then(|n| n.split_once('.'));
         let (_, cluster) = cluster
-            .ok_or_else(|| CliError::file(&identity, "does not name a node of a cluster"))?;
+            .ok_or_else(|| CliError::file(&identity, "is not the identity of a cluster node"))?;
         ClusterId(cluster.to_owned())
     } else {
-        typed_id()?
+        prompt_cluster_id()?
     };
     let answer = client.recover(&RecoverRequest { cluster_id }, &token).await?;
-    output::remark(format!("{} restarts on its own ...", answer.data.node));
+    output::notice(format!("{} is restarting ...", answer.data.node));
     let limit = Duration::from_secs(global.timeout);
-    let back = async {
+    let wait = async {
         loop {
             tokio::time::sleep(POLL).await;
             if client.health().await.is_ok_and(|health| health.data.has_leader) {
@@ -163,14 +163,14 @@ pub(super) async fn recover(global: &Global, args: &RecoverArgs) -> Result<(), C
             }
         }
     };
-    if tokio::time::timeout(limit, back).await.is_err() {
+    if tokio::time::timeout(limit, wait).await.is_err() {
         let s = limit.as_secs();
-        let text = format!("the node does not lead after {s} s; look at `journalctl -u bngd`");
+        let text = format!("the node is not the leader after {s} s; check `journalctl -u bngd`");
         return Err(CliError::NotYet(text));
     }
     output::answer(global.json, &answer, |done| {
         format!(
-            "{} is the only member now, with everything up to revision {}\nwritten off: {}\n\
+            "{} is the only member now, with everything up to revision {}\nlost members: {}\n\
              next: on each of them wipe /var/lib/bngd, then `bngctl cluster add` here",
             done.node,
             done.revision,

@@ -1,7 +1,7 @@
-//! Sessions that have ended, the last day of a line, and where many were lost.
+//! Session history: ended sessions, line quality and access outages.
 
 use crate::error::CliError;
-use crate::format::{hours, maybe, octets, pace, parse_time, time};
+use crate::format::{bytes, hours, measured_rate, or_dash, parse_time, time};
 use crate::global::Global;
 use crate::output;
 use api::ReadLevel;
@@ -10,25 +10,25 @@ use clap::Args;
 
 #[derive(Args)]
 pub(crate) struct PastArgs {
-    /// Only of this customer: its name in accounting, or the MAC address of a DHCP client.
+    /// Only this customer: the accounting username, or the MAC address of a DHCP client.
     #[arg(value_name = "USER")]
     username: Option<String>,
-    /// Only those that ended since then, such as `2026-12-24 18:00 Europe/Berlin`; the last hour
-    /// when neither this nor a customer is named.
+    /// Only sessions that ended since this time, such as `2026-12-24 18:00 Europe/Berlin`. Default without a customer:
+    /// the last hour.
     #[arg(long, value_name = "TIME", value_parser = parse_time)]
     since: Option<u64>,
-    /// At most so many, 1 to 1000.
+    /// Maximum number of entries, 1 to 1000.
     #[arg(long, default_value_t = 50,
         value_parser = clap::value_parser!(u32).range(1..=i64::from(PastQuery::LIMIT_MAX)))]
     limit: u32,
-    /// Only what is older than this place in the list.
+    /// Start after this cursor, as printed below the previous page.
     #[arg(long, value_name = "PLACE")]
     after: Option<String>,
 }
 
 #[derive(Args)]
 pub(crate) struct DisturbanceArgs {
-    /// Only those since then; the last hour when absent.
+    /// Only outages since this time; default: the last hour.
     #[arg(long, value_name = "TIME", value_parser = parse_time)]
     pub(super) since: Option<u64>,
 }
@@ -44,7 +44,7 @@ pub(super) async fn past(global: &Global, args: PastArgs) -> Result<(), CliError
 
 pub(super) async fn disturbances(global: &Global, since: Option<u64>) -> Result<(), CliError> {
     let answer = global.client()?.disturbances(&DisturbanceQuery { since }).await?;
-    output::answer(global.json, &answer, |list| places(&list.disturbances))
+    output::answer(global.json, &answer, |list| outage_table(&list.disturbances))
 }
 
 pub(super) async fn line(global: &Global, username: &str) -> Result<(), CliError> {
@@ -53,14 +53,15 @@ pub(super) async fn line(global: &Global, username: &str) -> Result<(), CliError
 }
 
 fn steps(steps: &[LineStep]) -> String {
-    let mut table = output::table(&["FROM", "DOWN", "UP", "ECHO", "ECHOES LOST"]);
+    let mut table = output::table(&["FROM", "DOWN", "UP", "ECHO RTT", "ECHOES LOST"])
+        .csv_title("ECHO RTT", "ECHO");
     for step in steps {
         table.add_row([
             time(step.at),
-            pace(step.bps_out),
-            pace(step.bps_in),
-            maybe(step.echo_ms.map(|ms| format!("{ms} ms"))),
-            maybe(step.echoes_lost_percent.map(|percent| format!("{percent} %"))),
+            measured_rate(step.bps_out),
+            measured_rate(step.bps_in),
+            or_dash(step.echo_ms.map(|ms| format!("{ms} ms"))),
+            or_dash(step.echoes_lost_percent.map(|percent| format!("{percent} %"))),
         ]);
     }
     output::rows(&table)
@@ -69,17 +70,19 @@ fn steps(steps: &[LineStep]) -> String {
 fn table(sessions: &[PastSession]) -> String {
     let mut table = output::table(&[
         "ENDED",
-        "WHY",
+        "REASON",
         "USER",
         "SINCE",
-        "LASTED",
+        "DURATION",
         "RECEIVED",
         "SENT",
         "ADDRESS",
         "MAC",
         "INTERFACE",
         "CIRCUIT",
-    ]);
+    ])
+    .csv_title("REASON", "WHY")
+    .csv_title("DURATION", "LASTED");
     for s in sessions {
         table.add_row([
             time(s.ended_at),
@@ -87,19 +90,20 @@ fn table(sessions: &[PastSession]) -> String {
             s.username.clone(),
             time(s.started_at),
             hours(s.ended_at.saturating_sub(s.started_at)),
-            maybe(s.bytes_out.map(octets)),
-            maybe(s.bytes_in.map(octets)),
+            or_dash(s.bytes_out.map(bytes)),
+            or_dash(s.bytes_in.map(bytes)),
             s.ip_address.to_string(),
             s.mac_address.to_string(),
             s.interface.clone(),
-            maybe(s.circuit_id.as_ref()),
+            or_dash(s.circuit_id.as_ref()),
         ]);
     }
     output::rows(&table)
 }
 
-fn places(disturbances: &[Disturbance]) -> String {
-    let mut table = output::table(&["SINCE", "INTERFACE", "LOST", "WITHIN", "BACK"]);
+fn outage_table(disturbances: &[Disturbance]) -> String {
+    let mut table = output::table(&["SINCE", "INTERFACE", "LOST", "WITHIN", "RECONNECTED"])
+        .csv_title("RECONNECTED", "BACK");
     for d in disturbances {
         table.add_row([
             time(d.started_at),

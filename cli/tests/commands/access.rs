@@ -1,59 +1,59 @@
-//! Logins, users, roles, keys, and the trail that they leave.
+//! Logins, users, roles, API keys and the audit log.
 
-use crate::site::{Site, alike, same};
+use crate::site::{Site, assert_output, assert_table};
 use std::os::unix::fs::PermissionsExt;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn users_roles_and_keys_are_listed_made_and_removed() {
     let site = Site::start().await;
     let add = ["user", "add", "eve", "--role", "engineer"];
-    same(&site.typed(&add, "a long password\n"), "user eve added with role engineer");
-    let passwd = site.typed(&["user", "passwd", "eve"], "another password\n");
-    same(&passwd, "user eve has a new password; its logins have ended");
-    same(&site.ok(&["user", "role", "eve", "viewer"]), "user eve has role viewer");
-    alike(
+    assert_output(&site.with_stdin(&add, "a long password\n"), "user eve added with role engineer");
+    let passwd = site.with_stdin(&["user", "passwd", "eve"], "another password\n");
+    assert_output(&passwd, "user eve has a new password; existing logins are revoked");
+    assert_output(&site.ok(&["user", "role", "eve", "viewer"]), "user eve has role viewer");
+    assert_table(
         &site.ok(&["user", "list"]),
         &[],
         "
-USER  ROLE  ENABLED  SECOND FACTOR  ADDED
+USER  ROLE  ENABLED  2FA  ADDED
 ann  admin  yes  no  *
 eve  viewer  yes  no  *",
     );
-    alike(
+    assert_table(
         &site.ok(&["audit", "--limit", "2"]),
         &[],
         "
-WHEN  WHO  FROM  ACTION  OBJECT  OUTCOME
+WHEN  USER  FROM  ACTION  OBJECT  OUTCOME
 *  ann  127.0.0.1  user.update  user/eve  done
 *  ann  127.0.0.1  user.update  user/eve  done",
     );
     let (_, _, more) = site.run(&["audit", "--limit", "2"]);
     assert!(more.starts_with("there is more: --before "), "{more}");
     site.fails(2, &["audit", "--limit", "0"]);
-    same(&site.ok(&["user", "remove", "eve"]), "user eve removed");
+    assert_output(&site.ok(&["user", "remove", "eve"]), "user eve removed");
     site.fails(5, &["user", "remove", "eve"]);
     let json = site.ok(&["--json", "user", "list"]);
     assert!(json.starts_with(r#"{"status":"ok","data":{"users":[{"id":"ann""#), "{json}");
 
     let allow = ["key", "create", "portal", "--allow", "subscribers:read"];
     let (_, key, err) = site.run(&allow);
-    assert!(key.starts_with("tdm_") && err.ends_with(": this text is not shown again\n"), "{err}");
+    assert!(key.starts_with("tdm_") && err.ends_with(": the secret is not shown again\n"), "{err}");
     let id = err.trim_start_matches("key ").split(':').next().unwrap();
-    alike(
+    assert_table(
         &site.ok(&["key", "list"]),
         &[id],
         "
-ID  NAME  OWNER  ALLOWS  EXPIRES  LAST SEEN
+ID  NAME  OWNER  PERMISSIONS  EXPIRES  LAST SEEN
 *  portal  ann  subscribers:read  -  -",
     );
     site.fails(6, &["key", "create", "x", "--allow", "subscribers:reed"]);
-    // The key is a credential of its own, and allows what it says.
+    // The key is a credential in its own right, limited to its permissions.
     site.ok(&["--token", key.trim(), "session", "list"]);
     site.fails(4, &["--token", key.trim(), "group", "list"]);
-    same(&site.ok(&["key", "revoke", id]), &format!("key {id} revoked"));
+    assert_output(&site.ok(&["key", "revoke", id]), &format!("key {id} revoked"));
 
     assert!(site.ok(&["role", "list"]).contains("engineer"));
-    // A role of the operator's own takes the place of the one for support desks.
+    // A custom role named `support` overrides the predefined one.
     let support = || {
         let roles = site.ok(&["role", "list", "--json"]);
         let roles: serde_json::Value = serde_json::from_str(&roles).unwrap();
@@ -67,10 +67,10 @@ ID  NAME  OWNER  ALLOWS  EXPIRES  LAST SEEN
     site.ok(&["role", "remove", "support"]);
     assert!(support().contains("subscribers:write"));
     assert!(site.ok(&["role", "permissions"]).contains("ha:manage\n"));
-    let made = site.ok(&["role", "add", "noc", "--allow", "dns:read"]);
-    same(&made, "role noc allows dns:read");
-    same(&site.ok(&["role", "allow", "noc", "dns:write"]), "role noc allows dns:write");
-    same(&site.ok(&["role", "remove", "noc"]), "role noc removed");
+    let created = site.ok(&["role", "add", "noc", "--allow", "dns:read"]);
+    assert_output(&created, "role noc allows dns:read");
+    assert_output(&site.ok(&["role", "allow", "noc", "dns:write"]), "role noc allows dns:write");
+    assert_output(&site.ok(&["role", "remove", "noc"]), "role noc removed");
     assert!(site.ok(&["auth", "settings"]).contains("max_login_attempts"));
     assert!(site.ok(&["auth", "settings", "max_login_attempts=9"]).contains(" 9\n"));
     for wrong in ["max_login_attempts", "no_such=1"] {
@@ -79,16 +79,16 @@ ID  NAME  OWNER  ALLOWS  EXPIRES  LAST SEEN
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_login_lasts_until_its_end_and_its_token_is_kept_for_its_owner_only() {
+async fn a_login_lasts_until_logout_and_its_token_file_is_private() {
     let site = Site::start().await;
     let add = ["user", "add", "oli", "--role", "operator"];
-    site.typed(&add, "battery staple\n");
+    site.with_stdin(&add, "battery staple\n");
     let oli = Site::new(&site.url);
     let login = ["--url", &site.url, "--insecure", "login", "--username", "oli"];
     let guess = oli.fails(4, &[&login[..], &["--password", "guess"]].concat());
     assert!(guess.contains("Incorrect username or password"), "{guess}");
-    let said = oli.typed(&login, "battery staple\n");
-    assert!(said.starts_with("logged in as oli (operator) until "), "{said}");
+    let output = oli.with_stdin(&login, "battery staple\n");
+    assert!(output.starts_with("logged in as oli (operator) until "), "{output}");
     oli.ok(&["group", "list"]);
     let refused = oli.fails(4, &["session", "disconnect", "1"]);
     assert_eq!(refused, "bngctl: Admin role required\n");
@@ -96,7 +96,7 @@ async fn a_login_lasts_until_its_end_and_its_token_is_kept_for_its_owner_only() 
     let mode = |path| std::fs::metadata(path).unwrap().permissions().mode() & 0o777;
     let dir = oli.profile().parent().unwrap().to_owned();
     assert_eq!((mode(oli.profile()), mode(dir.clone())), (0o600, 0o700));
-    assert_eq!(std::fs::read_dir(&dir).unwrap().count(), 1, "no leftover of the writing");
+    assert_eq!(std::fs::read_dir(&dir).unwrap().count(), 1, "no temporary file is left");
     let kept = std::fs::read_to_string(oli.profile()).unwrap();
     let set = |mode, text: &str| {
         std::fs::write(oli.profile(), text).unwrap();
@@ -110,9 +110,9 @@ async fn a_login_lasts_until_its_end_and_its_token_is_kept_for_its_owner_only() 
     set(0o600, &kept);
     let token: serde_json::Value = serde_json::from_str(&kept).unwrap();
     let token = token["access_token"].as_str().unwrap();
-    same(&oli.ok(&["logout"]), "logged out");
+    assert_output(&oli.ok(&["logout"]), "logged out");
     assert!(!oli.profile().exists());
-    let over = ["--url", &site.url, "--insecure", "--token", token, "group", "list"];
-    assert!(oli.fails(4, &over).contains("hint: log in"));
+    let revoked = ["--url", &site.url, "--insecure", "--token", token, "group", "list"];
+    assert!(oli.fails(4, &revoked).contains("hint: log in"));
     oli.fails(4, &["--url", &site.url, "--insecure", "logout"]);
 }

@@ -1,15 +1,16 @@
-//! What a real node does not say on demand: three nodes with their lags, wishes that do not come true, clocks that are wrong.
+//! Tests against a mock server, for states that are hard to produce on a real node: lagging nodes, timeouts and wrong
+//! clocks.
 
-use crate::script::Script;
-use crate::site::same;
+use crate::mock::MockServer;
+use crate::site::assert_output;
 use api::ApiError;
 use serde_json::{Value, json};
 use std::io::{BufRead as _, BufReader};
 use std::process::Stdio;
 
-const THEN: u64 = 1_700_000_000;
+const SAMPLE_TIME: u64 = 1_700_000_000;
 
-/// Three nodes, and a group that this one owns.
+/// Returns the status of three nodes and one group that is active on `owner`.
 fn cluster(owner: &str) -> Value {
     let node = |id: u64, name: &str, role: &str, raft_state: &str, lag: u64| {
         json!({
@@ -54,15 +55,15 @@ fn members() -> Value {
 }
 
 const GROUPS: &str = "
-GROUP  VRID  VIRTUAL MAC        OWNER  EPOCH  FENCE  PPPOE  DHCP  STANDBY
-south  51    00:00:5e:00:01:33  bng1   4      open   2      1     bng2";
+GROUP  VRID  VIRTUAL MAC        ACTIVE  EPOCH  FENCE  PPPOE  DHCP  STANDBY
+south  51    00:00:5e:00:01:33  bng1    4      open   2      1     bng2";
 
 #[tokio::test(flavor = "multi_thread")]
 async fn tables_of_three_nodes_are_as_documented() {
     let mut south = group("bng1", 4);
     south["nodes"][1]["eligible"] = json!(false);
     south["nodes"][1]["reason"] = json!("its disk is slow");
-    let (site, _) = Script::start([
+    let (site, _) = MockServer::start([
         ("GET cluster", cluster("bng1")),
         ("GET cluster/members", members()),
         ("GET groups/south", south),
@@ -79,8 +80,8 @@ ID  NODE  ROLE     RAFT      VOTER  REACHABLE  APPLIED  LAG  API
 2   bng2  data     follower  yes    yes        41       1    192.0.2.2:8443
 3   wit   witness  leader    yes    yes        42       0    192.0.2.3:8443
 ";
-    same(&site.ok(&["cluster", "status"]), &format!("{status}{GROUPS}"));
-    same(
+    assert_output(&site.ok(&["cluster", "status"]), &format!("{status}{GROUPS}"));
+    assert_output(
         &site.ok(&["cluster", "members"]),
         "
 ID  NODE  ROLE     VOTER  API             RAFT            LEASE
@@ -88,7 +89,7 @@ ID  NODE  ROLE     VOTER  API             RAFT            LEASE
 2   bng2  data     yes    192.0.2.2:8443  192.0.2.2:8444  192.0.2.2:8445
 3   wit   witness  yes    192.0.2.3:8443  192.0.2.3:8444  192.0.2.3:8445",
     );
-    same(
+    assert_output(
         &site.ok(&["group", "show", "south"]),
         "
 group        south
@@ -100,7 +101,7 @@ fence        open
 revision     42
 sessions     2 PPPoE, 1 DHCP
 
-NODE  PROGRAMMED  ELIGIBLE  FENCE  WHY NOT
+NODE  PROGRAMMED  ELIGIBLE  FENCE  REASON
 bng1  42          yes       open   -
 bng2  42          no        shut   its disk is slow",
     );
@@ -112,30 +113,30 @@ bng1  data     follower  up     0    0            0
 bng2  data     follower  up     1    0            0
 wit   witness  leader    up     0    0            0
 ";
-    same(&site.ok(&["top", "--once"]), &format!("{top}{GROUPS}"));
+    assert_output(&site.ok(&["top", "--once"]), &format!("{top}{GROUPS}"));
     assert!(site.fails(2, &["top"]).contains("--once"));
     assert!(site.fails(5, &["cluster", "remove", "bng9"]).contains("members are bng1, bng2, wit"));
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn top_prints_a_document_for_each_look_until_it_is_ended() {
-    let (site, _) = Script::start([("GET cluster", cluster("bng1"))]).await;
+async fn top_prints_one_json_line_per_sample() {
+    let (site, _) = MockServer::start([("GET cluster", cluster("bng1"))]).await;
     let mut top = site.command(&["top", "--json"]).stdout(Stdio::piped()).spawn().unwrap();
     let lines = BufReader::new(top.stdout.take().unwrap()).lines();
-    let looks: Vec<Value> =
+    let samples: Vec<Value> =
         lines.take(2).map(|line| serde_json::from_str(&line.unwrap()).unwrap()).collect();
     top.kill().unwrap();
     top.wait().unwrap();
-    assert_eq!((&looks[0]["data"]["leader"], looks.len()), (&json!("wit"), 2));
+    assert_eq!((&samples[0]["data"]["leader"], samples.len()), (&json!("wit"), 2));
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn orders_to_the_cluster_say_what_they_did_and_wait_until_it_is_true() {
+async fn cluster_commands_report_their_result_and_wait_for_it() {
     let drained = |id: u64, name: &str, owns: &[&str]| json!({ "id": id, "name": name, "drained": true, "owns": owns });
     let bng2 = json!({ "id": 2, "name": "bng2" });
     let moved =
         json!({ "group": "south", "from": "bng1", "to": "bng2", "epoch": 5, "took_ms": 12 });
-    let (site, script) = Script::start([
+    let (site, mock) = MockServer::start([
         ("GET cluster", cluster("bng2")),
         ("GET cluster/members", members()),
         ("GET groups/south", group("bng1", 4)),
@@ -150,42 +151,42 @@ async fn orders_to_the_cluster_say_what_they_did_and_wait_until_it_is_true() {
     .await;
     let (code, out, err) = site.run(&["node", "drain", "bng1"]);
     assert_eq!((code, out.as_str()), (0, "bng1 is drained and has handed over south\n"), "{err}");
-    assert_eq!(err, "south went to bng2\n");
-    let went = "group south went from bng1 to bng2 at epoch 5 in 12 ms";
+    assert_eq!(err, "south moved to bng2\n");
+    let moved_text = "group south moved from bng1 to bng2 at epoch 5 in 12 ms";
     let rows: &[(&[&str], &str)] = &[
-        (&["node", "drain", "bng1", "--no-wait"], "bng1 hands over south"),
-        (&["node", "drain", "bng2"], "bng2 is drained; it owned no group"),
-        (&["node", "undrain", "1"], "bng1 may own groups and lead again"),
-        (&["cluster", "promote", "bng2"], "node bng2 (2) votes"),
-        (&["cluster", "transfer-leader"], "bng1 leads after wit"),
+        (&["node", "drain", "bng1", "--no-wait"], "bng1 is handing over south"),
+        (&["node", "drain", "bng2"], "bng2 is drained; it was not active for any group"),
+        (&["node", "undrain", "1"], "bng1 is back in service"),
+        (&["cluster", "promote", "bng2"], "node bng2 (2) is a voter"),
+        (&["cluster", "transfer-leader"], "bng1 is the leader (was wit)"),
         (&["cluster", "remove", "2"], "node bng2 (2) removed"),
-        (&["group", "failover", "south"], went),
+        (&["group", "failover", "south"], moved_text),
     ];
     for (args, want) in rows {
-        same(&site.ok(args), want);
+        assert_output(&site.ok(args), want);
     }
     let wait = ["--timeout", "1", "group", "failover", "south", "--wait"];
     let late = site.fails(7, &wait);
-    assert!(late.contains("bng2 owns group south but is not open after 1 s"), "{late}");
-    script.says("GET groups/south", Ok(group("bng2", 5)));
-    same(&site.ok(&wait), went);
-    script.says("GET groups/south", Ok(group("bng1", 6)));
-    assert!(site.fails(7, &wait).contains("group south went on to bng1 meanwhile"));
+    assert!(late.contains("bng2 is active for group south but not forwarding after 1 s"), "{late}");
+    mock.set_response("GET groups/south", Ok(group("bng2", 5)));
+    assert_output(&site.ok(&wait), moved_text);
+    mock.set_response("GET groups/south", Ok(group("bng1", 6)));
+    assert!(site.fails(7, &wait).contains("group south has since moved to bng1"));
     let leads = site.fails(7, &["--timeout", "1", "node", "drain", "wit"]);
-    assert!(leads.contains("wit is drained but still leads"), "{leads}");
+    assert!(leads.contains("wit is drained but still the leader"), "{leads}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_node_without_a_leader_or_an_answer_has_an_exit_code_of_its_own() {
+async fn no_leader_and_timeout_have_distinct_exit_codes() {
     let none = json!({ "sessions": [], "count": 0 });
-    let (site, script) =
-        Script::start([("GET subscribers?limit=100&consistency=local", none)]).await;
-    script.says("GET subscribers?limit=100", Err(ApiError::NoLeader { retry_after_s: 2 }));
+    let (site, mock) =
+        MockServer::start([("GET subscribers?limit=100&consistency=local", none)]).await;
+    mock.set_response("GET subscribers?limit=100", Err(ApiError::NoLeader { retry_after_s: 2 }));
     let list = ["session", "list"];
     assert_eq!(site.fails(3, &list), "bngctl: No leader, try again in 2 s\n");
     site.ok(&["session", "list", "--local"]);
 
-    // It takes connections and says nothing.
+    // Accepts connections but never responds.
     let silent = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
     let url = format!("http://{}", silent.local_addr().unwrap());
     site.fails(7, &["--url", &url, "--timeout", "1", "session", "list"]);
@@ -196,48 +197,48 @@ async fn a_node_without_a_leader_or_an_answer_has_an_exit_code_of_its_own() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_wrong_cluster_time_is_shown_and_put_right() {
+async fn a_wrong_cluster_time_is_shown_and_corrected() {
     let clock = |is_being_set: bool| {
         let nodes = json!([{ "name": "bng1", "offset_s": -7200 }, { "name": "bng2" }]);
         json!({
-            "time": THEN, "offset_s": -7200, "is_being_set": is_being_set, "leases_longer_s": 0,
+            "time": SAMPLE_TIME, "offset_s": -7200, "is_being_set": is_being_set, "leases_longer_s": 0,
             "synchronised": true, "nodes": nodes
         })
     };
-    let (site, _) = Script::start([
+    let (site, _) = MockServer::start([
         ("GET cluster/clock", clock(false)),
         ("POST cluster/clock", clock(true)),
         ("GET cgnat/holders/203.0.113.1?port=1030", json!({ "holders": [], "count": 0 })),
     ])
     .await;
     let shown = "
-time                   2023-11-14T22:13:20Z
-by the clocks of most  7200 s ahead
-being put right        no
-synchronised here      yes
+time               2023-11-14T22:13:20Z
+offset             7200 s ahead
+being corrected    no
+node synchronised  yes
 
-NODE  ITS CLOCK
+NODE  OFFSET
 bng1  7200 s behind
 bng2  unknown";
-    same(&site.ok(&["cluster", "clock"]), shown);
-    let set = shown.replace("right        no", "right        yes");
-    same(&site.ok(&["cluster", "clock", "--set"]), &set);
-    // Who had an address at some time is another question then.
+    assert_output(&site.ok(&["cluster", "clock"]), shown);
+    let set = shown.replace("corrected    no", "corrected    yes");
+    assert_output(&site.ok(&["cluster", "clock", "--set"]), &set);
+    // A wrong cluster time makes CGNAT lookups unreliable.
     let (code, _, err) = site.run(&["nat", "lookup", "203.0.113.1", "1030"]);
     assert!(code == 5 && err.contains("the cluster's time is 7200 s ahead"), "{err}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_damaged_node_comes_back_and_a_damaged_backup_is_none() {
+async fn a_node_recovers_and_rejoins_and_a_corrupt_backup_is_deleted() {
     let info = json!({
         "format": "tandem-backup-1", "cluster_id": "c-1", "revision": 42, "version": "0.1.0",
-        "created_at": THEN, "octets": 9, "sha256": "00"
+        "created_at": SAMPLE_TIME, "octets": 9, "sha256": "00"
     });
     let health = json!({
         "status": "ok", "node": "bng1", "initialised": true, "has_leader": true, "uptime_s": 1,
         "sessions": 3
     });
-    let (site, _) = Script::start([
+    let (site, _) = MockServer::start([
         (
             "POST cluster/recover",
             json!({ "node": "bng1", "revision": 42, "lost": ["bng2", "wit"] }),
@@ -252,17 +253,20 @@ async fn a_damaged_node_comes_back_and_a_damaged_backup_is_none() {
     site.file("bootstrap-token", "local");
     let data = ["--data-dir", site.home.path().to_str().unwrap()];
     let recover = [&["cluster", "recover"], &data[..]].concat();
-    let asks = site.fails(2, &recover);
-    assert!(asks.contains("--yes-i-know"), "no terminal to type at: {asks}");
+    let prompt_error = site.fails(2, &recover);
+    assert!(
+        prompt_error.contains("--yes-i-know"),
+        "there is no terminal to confirm on: {prompt_error}"
+    );
     let out = site.ok(&[&recover[..], &["--yes-i-know"]].concat());
     assert!(out.starts_with("bng1 is the only member now"), "{out}");
-    assert!(out.contains("written off: bng2, wit"), "{out}");
-    same(
+    assert!(out.contains("lost members: bng2, wit"), "{out}");
+    assert_output(
         &site.ok(&[&["node", "rejoin"], &data[..]].concat()),
-        "back in cluster c-1 as node 43; it copies the log and then votes",
+        "back in cluster c-1 as node 43; it becomes a voter after replicating the Raft log",
     );
     let file = site.home.path().join("backup");
     let key = site.file("key", "any");
     site.fails(7, &["cluster", "backup", file.to_str().unwrap(), "--key-file", &key]);
-    assert!(!file.exists(), "a part of a backup is none");
+    assert!(!file.exists(), "a partial backup is deleted");
 }

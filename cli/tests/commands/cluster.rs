@@ -1,35 +1,35 @@
-//! How a cluster begins, grows, and comes back from a backup.
+//! Cluster bootstrap, join, backup and restore.
 
-use crate::site::{Site, plan, same};
+use crate::site::{Site, assert_output, plan};
 use std::io::{BufRead as _, BufReader};
 use std::os::unix::fs::PermissionsExt;
 use std::process::{Command, Stdio};
 
-/// Lets another node in, as operators do; what its own command says, and what the one that waits for it says.
+/// Adds a node as an operator would. Returns the output of `cluster join` and of `cluster add`.
 pub(crate) async fn add(site: &Site, name: &str, flags: &[&str]) -> (String, String) {
     let machine = site.machine(name).await;
     let add = ["cluster", "add", name, "--within", "60"];
     let mut adding = site.command(&[flags, &add[..]].concat());
     let mut adding = adding.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
-    let mut words = BufReader::new(adding.stderr.take().unwrap()).lines().map(Result::unwrap);
+    let mut lines = BufReader::new(adding.stderr.take().unwrap()).lines().map(Result::unwrap);
     let token =
-        words.find_map(|line| Some(line.split_once("cluster join ")?.1.to_owned())).unwrap();
+        lines.find_map(|line| Some(line.split_once("cluster join ")?.1.to_owned())).unwrap();
     let join = ["--url", &machine.url, "cluster", "join", &token, "--data-dir", &machine.data];
     let joined = site.ok(&[flags, &join[..]].concat());
     let added = adding.wait_with_output().unwrap();
-    assert!(added.status.success(), "{:?}", words.collect::<Vec<_>>());
+    assert!(added.status.success(), "{:?}", lines.collect::<Vec<_>>());
     (joined, String::from_utf8(added.stdout).unwrap())
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_cluster_is_made_and_joined_with_the_token_of_the_data_directory() {
+async fn a_cluster_is_bootstrapped_and_joined_with_the_local_token() {
     let site = Site::new("");
     let first = site.machine("bng1").await;
     let init = |file: &str, dir: &str| {
         site.run(&["--url", &first.url, "cluster", "init", "--config", file, "--data-dir", dir])
     };
-    let right = site.file("cluster.toml", &toml::to_string(&plan()).unwrap());
-    let (code, _, err) = init(&right, site.home.path().to_str().unwrap());
+    let valid = site.file("cluster.toml", &toml::to_string(&plan()).unwrap());
+    let (code, _, err) = init(&valid, site.home.path().to_str().unwrap());
     assert!(code == 1 && err.contains("bootstrap-token: No such file"), "{err}");
     let mut wrong = plan();
     (wrong.groups[0].vrid, wrong.pools[0].gateway) = (0, "here".into());
@@ -43,21 +43,21 @@ async fn a_cluster_is_made_and_joined_with_the_token_of_the_data_directory() {
     let (code, _, err) = init(&unknown, &first.data);
     assert!(code == 1 && err.contains("unknown field `admim`"), "{err}");
 
-    let (code, made, err) = init(&right, &first.data);
+    let (code, created, err) = init(&valid, &first.data);
     assert_eq!(code, 0, "{err}");
-    let (cluster, rest) = made.split_once(" made, this is node 1\nfingerprint ").unwrap();
+    let (cluster, rest) = created.split_once(" created, this is node 1\nfingerprint ").unwrap();
     let (fingerprint, next) = rest.split_once('\n').unwrap();
-    same(next, &format!("next: bngctl --fingerprint {fingerprint} login --username ann"));
-    let (code, _, err) = init(&right, &first.data);
+    assert_output(next, &format!("next: bngctl --fingerprint {fingerprint} login --username ann"));
+    let (code, _, err) = init(&valid, &first.data);
     assert_eq!((code, err.as_str()), (6, "bngctl: This node already belongs to a cluster\n"));
 
     let login = ["login", "--username", "ann", "--password", "correct horse"];
     site.ok(&[&["--url", &first.url, "--fingerprint", fingerprint], &login[..]].concat());
     let (_, token, until) =
         site.run(&["cluster", "token", "--name", "wit", "--ttl", "60", "--role", "witness"]);
-    assert!(until.starts_with("good for one node until "), "{until}");
-    let trail = site.ok(&["audit", "--limit", "1", "--json"]);
-    assert!(trail.contains(r#""name":"wit""#) && trail.contains(r#""role":"witness""#), "{trail}");
+    assert!(until.starts_with("valid for one node until "), "{until}");
+    let audit = site.ok(&["audit", "--limit", "1", "--json"]);
+    assert!(audit.contains(r#""name":"wit""#) && audit.contains(r#""role":"witness""#), "{audit}");
     let token = token.trim().strip_prefix("bngctl cluster join ").unwrap();
     let second = site.machine("bng2").await;
     let join = |local: &[&str]| {
@@ -68,26 +68,29 @@ async fn a_cluster_is_made_and_joined_with_the_token_of_the_data_directory() {
     assert!(code == 6 && refused.contains("for a node of another name"), "{refused}");
 
     let (joined, added) = add(&site, "bng3", &[]).await;
-    let (words, id) = joined.trim().rsplit_once(' ').unwrap();
-    assert_eq!(words, format!("joined {cluster} as node"));
-    same(&added, &format!("node bng3 ({id}) takes part and votes"));
+    let (lines, id) = joined.trim().rsplit_once(' ').unwrap();
+    assert_eq!(lines, format!("joined {cluster} as node"));
+    assert_output(&added, &format!("node bng3 ({id}) joined and is a voter"));
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_backup_is_whole_for_its_owner_alone_and_can_be_restored() {
+async fn a_backup_is_private_and_can_be_restored() {
     let site = Site::start().await;
     a_support_bundle_lists_its_contents_and_holds_no_secret(&site);
     let path = |name: &str| site.home.path().join(name).to_str().unwrap().to_owned();
     let (backup, key) = (path("backup"), path("backup.key"));
     let args = ["cluster", "backup", &backup, "--key-file", &key];
     let (code, out, err) = site.run(&args);
-    assert!(code == 0 && err.contains("made the backup key"), "{err}");
+    assert!(code == 0 && err.contains("created the backup key"), "{err}");
     assert!(out.contains("cluster   south-") && out.contains("sha256"), "{out}");
     for path in [&backup, &key] {
         assert_eq!(std::fs::metadata(path).unwrap().permissions().mode() & 0o777, 0o600);
     }
-    let made = std::fs::read_to_string(&key).unwrap();
-    assert!(made.starts_with("tandem-backup-key-1:") && made.trim().len() == 20 + 64, "{made}");
+    let created = std::fs::read_to_string(&key).unwrap();
+    assert!(
+        created.starts_with("tandem-backup-key-1:") && created.trim().len() == 20 + 64,
+        "{created}"
+    );
     assert!(site.fails(1, &args).contains("exists"), "a backup is never overwritten");
 
     let fresh = site.machine("bng7").await;
@@ -101,7 +104,7 @@ async fn a_backup_is_whole_for_its_owner_alone_and_can_be_restored() {
     assert!(code == 6 && err.contains("still run"), "{err}");
     let (code, out, err) = restore(&fresh.url, &fresh.data, &["--force"]);
     assert_eq!(code, 0, "{err}");
-    assert!(out.contains(" made from a backup of south-"), "{out}");
+    assert!(out.contains(" restored from a backup of south-"), "{out}");
     assert!(out.contains(", with 4 sessions; this is node "), "{out}");
 
     let local = ["--url", &site.url, "--data-dir", &first];
@@ -136,5 +139,5 @@ fn a_support_bundle_lists_its_contents_and_holds_no_secret(site: &Site) {
     }
     site.fails(1, &bundle);
     let id = id.trim_start_matches("webhook ");
-    same(&site.ok(&["webhook", "remove", id]), &format!("webhook {id} is removed"));
+    assert_output(&site.ok(&["webhook", "remove", id]), &format!("webhook {id} is removed"));
 }

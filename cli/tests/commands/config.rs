@@ -1,15 +1,15 @@
-//! The configuration, its editor, and what is part of it.
+//! Configuration commands, the editor and the firewall tables.
 
-use crate::site::{Site, alike, same};
+use crate::site::{Site, assert_output, assert_table};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_configuration_is_shown_edited_and_committed() {
     let site = Site::start().await;
     let set = site.ok(&["config", "set", "system.name", "north"]);
-    same(&set, "+ system.name \"north\"");
-    let (_, shown, remark) = site.run(&["config", "show", "pools.ipoe.range"]);
-    assert_eq!(shown, "\"10.64.0.2-10.64.255.254\"\n", "ready for a file");
-    assert!(remark.contains("the candidate differs"), "{remark}");
+    assert_output(&set, "+ system.name \"north\"");
+    let (_, shown, notice) = site.run(&["config", "show", "pools.ipoe.range"]);
+    assert_eq!(shown, "\"10.64.0.2-10.64.255.254\"\n", "the output is plain JSON");
+    assert!(notice.contains("uncommitted changes"), "{notice}");
     assert!(
         site.fails(5, &["config", "show", "system.nothing"]).contains("there is no system.nothing")
     );
@@ -17,20 +17,23 @@ async fn the_configuration_is_shown_edited_and_committed() {
     let wrong = site.ok(&["config", "set", "pools.home", "{}"]);
     assert!(wrong.contains("\n! pools.home"), "{wrong}");
     site.ok(&["config", "delete", "pools.home"]);
-    same(&site.ok(&["config", "compare"]), "+ system.name \"north\"");
+    assert_output(&site.ok(&["config", "compare"]), "+ system.name \"north\"");
     let done = site.ok(&["config", "commit"]);
-    assert!(done.starts_with("version ") && done.ends_with(" runs, 1 values changed\n"), "{done}");
+    assert!(
+        done.starts_with("version ") && done.ends_with(" committed, 1 values changed\n"),
+        "{done}"
+    );
 
     site.ok(&["config", "set", "system.name", "west"]);
     let confirm = site.ok(&["config", "commit-confirm", "--within", "60"]);
-    assert!(confirm.contains("goes back in 60 s"), "{confirm}");
+    assert!(confirm.contains("rolls back in 60 s"), "{confirm}");
     assert!(site.ok(&["config", "commit"]).contains("confirmed: version "));
     site.fails(2, &["config", "commit-confirm", "--within", "5"]);
     let history = site.ok(&["config", "history"]);
     let version = history.lines().nth(2).unwrap().split_whitespace().next().unwrap();
     let back = site.ok(&["config", "rollback", version]);
-    same(&back, "- system.name \"west\"\n+ system.name \"north\"");
-    assert_eq!(site.ok(&["config", "discard"]), "1 differences dropped\n");
+    assert_output(&back, "- system.name \"west\"\n+ system.name \"north\"");
+    assert_eq!(site.ok(&["config", "discard"]), "1 changes discarded\n");
 
     let edit = |editor: &str| site.command(&["config", "edit"]).env("EDITOR", editor).output();
     let compare = || site.ok(&["config", "compare"]);
@@ -58,19 +61,22 @@ fn firewall_rules_are_shown(site: &Site) {
         (
             "rules",
             "
-ID  PRIORITY  ACTION  ON  INTERFACE  PROTOCOL  FROM  TO  SCHEDULE  LABEL
+ID  PRIORITY  ACTION  ENABLED  INTERFACE  PROTOCOL  FROM  TO  SCHEDULE  LABEL
 smtp  100  block  yes  -  tcp  any  any port 25  -",
         ),
         (
             "nat",
             "
-ID  PRIORITY  TYPE  ON  INTERFACE  PROTOCOL  FROM  TO  BECOMES  LABEL
+ID  PRIORITY  TYPE  ENABLED  INTERFACE  PROTOCOL  FROM  TO  TRANSLATION  LABEL
 out  100  masquerade  yes  core  any  any  any  -",
         ),
-        ("aliases", "NAME  TYPE  ON  ENTRIES  DESCRIPTION\noffice  network  yes  1"),
-        ("schedules", "ID  NAME  ON  TIMES  DAYS\nday  day  yes  08:00-17:00  all"),
+        ("aliases", "NAME  TYPE  ENABLED  ENTRIES  DESCRIPTION\noffice  network  yes  1"),
+        ("schedules", "ID  NAME  ENABLED  TIMES  DAYS\nday  day  yes  08:00-17:00  all"),
     ];
     for (what, want) in rows {
-        alike(&site.ok(&["firewall", what]), &[], want);
+        assert_table(&site.ok(&["firewall", what]), &[], want);
     }
+    // Renamed columns keep their old titles in CSV and for `--columns`.
+    let csv = site.ok(&["firewall", "nat", "--csv", "--columns", "id,on,becomes"]);
+    assert_output(&csv, "id,on,becomes\nout,yes,'-");
 }

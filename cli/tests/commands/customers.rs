@@ -1,18 +1,18 @@
-//! Customers: those of the cluster, of RADIUS batches, and with fixed addresses.
+//! Local users, RADIUS batch users and static subscribers.
 
-use crate::site::{Site, alike, same};
+use crate::site::{Site, assert_output, assert_table};
 use serde_json::{Value, json};
 
 const TOKEN: &str = "165f9a790787fc38e5cc12c1640db230";
 
-/// What a RADIUS server gets for this.
+/// Sends a request to the FreeRADIUS API and returns the response body.
 async fn post(site: &Site, path: &str, body: &Value) -> Value {
     let http = reqwest::Client::builder().danger_accept_invalid_certs(true).build().unwrap();
     let request = http.post(format!("{}/api/v1/{path}/", site.url)).bearer_auth(TOKEN).json(body);
     request.send().await.unwrap().json().await.unwrap()
 }
 
-/// Lets RADIUS servers in, and one of them make a batch of one user, `wifi1`.
+/// Enables the FreeRADIUS API and creates a batch with one user, `wifi1`.
 pub(crate) async fn batch(site: &Site) {
     site.ok(&["config", "set", "api.freeradius.token", TOKEN]);
     site.ok(&["config", "commit"]);
@@ -24,12 +24,12 @@ pub(crate) async fn batch(site: &Site) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn customers_are_added_changed_in_parts_shut_out_and_removed() {
+async fn customers_are_added_updated_disabled_and_removed() {
     let site = Site::start().await;
     batch(&site).await;
     let eve = ["subscriber", "set", "eve", "--down", "unlimited", "--up", "1.5G"];
-    same(
-        &site.typed(&eve, "a password\n"),
+    assert_output(
+        &site.with_stdin(&eve, "a password\n"),
         "
 user     eve
 state    active
@@ -37,10 +37,10 @@ rate     unlimited down, 1.5G up
 address  -
 pool     -
 
-This holds from the next login on.",
+Changes apply from the next login.",
     );
     site.ok(&["subscriber", "set", "u2", "--pool", "res"]);
-    same(
+    assert_output(
         &site.ok(&["subscriber", "list"]),
         "
 USER   STATE   DOWN       UP         ADDRESS      POOL  PLAN  NOTE
@@ -50,28 +50,28 @@ u2     active  1M         unlimited  100.64.0.77  res
 wifi1  active  -          -          -            -",
     );
     site.ok(&["subscriber", "set", "u2", "--without", "rate,address"]);
-    same(
+    assert_output(
         &site.ok(&["subscriber", "show", "u2"]),
         "
 user     u2
 state    active
-rate     that of the pool
+rate     pool default
 address  -
 pool     res",
     );
     let login = post(&site, "authorize", &json!({ "username": "u2", "password": "p2" })).await;
-    assert_eq!(login["control:Auth-Type"], "Accept", "nobody named another password: {login}");
+    assert_eq!(login["control:Auth-Type"], "Accept", "the password is unchanged: {login}");
     site.fails(6, &["subscriber", "set", "u2", "--pool", "none"]);
     let one_rate = site.fails(2, &["subscriber", "set", "u2", "--down", "5M"]);
-    assert!(one_rate.contains("name both --down and --up"), "{one_rate}");
-    same(&site.ok(&["subscriber", "remove", "eve"]), "subscriber eve removed");
+    assert!(one_rate.contains("give both --down and --up"), "{one_rate}");
+    assert_output(&site.ok(&["subscriber", "remove", "eve"]), "subscriber eve removed");
     site.fails(5, &["subscriber", "show", "eve"]);
 
     let rows: &[(&[&str], &str)] = &[
-        (&["status"], "NODE  PURPOSE  SERVER  STATE\nno accounting record waits"),
+        (&["status"], "NODE  PURPOSE  SERVER  STATE\nno accounting records queued"),
         (&["users"], "USER  ACTIVE  LAST DAY  BATCH  EMAIL\nwifi1  yes  2099-12-31  wifi"),
-        (&["disable", "wifi1"], "wifi1 is kept out"),
-        (&["enable", "wifi1"], "wifi1 may come in"),
+        (&["disable", "wifi1"], "wifi1 is disabled"),
+        (&["enable", "wifi1"], "wifi1 is enabled"),
         (&["remove", "wifi1"], "wifi1 removed"),
         (
             &["batches"],
@@ -84,7 +84,7 @@ wifi  prefix  1  2099-12-31  *  yes",
         (&["post-auth"], "WHEN  USER  OUTCOME  CALLED  CALLING"),
     ];
     for (args, want) in rows {
-        alike(&site.ok(&[&["radius"], *args].concat()), &[], want);
+        assert_table(&site.ok(&[&["radius"], *args].concat()), &[], want);
     }
     site.fails(5, &["radius", "disable", "nobody"]);
     fixed_addresses_and_bans_are_shown_and_changed(&site);
@@ -114,19 +114,19 @@ ADDRESS  TYPE  ALLOWED  STATE  MAC  BOUND  INTERFACE  GROUP  DOWN  UP
         (&["remove", "10.64.9.4"], "10.64.9.4 removed"),
         (&["ban", "198.51.100.0/24"], "198.51.100.0/24 (all) banned"),
         (&["ban", "198.51.100.7", "--icmp"], "198.51.100.7/32 (icmp) banned"),
-        (&["unban", "198.51.100.0/24"], "198.51.100.0/24 (all) not banned any more"),
+        (&["unban", "198.51.100.0/24"], "198.51.100.0/24 (all) unbanned"),
         (&["bans"], "NETWORK  SCOPE  SINCE\n198.51.100.7/32  icmp  *"),
-        (&["waiting"], "ADDRESS  MAC  INTERFACE  GROUP  FIRST  LAST"),
+        (&["waiting"], "ADDRESS  MAC  INTERFACE  GROUP  FIRST SEEN  LAST SEEN"),
     ];
     for (args, want) in rows {
-        alike(&site.ok(&[&["policy"], *args].concat()), &[], want);
+        assert_table(&site.ok(&[&["policy"], *args].concat()), &[], want);
     }
     let wrong: &[(i32, &[&str])] = &[
         (5, &["disallow", "10.64.9.9"]),               // no such subscriber
         (2, &["unban", "198.51.100.1/24"]),            // host bits are set
-        (6, &["ban", "127.0.0.0/8"]),                  // it cuts off a member
-        (2, &["bind", "10.64.9.4"]),                   // to what?
-        (2, &["bind", "10.64.9.4", "--line", "eth1"]), // no line
+        (6, &["ban", "127.0.0.0/8"]),                  // would cut off a cluster member
+        (2, &["bind", "10.64.9.4"]),                   // neither MAC address nor line
+        (2, &["bind", "10.64.9.4", "--line", "eth1"]), // not an access port
     ];
     for (code, args) in wrong {
         site.fails(*code, &[&["policy"], *args].concat());

@@ -1,12 +1,13 @@
-//! `--json` means JSON: for every command, whatever it finds.
+//! Checks that every command prints JSON with `--json`.
 
 use crate::cluster::add;
 use crate::customers::batch;
 use crate::site::Site;
 use serde_json::Value;
 
-/// Commands that print a script, or want a time server or a file of countries or a machine, or a node that is damaged, new or refused for days.
-const NOT_HERE: [&str; 11] = [
+/// Commands not run here: they print a script, or need an NTP server, a GeoIP database, a real host, a new or damaged
+/// node, or a dead letter.
+const SKIPPED: [&str; 11] = [
     "completions",
     "help",
     "cluster init",
@@ -20,11 +21,11 @@ const NOT_HERE: [&str; 11] = [
     "webhook dismiss",
 ];
 
-/// Those that let the second node in.
-const BEFORE: [&str; 2] = ["cluster add", "cluster join"];
+/// Commands that add the second node.
+const JOIN_COMMANDS: [&str; 2] = ["cluster add", "cluster join"];
 
-/// Name and arguments of each command, in an order in which all succeed. `DIR` is a folder of its own, `ID` and `VERSION` are what the
-/// command before has answered.
+/// Name and arguments of each command, in an order in which all succeed. `DIR` is a temporary directory; `ID` and
+/// `VERSION` come from the previous command's response.
 const COMMANDS: [(&str, &str); 134] = [
     ("login", "--username ann --password correct\u{a0}horse"),
     ("version", ""),
@@ -154,7 +155,7 @@ const COMMANDS: [(&str, &str); 134] = [
     ("config load", "DIR/tree.json"),
     ("config edit", ""),
     ("config discard", ""),
-    // Nobody listens there.
+    // Nothing listens on this port.
     ("webhook add", "http://127.0.0.1:1/x --event session.up"),
     ("webhook remove", "ID"),
     ("webhook list", ""),
@@ -163,27 +164,27 @@ const COMMANDS: [(&str, &str); 134] = [
     ("logout", ""),
 ];
 
-fn words(name: &str, arguments: &str, dir: &str, before: &Value) -> Vec<String> {
-    let answered = |key: &str| before["data"][key].to_string().replace('"', "");
+fn argv(name: &str, arguments: &str, dir: &str, before: &Value) -> Vec<String> {
+    let previous_field = |key: &str| before["data"][key].to_string().replace('"', "");
     let all = name.split(' ').chain(arguments.split(' ').filter(|word| !word.is_empty()));
     all.map(|word| match word {
-        "ID" => answered("id"),
-        "VERSION" => answered("version"),
+        "ID" => previous_field("id"),
+        "VERSION" => previous_field("version"),
         word => word.replace("DIR", dir).replace('\u{a0}', " "),
     })
     .collect()
 }
 
-/// The documents that a command prints.
+/// Parses each output line of a command as JSON.
 fn documents(name: &str, out: &str) -> Vec<Value> {
     let parse = |line| serde_json::from_str(line).unwrap_or_else(|_| panic!("{name}: {line}"));
     let all: Vec<_> = out.lines().map(parse).collect();
-    assert!(!all.is_empty(), "{name} says nothing");
+    assert!(!all.is_empty(), "{name} printed nothing");
     all
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn every_command_answers_in_json_when_asked_to() {
+async fn every_command_prints_json_with_the_json_flag() {
     let mut site = Site::start().await;
     site.env.push(("EDITOR", "true".to_owned()));
     let dir = site.home.path().to_str().unwrap().to_owned();
@@ -191,14 +192,14 @@ async fn every_command_answers_in_json_when_asked_to() {
     site.file("customers.csv", "user,note\nu1,new\n");
     batch(&site).await;
     let (joined, added) = add(&site, "bng2", &["--json"]).await;
-    for (name, out) in BEFORE.into_iter().zip([added, joined]) {
+    for (name, out) in JOIN_COMMANDS.into_iter().zip([added, joined]) {
         documents(name, &out);
     }
     let mut before = Value::Null;
     for (name, arguments) in COMMANDS {
-        let words = words(name, arguments, &dir, &before);
-        let words: Vec<_> = words.iter().map(|word| &**word).chain(["--json"]).collect();
-        before = documents(name, &site.typed(&words, "a long password\n")).remove(0);
+        let argv = argv(name, arguments, &dir, &before);
+        let argv: Vec<_> = argv.iter().map(|word| &**word).chain(["--json"]).collect();
+        before = documents(name, &site.with_stdin(&argv, "a long password\n")).remove(0);
     }
 }
 
@@ -208,14 +209,14 @@ fn no_command_is_left_out() {
     let dir = site.home.path().join("man");
     std::fs::create_dir(&dir).unwrap();
     site.ok(&["man", dir.to_str().unwrap()]);
-    let known = COMMANDS.iter().map(|(name, _)| *name).chain(BEFORE).chain(NOT_HERE);
+    let known = COMMANDS.iter().map(|(name, _)| *name).chain(JOIN_COMMANDS).chain(SKIPPED);
     let known: Vec<_> = known.map(|name| format!("bngctl-{}", name.replace(' ', "-"))).collect();
     let mut pages = 0;
     for page in std::fs::read_dir(&dir).unwrap() {
         let page = page.unwrap().file_name().into_string().unwrap();
         let page = page.trim_end_matches(".1");
         let is_noun = known.iter().any(|name| name.starts_with(&format!("{page}-")));
-        assert!(is_noun || known.iter().any(|name| name == page), "{page} is not tried");
+        assert!(is_noun || known.iter().any(|name| name == page), "{page} is not tested");
         pages += 1;
     }
     assert!(pages > 80, "{pages}");

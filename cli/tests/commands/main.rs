@@ -1,5 +1,5 @@
-//! `bngctl` against real nodes, and against prepared answers where these do not give them on demand.
-#![expect(clippy::unwrap_used, reason = "a test whose set-up failed has nothing left to say")]
+//! Runs `bngctl` against real nodes, and against a mock server for states that are hard to produce.
+#![expect(clippy::unwrap_used, reason = "a failed set-up should fail the test")]
 
 mod access;
 mod answers;
@@ -7,11 +7,11 @@ mod cluster;
 mod config;
 mod customers;
 mod json;
+#[path = "../support/mock.rs"]
+mod mock;
 #[path = "../../../node/tests/support/ports.rs"]
 mod ports;
 mod rare;
-#[path = "../support/script.rs"]
-mod script;
 mod sessions;
 #[path = "../support/site.rs"]
 mod site;

@@ -1,6 +1,6 @@
-//! Sessions, and the addresses that they have.
+//! Sessions, leases, pools and CGNAT lookups.
 
-use crate::site::{Site, alike, same};
+use crate::site::{Site, assert_output, assert_table};
 use serde_json::Value;
 
 const SESSIONS: &str = "
@@ -27,8 +27,8 @@ node  bng1
 rate  100M down, 20M up
 shaper  policer
 forwarding  stack
-from subscriber  0 octets, 0 packets
-to subscriber  0 octets, 0 packets
+from subscriber  0 bytes, 0 packets
+to subscriber  0 bytes, 0 packets
 since  *
 accounting id  *
 pppoe session  1
@@ -64,7 +64,7 @@ async fn sessions_are_listed_changed_and_ended() {
     let [public, port] = addresses_are_shown_and_their_holders_found(&site);
     let ids = site.sessions();
     let ids: Vec<_> = ids.iter().map(|id| &**id).collect();
-    alike(&site.ok(&["session", "list"]), &ids, SESSIONS);
+    assert_table(&site.ok(&["session", "list"]), &ids, SESSIONS);
     let out = site.ok(&["--json", "session", "list", "--type", "pppoe", "--limit", "1"]);
     let begin =
         format!(r#"{{"status":"ok","data":{{"sessions":[{{"id":{},"type":"PPPoE","#, ids[0]);
@@ -79,28 +79,31 @@ async fn sessions_are_listed_changed_and_ended() {
     let rest = site.ok(&["session", "list", "--limit", "2", "--after", ids[1]]);
     assert_eq!(rest.lines().nth(1).unwrap().split_whitespace().next(), Some(ids[2]));
     let all = ["session", "list", "--limit", "1", "--all"];
-    alike(&site.ok(&all), &ids, SESSIONS);
+    assert_table(&site.ok(&all), &ids, SESSIONS);
     let pages = site.ok(&[&all[..], &["--json", "--local"]].concat());
     let counts = pages.lines().map(|line| json(line)["data"]["count"].clone());
     assert_eq!(counts.collect::<Vec<_>>(), [1, 1, 1, 1, 0]);
 
     let rate = ["session", "rate", "user0@dev", "--down", "1.5G", "--up", "unlimited"];
-    same(&site.ok(&rate), &format!("session {}: 1.5G down, unlimited up", ids[0]));
+    assert_output(&site.ok(&rate), &format!("session {}: 1.5G down, unlimited up", ids[0]));
     let fast = site.ok(&["session", "list", "user0", "--columns", "id,down,up"]);
-    alike(&fast, &ids, "ID  DOWN  UP\n*  1.5G  unlimited");
-    same(&site.ok(&["session", "disconnect", ids[0]]), &format!("session {} ended", ids[0]));
+    assert_table(&fast, &ids, "ID  DOWN  UP\n*  1.5G  unlimited");
+    assert_output(
+        &site.ok(&["session", "disconnect", ids[0]]),
+        &format!("session {} ended", ids[0]),
+    );
     let (_, holder, since) =
         site.run(&["nat", "lookup", &public, &port, "--columns", "user,until"]);
-    alike(&holder, &[], "USER  UNTIL\nuser0@dev  *");
+    assert_table(&holder, &[], "USER  UNTIL\nuser0@dev  *");
     assert!(since.starts_with("sessions that ended before "), "{since}");
-    same(&site.ok(&["lease", "end", "10.64.0.2"]), "lease of 10.64.0.2 ended");
+    assert_output(&site.ok(&["lease", "end", "10.64.0.2"]), "lease of 10.64.0.2 ended");
     let gone = site.fails(5, &["session", "show", ids[0]]);
     assert_eq!(gone, format!("bngctl: subscriber {} not found\n", ids[0]));
     site.fails(5, &["lease", "end", "100.64.0.3"]);
-    what_was_is_remembered(&site);
+    history_is_recorded(&site);
 
     let since = ["events", "follow", "--after", "1"];
-    alike(
+    assert_table(
         &site.ok(&[&since[..], &["--count", "5"]].concat()),
         &ids,
         "
@@ -111,7 +114,7 @@ async fn sessions_are_listed_changed_and_ended() {
 *  session.changed  *  PPPoE  user0@dev  100.64.0.2  port1.100  south",
     );
     let ended = [&since[..], &["--count", "1", "--event", "session.down"]].concat();
-    alike(
+    assert_table(
         &site.ok(&ended),
         &ids,
         "*  session.down  *  PPPoE  user0@dev  100.64.0.2  port1.100  south  admin_reset  received 0 B, sent 0 B",
@@ -120,27 +123,27 @@ async fn sessions_are_listed_changed_and_ended() {
     site.fails(2, &["events", "follow", "--event", "nothing"]);
 }
 
-/// One call and one lease have ended on an operator's word, and the group has had its owner from the beginning.
-fn what_was_is_remembered(site: &Site) {
+/// Checks the history after one PPPoE disconnect and one lease termination, with no failover since the bootstrap.
+fn history_is_recorded(site: &Site) {
     let past = "
-ENDED  WHY  USER  SINCE  ADDRESS  INTERFACE
+ENDED  REASON  USER  SINCE  ADDRESS  INTERFACE
 *  expired  02:00:00:00:00:01  *  10.64.0.2  port1.100
 *  admin_reset  user0@dev  *  100.64.0.2  port1.100";
     let columns = ["--columns", "ended,why,user,since,address,interface"];
-    alike(&site.ok(&[&["session", "past"], &columns[..]].concat()), &[], past);
+    assert_table(&site.ok(&[&["session", "past"], &columns[..]].concat()), &[], past);
     let host = site.ok(&["session", "past", "02-00-00-00-00-01", "--columns", "address,circuit"]);
-    alike(&host, &[], "ADDRESS  CIRCUIT\n10.64.0.2  -");
+    assert_table(&host, &[], "ADDRESS  CIRCUIT\n10.64.0.2  -");
     let none = site.ok(&["session", "disturbances"]);
-    alike(&none, &[], "SINCE  INTERFACE  LOST  WITHIN  BACK");
+    assert_table(&none, &[], "SINCE  INTERFACE  LOST  WITHIN  RECONNECTED");
     let first = site.ok(&["group", "takeovers", "--columns", "group,from,to,planned,why"]);
-    alike(first.lines().last().unwrap(), &[], "south  -  bng1  no  no_owner");
+    assert_table(first.lines().last().unwrap(), &[], "south  -  bng1  no  no_owner");
 }
 
 fn json(text: &str) -> Value {
     serde_json::from_str(text).unwrap()
 }
 
-/// A public address and a port of the first session.
+/// Returns the public address and a port of the first session.
 fn addresses_are_shown_and_their_holders_found(site: &Site) -> [String; 2] {
     let session = json(&site.ok(&["session", "show", "user0@dev", "--json"]))["data"].take();
     let text = |key: &str| session[key].to_string().replace('"', "");
@@ -148,11 +151,11 @@ fn addresses_are_shown_and_their_holders_found(site: &Site) -> [String; 2] {
     let ports = format!("{}-{}", block["first_port"], block["last_port"]);
     let public = block["public"].as_str().unwrap();
     let nat = format!("{public} ports {ports}");
-    let made = format!("{} (made at {0})", session["created_revision"]);
-    let own = [text("id"), text("acct_session_id"), nat, made, ports, public.to_owned()];
-    let mut own: Vec<_> = own.iter().map(|own| &**own).collect();
+    let revision = format!("{} (created at {0})", session["created_revision"]);
+    let dynamic = [text("id"), text("acct_session_id"), nat, revision, ports, public.to_owned()];
+    let mut dynamic: Vec<_> = dynamic.iter().map(|dynamic| &**dynamic).collect();
     let others = site.sessions();
-    own.extend(others.iter().map(|id| &**id));
+    dynamic.extend(others.iter().map(|id| &**id));
 
     let port = block["first_port"].to_string();
     let lookup = ["nat", "lookup", public, &port];
@@ -173,13 +176,13 @@ user0@dev  02:00:00:00:00:00  100.64.0.2  *  *  -  *",
         ),
     ];
     for (args, want) in rows {
-        alike(&site.ok(args), &own, want);
+        assert_table(&site.ok(args), &dynamic, want);
     }
     site.fails(5, &["pool", "show", "none"]);
-    // No block begins there.
+    // This port is in no block.
     assert_eq!(site.run(&["nat", "lookup", public, "1023"]).0, 5);
 
-    // A refusal is a body too.
+    // An error response is printed as JSON too.
     let (code, out, err) = site.run(&["--json", "session", "show", "9"]);
     assert_eq!((code, err.as_str()), (5, "bngctl: subscriber 9 not found\n"));
     assert_eq!(json(&out)["code"], "not_found");

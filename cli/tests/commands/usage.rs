@@ -1,4 +1,4 @@
-//! What `bngctl` says of itself, and of arguments that are wrong.
+//! Help output, usage errors and exit codes.
 
 use crate::site::Site;
 use std::process::Command;
@@ -28,7 +28,7 @@ async fn exit_codes_are_as_documented() {
         (2, &["session", "rate", "1", "--down", "5X", "--up", "1"], "not a rate"),
         (2, &["cluster", "token", "--replace"], "--name"),
         (4, &["--token", "a.b.c", "group", "list"], "hint: log in"),
-        (5, &["session", "show", "x"], "no session is found by \"x\""),
+        (5, &["session", "show", "x"], "no session matches \"x\""),
         (5, &["group", "failover", "south", "--to", "bng9"], "bng9 not found"),
         (5, &["cluster", "remove", "bng9"], "members are bng1"),
         (5, &["cluster", "transfer-leader", "--to", "bng9"], "bng9 not found"),
@@ -37,7 +37,11 @@ async fn exit_codes_are_as_documented() {
         (6, &["cluster", "token", "--ttl", "1"], "ttl_s"),
         (6, &["group", "failover", "south"], "no other node"),
         (6, &["webhook", "add", "nowhere", "--event", "session.up"], "url"),
-        (7, &["--timeout", "1", "node", "drain", "bng1"], "still owns south: nobody else can"),
+        (
+            7,
+            &["--timeout", "1", "node", "drain", "bng1"],
+            "still active for south: no other node is eligible",
+        ),
     ];
     for (code, args, part) in rows {
         let err = site.fails(*code, args);

@@ -1,4 +1,4 @@
-//! `bngctl` with a home of its own, and real nodes that it asks.
+//! Test harness: `bngctl` with its own home directory, and in-process nodes.
 
 use crate::ports::free;
 use api::types::InitRequest;
@@ -11,10 +11,10 @@ use tempfile::TempDir;
 use tokio::net::TcpStream;
 
 const INIT: &str = include_str!("../../../api/tests/support/init.json");
-/// How often a node that starts is looked for.
+/// Polling interval while a node starts.
 const POLL: Duration = Duration::from_millis(10);
 
-/// A node in this process, without packets.
+/// An in-process node without a packet path.
 pub(crate) struct Machine {
     pub(crate) url: String,
     pub(crate) data: String,
@@ -24,14 +24,14 @@ pub(crate) struct Machine {
 pub(crate) struct Site {
     pub(crate) url: String,
     pub(crate) home: TempDir,
-    /// What `bngctl` finds in its environment.
+    /// Environment variables for `bngctl`.
     pub(crate) env: Vec<(&'static str, String)>,
 }
 
-/// What the cluster of a test begins with.
+/// Returns the bootstrap request of a test cluster.
 pub(crate) fn plan() -> InitRequest {
     let mut plan: InitRequest = serde_json::from_str(INIT).unwrap();
-    // The group stays where it is put.
+    // Without preferred nodes, the group does not move by itself.
     plan.groups[0].preferred.clear();
     plan
 }
@@ -41,12 +41,12 @@ fn args(sessions: u32) -> DevArgs {
 }
 
 impl Site {
-    /// Nobody has logged in yet.
+    /// Creates an environment with no stored login.
     pub(crate) fn new(url: &str) -> Self {
         Self { url: url.to_owned(), home: TempDir::new().unwrap(), env: vec![] }
     }
 
-    /// A cluster of one node that `bngctl` has made, with four simulated sessions; logged in as its administrator.
+    /// Bootstraps a one-node cluster with four simulated sessions and logs in as its administrator.
     pub(crate) async fn start() -> Self {
         let mut site = Self::new("");
         let args = args(4);
@@ -54,8 +54,8 @@ impl Site {
         site.url = first.url;
         let plan = site.file("cluster.toml", &toml::to_string(&plan()).unwrap());
         let init = ["cluster", "init", "--config", &plan, "--data-dir", &first.data];
-        let made = site.ok(&[&["--url", &site.url], &init[..]].concat());
-        let (_, login) = made.split_once("next: bngctl ").unwrap();
+        let created = site.ok(&[&["--url", &site.url], &init[..]].concat());
+        let (_, login) = created.split_once("next: bngctl ").unwrap();
         dev::begin(&first.daemon, &args).await.unwrap();
         let login: Vec<_> = login.split_whitespace().collect();
         let password = ["--url", &site.url, "--password", "correct horse"];
@@ -63,13 +63,13 @@ impl Site {
         site
     }
 
-    /// A node that belongs to no cluster yet.
+    /// Starts a node that is not in a cluster yet.
     pub(crate) async fn machine(&self, name: &str) -> Machine {
         self.machine_at(name, &args(0)).await
     }
 
     async fn machine_at(&self, name: &str, args: &DevArgs) -> Machine {
-        // Whoever comes first installs it.
+        // Fails harmlessly if another test has already installed it.
         let _ = rustls::crypto::ring::default_provider().install_default();
         let data = self.home.path().join(name);
         let mut config = dev::config(args, data.clone());
@@ -84,7 +84,7 @@ impl Site {
         Machine { url, data: data.to_str().unwrap().to_owned(), daemon }
     }
 
-    /// Writes a file into the home; its path.
+    /// Writes a file to the home directory and returns its path.
     pub(crate) fn file(&self, name: &str, text: &str) -> String {
         let path = self.home.path().join(name);
         std::fs::write(&path, text).unwrap();
@@ -104,15 +104,15 @@ impl Site {
         (status.code().unwrap(), text(stdout), text(stderr))
     }
 
-    /// Runs what must succeed; its output.
+    /// Runs a command that must succeed and returns its standard output.
     pub(crate) fn ok(&self, args: &[&str]) -> String {
         let (code, out, err) = self.run(args);
         assert_eq!(code, 0, "{args:?}: {out}{err}");
         out
     }
 
-    /// The same with this on its input.
-    pub(crate) fn typed(&self, args: &[&str], input: &str) -> String {
+    /// Like [`Self::ok`], with `input` on standard input.
+    pub(crate) fn with_stdin(&self, args: &[&str], input: &str) -> String {
         let mut command = self.command(args);
         let mut child = command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().unwrap();
         // Not every command reads it.
@@ -122,14 +122,14 @@ impl Site {
         String::from_utf8(out.stdout).unwrap()
     }
 
-    /// Runs what must fail in this way; what it says.
+    /// Runs a command that must exit with `code` and returns its standard error.
     pub(crate) fn fails(&self, code: i32, args: &[&str]) -> String {
         let (got, out, err) = self.run(args);
         assert_eq!((got, out.as_str()), (code, ""), "{args:?}: {err}");
         err
     }
 
-    /// The ids of all sessions.
+    /// Returns the IDs of all sessions.
     pub(crate) fn sessions(&self) -> Vec<String> {
         let list = self.ok(&["session", "list", "--columns", "id"]);
         list.lines().skip(1).map(str::to_owned).collect()
@@ -140,21 +140,20 @@ impl Site {
     }
 }
 
-/// Compares a table without the blanks at the ends of its lines.
-pub(crate) fn same(got: &str, want: &str) {
+/// Compares output, ignoring trailing white space.
+pub(crate) fn assert_output(got: &str, want: &str) {
     assert_eq!(got.trim_end(), want.trim(), "got:\n{got}\nwant:\n{want}");
 }
 
-/// Compares a table that shows times and other values that are the node's own: `*` stands for each of them, and columns are two blanks
-/// apart.
-pub(crate) fn alike(got: &str, own: &[&str], want: &str) {
+/// Compares a table after replacing timestamps and the `dynamic` values with `*`, and column gaps with two spaces.
+pub(crate) fn assert_table(got: &str, dynamic: &[&str], want: &str) {
     let is_time = |cell: &str| cell.len() >= 20 && cell.ends_with('Z') && cell.contains("-");
-    let is_own = |cell: &str| is_time(cell) || own.contains(&cell);
+    let is_dynamic = |cell: &str| is_time(cell) || dynamic.contains(&cell);
     let line = |line: &str| {
         let cells = line.split("  ").map(str::trim).filter(|cell| !cell.is_empty());
-        let cells = cells.map(|cell| if is_own(cell) { "*" } else { cell });
+        let cells = cells.map(|cell| if is_dynamic(cell) { "*" } else { cell });
         cells.collect::<Vec<_>>().join("  ")
     };
     let lines: Vec<_> = got.lines().map(line).collect();
-    same(&lines.join("\n"), want);
+    assert_output(&lines.join("\n"), want);
 }

@@ -1,4 +1,4 @@
-//! Users, roles, keys: what administrators see and change.
+//! Administration of API users, roles and API keys.
 
 use crate::permission::PermissionSet;
 use model::{ApiRole, Revision, Secret};
@@ -8,24 +8,24 @@ use utoipa::ToSchema;
 /// A user of the API.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct UserInfo {
-    /// Its id: the login name.
+    /// User ID; equal to the login name.
     pub id: String,
     /// Login name.
     pub username: String,
     /// Role.
     #[schema(value_type = String)]
     pub role: ApiRole,
-    /// Id of the role: its name.
+    /// Role ID; equal to the role name.
     pub role_id: String,
-    /// Whether it may log in.
+    /// Whether the user may log in.
     pub enabled: bool,
-    /// Whether a login asks for a code.
+    /// Whether 2FA is enabled.
     pub totp_enabled: bool,
     /// Always `local`.
     pub auth_provider: String,
-    /// When it was added, in seconds since 1970; null when that is not known.
+    /// Creation time (Unix seconds); null if unknown.
     pub created_at: Option<u64>,
-    /// Its version, for `If-Match`.
+    /// Version for `If-Match`.
     #[schema(value_type = u64)]
     pub revision: Revision,
 }
@@ -35,77 +35,77 @@ pub struct UserInfo {
 pub struct UserList {
     /// All users, by name.
     pub users: Vec<UserInfo>,
-    /// How many.
+    /// Number of entries.
     pub count: usize,
 }
 
-/// A new user. One of `password` and `password_hash` is needed.
+/// A new user. Either `password` or `password_hash` is required.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct UserCreate {
     /// Login name.
     pub username: String,
-    /// Only its argon2id hash is stored.
+    /// Password; only its argon2id hash is stored.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(value_type = Option<String>, format = Password)]
     pub password: Option<Secret>,
-    /// A bcrypt (`$2b$`) or argon2id hash brought along from elsewhere.
+    /// A bcrypt (`$2b$`) or argon2id hash imported from another system.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(value_type = Option<String>)]
     pub password_hash: Option<Secret>,
-    /// `viewer` when absent.
+    /// Role; default `viewer`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub role: Option<String>,
 }
 
-/// A change of a user; what is absent stays. A new password ends all tokens of the user.
+/// Partial update of a user; absent fields are unchanged. A new password revokes all of the user's tokens.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct UserUpdate {
-    /// Must be the present name: a user keeps it.
+    /// Must match the current name: users cannot be renamed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub username: Option<String>,
     /// A new password.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(value_type = Option<String>, format = Password)]
     pub password: Option<Secret>,
-    /// Its hash instead.
+    /// A password hash, instead of `password`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(value_type = Option<String>)]
     pub password_hash: Option<Secret>,
-    /// Another role.
+    /// New role.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub role: Option<String>,
-    /// Whether it may log in.
+    /// Whether the user may log in.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub enabled: Option<bool>,
-    /// `false` takes the second factor away, when the user has lost it.
+    /// `false` resets 2FA, for a user who has lost the authenticator.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub totp_enabled: Option<bool>,
 }
 
-/// Something is gone.
+/// Response to a deletion.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Deleted {
-    /// What it was.
+    /// ID of the deleted object.
     pub id: String,
 }
 
 /// A role.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct RoleInfo {
-    /// Its id: the name.
+    /// Role ID; equal to the name.
     pub id: String,
-    /// Its name.
+    /// Name.
     pub name: String,
-    /// What it is for.
+    /// Free-text description.
     pub description: String,
-    /// What its users may do.
+    /// Permissions that the role grants.
     #[schema(value_type = Vec<String>)]
     pub permissions: PermissionSet,
-    /// Built in: it cannot be changed.
+    /// Whether the role is built in and so read-only.
     pub builtin: bool,
-    /// Its version, for `If-Match`; 0 for a built-in one.
+    /// Version for `If-Match`; 0 for a built-in role.
     #[schema(value_type = u64)]
     pub revision: Revision,
 }
@@ -113,9 +113,9 @@ pub struct RoleInfo {
 /// Roles.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct RoleList {
-    /// The built-in ones first.
+    /// Roles, built-in ones first.
     pub roles: Vec<RoleInfo>,
-    /// How many.
+    /// Number of entries.
     pub count: usize,
 }
 
@@ -123,28 +123,28 @@ pub struct RoleList {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct RoleCreate {
-    /// Its name.
+    /// Name.
     #[schema(example = "noc")]
     pub name: String,
-    /// What its users may do; at most what the caller may do.
+    /// Permissions to grant; the caller must hold all of them.
     #[schema(example = json!(["subscribers:read", "subscribers:write"]))]
     pub permissions: Vec<String>,
-    /// What it is for.
+    /// Free-text description.
     #[serde(default)]
     pub description: String,
 }
 
-/// A change of a role; what is absent stays.
+/// Partial update of a role; absent fields are unchanged.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct RoleUpdate {
-    /// Must be the present name: a role keeps it.
+    /// Must match the current name: roles cannot be renamed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub name: Option<String>,
-    /// What its users may do from now on.
+    /// New list of permissions.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub permissions: Option<Vec<String>>,
-    /// What it is for.
+    /// Free-text description.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub description: Option<String>,
 }
@@ -152,13 +152,13 @@ pub struct RoleUpdate {
 /// A permission.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct PermissionInfo {
-    /// Its name.
+    /// Name.
     #[schema(example = "subscribers:read")]
     pub key: String,
-    /// What it is about.
+    /// Resource that the permission covers.
     #[schema(example = "subscribers")]
     pub category: String,
-    /// What it allows there.
+    /// Action that it allows on the resource.
     #[schema(example = "read")]
     pub action: String,
 }
@@ -166,67 +166,67 @@ pub struct PermissionInfo {
 /// Permissions.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct PermissionList {
-    /// All there are.
+    /// All permissions.
     pub permissions: Vec<PermissionInfo>,
-    /// How many.
+    /// Number of entries.
     pub count: usize,
 }
 
-/// A new API key of the caller.
+/// Request for an API key owned by the caller.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct ApiKeyRequest {
-    /// What it is for.
+    /// Name that describes the key's purpose.
     #[schema(example = "prom-scraper")]
     pub name: String,
-    /// What it may do, as far as its owner may at that time; everything of its owner when absent.
+    /// Permissions of the key, always limited to its owner's current permissions. Default: all of the owner's.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub permissions: Option<Vec<String>>,
-    /// When it expires, in seconds since 1970; never when absent.
+    /// Expiry time (Unix seconds); the key never expires if absent.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub expires_at: Option<u64>,
 }
 
-/// A new API key with its text, which is not shown again.
+/// A new API key with its secret, which is shown only once.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ApiKeyCreated {
-    /// Its id.
+    /// Unique ID.
     pub id: String,
-    /// What it is for.
+    /// Name that describes the key's purpose.
     pub name: String,
-    /// For `Authorization: ApiKey`.
+    /// The secret, for `Authorization: ApiKey`.
     #[schema(value_type = String)]
     pub key: Secret,
-    /// The beginning of the text, by which people tell keys apart.
+    /// First characters of the secret, to identify the key.
     pub prefix: String,
-    /// What it may do; null for everything of its owner.
+    /// Permissions of the key; null for all of its owner's.
     #[schema(value_type = Option<Vec<String>>)]
     pub permissions: Option<PermissionSet>,
-    /// When it expires, in seconds since 1970.
+    /// Expiry time (Unix seconds).
     pub expires_at: Option<u64>,
 }
 
 /// An API key.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ApiKeyInfo {
-    /// Its id.
+    /// Unique ID.
     pub id: String,
-    /// What it is for.
+    /// Name that describes the key's purpose.
     pub name: String,
-    /// The beginning of the text.
+    /// First characters of the secret.
     pub prefix: String,
-    /// The user that made it, and whose permissions bound it.
+    /// User who created the key and whose permissions limit it.
     pub owner: String,
-    /// What it may do; null for everything of its owner.
+    /// Permissions of the key; null for all of its owner's.
     #[schema(value_type = Option<Vec<String>>)]
     pub permissions: Option<PermissionSet>,
-    /// When it was made, in seconds since 1970.
+    /// Creation time (Unix seconds).
     pub created_at: u64,
-    /// When it expires, in seconds since 1970.
+    /// Expiry time (Unix seconds).
     pub expires_at: Option<u64>,
-    /// When the answering node last saw it, in seconds since 1970; nodes do not tell each other.
+    /// Last use on the responding node (Unix seconds); not replicated between nodes.
     pub last_used_at: Option<u64>,
-    /// Its version, for `If-Match`.
+    /// Version for `If-Match`.
     #[schema(value_type = u64)]
     pub revision: Revision,
 }
@@ -236,6 +236,6 @@ pub struct ApiKeyInfo {
 pub struct ApiKeyList {
     /// All keys, by id.
     pub api_keys: Vec<ApiKeyInfo>,
-    /// How many.
+    /// Number of entries.
     pub count: usize,
 }

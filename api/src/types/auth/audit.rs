@@ -1,78 +1,80 @@
+//! Audit log records.
+
 use model::Revision;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use utoipa::{IntoParams, ToSchema};
 
-/// Which audit records.
+/// Audit log query.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize, IntoParams)]
 #[serde(deny_unknown_fields)]
 #[into_params(parameter_in = Query)]
 pub struct AuditQuery {
-    /// Most records, 1 to 1000; 100 when absent.
+    /// Maximum number of records, 1 to 1000; default 100.
     pub limit: Option<u32>,
-    /// Only records before this id: `next` of the page before.
+    /// Return only records before this ID; use `next` of the previous page.
     pub before: Option<String>,
 }
 
 impl AuditQuery {
-    /// Most records of one answer.
+    /// Maximum number of records in a response.
     pub const LIMIT_MAX: u32 = 1000;
     const LIMIT_DEFAULT: u32 = 100;
 
-    /// The limit that holds.
+    /// Returns the requested limit or the default.
     #[must_use]
     pub fn limit(&self) -> u32 {
         self.limit.unwrap_or(Self::LIMIT_DEFAULT)
     }
 }
 
-/// Who did what.
+/// An audit log record.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct AuditEntry {
-    /// Sorts as the records were written.
+    /// Record ID; IDs sort in write order.
     pub id: String,
-    /// Revision of the record: for what the log does at once, that of the change itself.
+    /// Revision of the record. If the change and its record share a Raft log entry, also the revision of the change.
     #[schema(value_type = u64)]
     pub revision: Revision,
-    /// When, in seconds since 1970.
+    /// Time of the action (Unix seconds).
     pub created_at: u64,
-    /// The user who did it.
+    /// User who performed the action.
     pub actor_id: String,
-    /// The same.
+    /// Same as `actor_id`.
     pub user_id: String,
-    /// Its role at that time.
+    /// The user's role at the time.
     pub role: String,
     /// `token`, `api_key` or `password`.
     pub credential: String,
-    /// Such as `user.update`.
+    /// Action, such as `user.update`.
     pub action: String,
-    /// Such as `user/ann`.
+    /// Affected object, such as `user/ann`.
     pub object: String,
-    /// `done`, `refused: ...`, or `requested` when the node stopped before it knew.
+    /// `done`, `refused: ...`, or `requested` if the node stopped before the outcome was known.
     pub outcome: String,
-    /// All of it in one line, for people.
+    /// One-line human-readable summary.
     pub details: String,
-    /// What was there, without secrets; null for something new.
+    /// Previous value, without secrets; null for a creation.
     #[schema(value_type = Object)]
     pub before: Value,
-    /// What is there now, without secrets; null for something removed.
+    /// New value, without secrets; null for a deletion.
     #[schema(value_type = Object)]
     pub after: Value,
     /// Address of the client.
     pub ip_addr: Option<String>,
     /// Id of the request.
     pub request_id: String,
-    /// The node that was asked.
+    /// Node that handled the request.
     pub node: String,
 }
 
 /// Audit records.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct AuditList {
-    /// The newest first.
+    /// Entries, newest first.
     pub audit: Vec<AuditEntry>,
-    /// How many.
+    /// Number of entries.
     pub count: usize,
-    /// `before` of the next page; null on the last one.
+    /// Value of `before` for the next page; null on the last page.
     pub next: Option<String>,
 }

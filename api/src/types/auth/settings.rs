@@ -1,29 +1,31 @@
+//! Authentication settings: token lifetimes, lockout and password policy.
+
 use crate::types::FieldError;
 use serde::{Deserialize, Serialize};
 use std::ops::RangeInclusive;
 use utoipa::ToSchema;
 
-/// Settings of logins.
+/// Authentication settings.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(default)]
 pub struct AuthSettings {
-    /// Minutes until an access token expires, 1 to 1440.
+    /// Lifetime of an access token in minutes, 1 to 1440; default 60.
     pub access_token_expiry_mins: u32,
-    /// Days until a refresh token that is not used expires, 1 to 365.
+    /// Lifetime of an unused refresh token in days, 1 to 365; default 30.
     pub refresh_token_expiry_days: u32,
-    /// Users without a second factor can only set one up.
+    /// Make 2FA mandatory: users without it can do nothing but set it up.
     pub require_totp: bool,
-    /// Always false: there are no other providers.
+    /// Always false: OAuth is not supported.
     pub require_totp_for_oauth: bool,
-    /// Always false: there are no other providers.
+    /// Always false: OAuth is not supported.
     pub auto_create_oauth_users: bool,
-    /// Failures that are free, 1 to 100, for each client address and each user name.
+    /// Failed logins allowed per client address and per username before lockout, 1 to 100; default 5.
     pub max_login_attempts: u32,
-    /// Seconds until failures are forgotten, 10 to 86400.
+    /// Seconds after which the count of failed logins resets, 10 to 86400; default 300.
     pub lockout_duration_secs: u32,
-    /// Whether anybody may register and gets the role `viewer`.
+    /// Allow self-registration. New users get the role `viewer`.
     pub allow_registration: bool,
-    /// Characters of a password, 8 to 64.
+    /// Minimum password length in characters, 8 to 64; default 8.
     pub password_min_length: u32,
 }
 
@@ -43,7 +45,7 @@ impl Default for AuthSettings {
     }
 }
 
-/// A change of the settings of logins; what is absent stays.
+/// Partial update of the authentication settings; absent fields are unchanged.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct AuthSettingsUpdate {
@@ -68,10 +70,10 @@ pub struct AuthSettingsUpdate {
 }
 
 impl AuthSettingsUpdate {
-    /// The settings with this change.
+    /// Returns `old` with this update applied.
     ///
     /// # Errors
-    /// Everything that is out of bounds.
+    /// One error for each value that is out of range.
     pub fn apply(&self, old: &AuthSettings) -> Result<AuthSettings, Vec<FieldError>> {
         let mut errors = Vec::new();
         let mut bounded = |name: &str, new: Option<u32>, old: u32, range: RangeInclusive<u32>| {
@@ -118,12 +120,12 @@ impl AuthSettingsUpdate {
             require_totp_for_oauth: false,
             auto_create_oauth_users: false,
         };
-        for (name, wish) in [
+        for (name, requested) in [
             ("require_totp_for_oauth", self.require_totp_for_oauth),
             ("auto_create_oauth_users", self.auto_create_oauth_users),
         ] {
-            if wish == Some(true) {
-                errors.push(FieldError::new(name, "OAuth providers are not provided"));
+            if requested == Some(true) {
+                errors.push(FieldError::new(name, "OAuth providers are not supported"));
             }
         }
         if errors.is_empty() { Ok(new) } else { Err(errors) }
@@ -135,7 +137,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_change_keeps_the_rest_and_stays_in_bounds() {
+    fn an_update_keeps_other_fields_and_checks_ranges() {
         let old = AuthSettings { require_totp: true, ..AuthSettings::default() };
         let change = |json: &str| serde_json::from_str::<AuthSettingsUpdate>(json).unwrap();
         let new = change(r#"{"max_login_attempts":3}"#).apply(&old).unwrap();

@@ -1,26 +1,25 @@
-//! Requests and answers about the configuration.
+//! Requests and responses for editing, committing and rolling back the configuration.
 
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use utoipa::{IntoParams, ToSchema};
 
-/// Sets one value of the candidate.
+/// Sets one value in the candidate configuration.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct SetRequest {
-    /// Keys from the root, separated by dots, slashes or spaces; a key that holds one of these is
-    /// put in double quotes.
+    /// Keys from the root, separated by dots, slashes or spaces. Put a key that contains one of these in double quotes.
     #[schema(example = "pppoe.lcp_echo_interval")]
     pub path: String,
     /// The new value, any JSON.
     pub value: Value,
 }
 
-/// Removes one key of the candidate with all below it.
+/// Deletes a key and its subtree from the candidate configuration.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct DeleteRequest {
-    /// As in a set.
+    /// Path of the key, in the same syntax as for setting a value.
     #[schema(example = "pools.home")]
     pub path: String,
 }
@@ -29,10 +28,10 @@ pub struct DeleteRequest {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct CommitRequest {
-    /// Kept with the archived version.
+    /// Comment stored with the archived version.
     #[schema(max_length = 255)]
     pub comment: String,
-    /// Go back after this many seconds unless a second commit confirms it.
+    /// Roll back automatically after this many seconds unless a second commit confirms this one.
     #[schema(minimum = 10, maximum = 86_400)]
     pub confirm_s: Option<u32>,
 }
@@ -41,9 +40,10 @@ pub struct CommitRequest {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct RollbackRequest {
-    /// Its version, as the history lists it.
+    /// Version to load, as listed in the history.
     pub version: Option<u64>,
-    /// Counted back from the newest, which is 0. Without both, 1: the one before the last commit.
+    /// Number of versions to go back; 0 is the newest. If neither field is given, 1: the version before the last
+    /// commit.
     pub back: Option<u32>,
 }
 
@@ -63,39 +63,39 @@ pub struct ConfigChange {
 /// A configuration with its version. Secrets are replaced by `********`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ConfigView {
-    /// The tree.
+    /// The configuration tree.
     pub config: Value,
-    /// Revision of the commit that made it; 0 before the first.
+    /// Revision of the commit that created it; 0 before the first commit.
     pub version: u64,
-    /// Whether there is a candidate that differs.
+    /// Whether the candidate has uncommitted changes.
     pub pending: bool,
-    /// A commit that waits for its confirmation.
+    /// The commit that awaits confirmation, if any.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub confirm: Option<ConfirmPending>,
 }
 
-/// A commit that is taken back at its deadline.
+/// An unconfirmed commit, which is rolled back at its deadline.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ConfirmPending {
-    /// The deadline in replicated time, in seconds since 1970.
+    /// Deadline in cluster time (Unix seconds).
     pub deadline: u64,
-    /// The version that comes back.
+    /// Version that the rollback restores.
     pub previous_version: u64,
-    /// Who committed.
+    /// User who committed.
     pub author: String,
-    /// Why there is a deadline.
+    /// Reason why confirmation is required.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub description: String,
 }
 
-/// What an edit of the candidate came to.
+/// Result of editing the candidate.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct EditResponse {
     /// The differences between running and candidate.
     pub changes: Vec<ConfigChange>,
-    /// How many.
+    /// Number of entries.
     pub count: usize,
-    /// What a commit would refuse now, all of it.
+    /// All validation errors that would make a commit fail.
     pub errors: Vec<crate::types::FieldError>,
 }
 
@@ -104,55 +104,56 @@ pub struct EditResponse {
 pub struct CompareResponse {
     /// Each difference.
     pub changes: Vec<ConfigChange>,
-    /// How many.
+    /// Number of entries.
     pub count: usize,
-    /// The same as lines for people, `-` before and `+` after.
+    /// The differences as a human-readable diff: `-` for old values, `+` for new ones.
     pub text: String,
-    /// What a commit would refuse, all of it.
+    /// All validation errors that would make a commit fail.
     pub errors: Vec<crate::types::FieldError>,
-    /// Whom a commit would reach late: sessions that go on with what they have, and nodes that lack a program.
+    /// Changes that would not take effect at once: sessions that keep their current settings, and nodes that lack a
+    /// required program.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub warnings: Vec<crate::types::FieldError>,
-    /// Who has changed the candidate.
+    /// Users who have edited the candidate.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub editors: Vec<String>,
 }
 
-/// What a commit did.
+/// Result of a commit.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct CommitResponse {
-    /// The version that runs now.
+    /// The new running version.
     pub version: u64,
-    /// What changed.
+    /// The committed changes.
     pub changes: Vec<ConfigChange>,
-    /// How many.
+    /// Number of entries.
     pub count: usize,
-    /// Set when the commit goes back by itself: the deadline in seconds since 1970.
+    /// Deadline for confirmation (Unix seconds), if the commit rolls back automatically.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub confirm_deadline: Option<u64>,
     /// Whether this confirmed an earlier commit.
     pub confirmed: bool,
-    /// Data nodes that did not answer the dry run, by name; they apply it when they are back.
+    /// Names of data nodes that did not respond to the dry run. They apply the commit when they return.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub unchecked: Vec<String>,
-    /// What does not work everywhere yet: nodes that lack a program, by the section that needs it.
+    /// Nodes that lack a required program, by the section that needs it.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub warnings: Vec<crate::types::FieldError>,
 }
 
-/// What a discard dropped.
+/// Result of discarding the candidate.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct DiscardResponse {
-    /// How many differences were dropped.
+    /// Number of discarded changes.
     pub count: usize,
 }
 
-/// Which archived versions.
+/// Configuration history query.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, IntoParams)]
 #[serde(deny_unknown_fields)]
 #[into_params(parameter_in = Query)]
 pub struct HistoryQuery {
-    /// At most so many, newest first; 50 are kept.
+    /// Maximum number of versions, newest first. At most 50 are archived.
     #[param(minimum = 1, maximum = 50)]
     pub limit: Option<u32>,
 }
@@ -160,26 +161,26 @@ pub struct HistoryQuery {
 /// An archived version.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ArchiveEntry {
-    /// Its version.
+    /// Version number.
     pub version: u64,
-    /// When it was committed, in seconds since 1970.
+    /// Commit time (Unix seconds).
     pub at: u64,
-    /// Who committed it.
+    /// User who committed.
     pub author: String,
-    /// What they said.
+    /// Commit comment.
     pub comment: String,
-    /// How many values it changed.
+    /// Number of values changed.
     pub changed: usize,
-    /// How many values it sets.
+    /// Number of values set in this version.
     #[serde(default)]
     pub values: usize,
-    /// SHA-256 of the tree as it is shown, in hexadecimal.
+    /// SHA-256 of the tree as the API displays it, in hexadecimal.
     #[serde(default)]
     pub hash: String,
-    /// Whether it runs now.
+    /// Whether this is the running version.
     #[serde(default)]
     pub running: bool,
-    /// Whether it was taken back because nobody confirmed it in time.
+    /// Whether it was rolled back because it was not confirmed in time.
     #[serde(default)]
     pub taken_back: bool,
 }
@@ -189,6 +190,6 @@ pub struct ArchiveEntry {
 pub struct ArchiveList {
     /// The versions.
     pub versions: Vec<ArchiveEntry>,
-    /// How many.
+    /// Number of entries.
     pub count: usize,
 }

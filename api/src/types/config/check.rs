@@ -1,4 +1,4 @@
-//! Whether a tree is a configuration: its shape by JSON Schema, then what its values mean together.
+//! Configuration validation: JSON Schema first, then semantic checks across values.
 
 use super::reservation::address;
 use super::{Configuration, GroupConfig, PoolConfig, ServiceName};
@@ -22,7 +22,7 @@ static SCHEMA: LazyLock<Value> = LazyLock::new(|| {
         .into_iter()
         .filter_map(|(name, schema)| Some((name, serde_json::to_value(schema).ok()?)))
         .collect();
-    schemas.values_mut().for_each(unwrap_only_choices);
+    schemas.values_mut().for_each(inline_single_one_of);
     json!({
         "$schema": "https://json-schema.org/draft/2020-12/schema",
         "$ref": "#/components/schemas/Configuration",
@@ -30,16 +30,15 @@ static SCHEMA: LazyLock<Value> = LazyLock::new(|| {
     })
 });
 
-static VALIDATOR: LazyLock<Validator> = LazyLock::new(|| {
-    jsonschema::draft202012::new(&SCHEMA).expect("the schema of our own types is one")
-});
+static VALIDATOR: LazyLock<Validator> =
+    LazyLock::new(|| jsonschema::draft202012::new(&SCHEMA).expect("the generated schema is valid"));
 
-/// Puts a choice of one in the place of the choice, for else an error inside it is only told as
-/// "none of the choices".
-fn unwrap_only_choices(schema: &mut Value) {
+/// Inlines every `oneOf` that has a single alternative. Otherwise the validator reports errors inside it only as "no
+/// alternative matches".
+fn inline_single_one_of(schema: &mut Value) {
     match schema {
         Value::Object(object) => {
-            object.values_mut().for_each(unwrap_only_choices);
+            object.values_mut().for_each(inline_single_one_of);
             if object.get("oneOf").and_then(Value::as_array).is_some_and(|all| all.len() == 1)
                 && let Some(Value::Array(mut all)) = object.remove("oneOf")
                 && let Some(Value::Object(only)) = all.pop()
@@ -47,7 +46,7 @@ fn unwrap_only_choices(schema: &mut Value) {
                 object.extend(only);
             }
         }
-        Value::Array(items) => items.iter_mut().for_each(unwrap_only_choices),
+        Value::Array(items) => items.iter_mut().for_each(inline_single_one_of),
         Value::Null | Value::Bool(_) | Value::Number(_) | Value::String(_) => {}
     }
 }
@@ -62,11 +61,11 @@ pub(super) fn check(tree: &Value) -> Result<Configuration, Vec<FieldError>> {
     if !errors.is_empty() {
         return Err(errors);
     }
-    // The schema says the same as the types, except where it cannot (a rate, an address).
+    // The schema matches the types, except for what it cannot express (rates, addresses).
     let config: Configuration = serde_path_to_error::deserialize(tree).map_err(|error| {
         vec![FieldError::new(error.path().to_string(), error.inner().to_string())]
     })?;
-    let mut errors = config.rates_and_networks();
+    let mut errors = config.value_errors();
     let pools = match config.plan() {
         Ok((_, pools)) => pools,
         Err(more) => {
@@ -76,26 +75,26 @@ pub(super) fn check(tree: &Value) -> Result<Configuration, Vec<FieldError>> {
     };
     errors.extend(config.firewall.check(&pools));
     errors.extend(config.dhcp.errors(&pools));
-    errors.extend(config.diverting_routes(&pools));
+    errors.extend(config.route_pool_conflicts(&pools));
     errors.extend(config.node_errors(&pools));
     errors.extend(config.radius.errors());
     errors.extend(config.time.errors());
     errors.extend(config.dns.errors());
     errors.extend(config.vpn_errors(&pools));
     errors.extend(config.ddns.errors());
-    errors.extend(too_many(&config));
+    errors.extend(size_errors(&config));
     errors.extend(config.bgp.errors(&config.groups));
     errors.extend(config.uplinks.errors());
     if !is_zone(&config.system.timezone) {
-        let message = "is no time zone such as Europe/Berlin";
+        let message = "is not a time zone such as Europe/Berlin";
         errors.push(FieldError::new("system.timezone", message));
     }
     errors.truncate(ERRORS_MAX);
     if errors.is_empty() { Ok(config) } else { Err(errors) }
 }
 
-/// Maps with more items than the kernel's tables and rules for them have room for.
-fn too_many(Configuration { bgp, uplinks, vpn, .. }: &Configuration) -> Vec<FieldError> {
+/// Reports maps with more entries than their kernel tables and rules can hold.
+fn size_errors(Configuration { bgp, uplinks, vpn, .. }: &Configuration) -> Vec<FieldError> {
     let maps = [
         ("bgp.neighbors", bgp.neighbors.len(), 32),
         ("bgp.networks", bgp.networks.len(), 256),
@@ -106,8 +105,9 @@ fn too_many(Configuration { bgp, uplinks, vpn, .. }: &Configuration) -> Vec<Fiel
         ("uplinks.policies", uplinks.policies.len(), 100),
         ("vpn.ipsec.tunnels", vpn.ipsec.tunnels.len(), 64),
     ];
-    let full = maps.into_iter().filter(|(_, count, most)| count > most);
-    full.map(|(path, _, most)| FieldError::new(path, format!("has at most {most}"))).collect()
+    let full = maps.into_iter().filter(|(_, count, max)| count > max);
+    full.map(|(path, _, max)| FieldError::new(path, format!("must have at most {max} entries")))
+        .collect()
 }
 
 fn field_error(error: &jsonschema::ValidationError<'_>) -> FieldError {
@@ -125,12 +125,12 @@ fn field_error(error: &jsonschema::ValidationError<'_>) -> FieldError {
     FieldError::new(path, masked(error).to_string())
 }
 
-/// What is wrong, without the value: it may be a secret.
+/// Formats an error without the value, which may be a secret.
 fn masked<'a>(error: &'a jsonschema::ValidationError<'a>) -> impl std::fmt::Display + 'a {
     error.masked_with("the value")
 }
 
-/// The rate as an operator would write it.
+/// Formats a rate as an operator would write it, such as `100mbit`.
 #[must_use]
 pub fn rate_text(bps: u64) -> String {
     for (factor, unit) in [(1_000_000_000, "gbit"), (1_000_000, "mbit"), (1_000, "kbit")] {
@@ -138,16 +138,16 @@ pub fn rate_text(bps: u64) -> String {
             return format!("{}{unit}", bps / factor);
         }
     }
-    // A small number alone reads as one of megabits.
+    // A small number without a unit would be parsed as megabits.
     if (1..1_000).contains(&bps) { format!("{bps}bit") } else { bps.to_string() }
 }
 
 impl Configuration {
-    /// Groups and pools in the types of the domain, in the order of their names. Groups are
-    /// numbered by that order: the caller knows their lasting numbers.
+    /// Converts groups and pools to domain types, sorted by name. Groups are numbered in that order; the caller maps
+    /// them to their permanent IDs.
     ///
     /// # Errors
-    /// Everything that is wrong with them, each with its path.
+    /// All validation errors, each with its path.
     pub fn plan(&self) -> Result<(Vec<GroupPlan>, Vec<Pool>), Vec<FieldError>> {
         if self.groups.is_empty() && self.pools.is_empty() {
             return Ok((Vec::new(), Vec::new()));
@@ -155,15 +155,15 @@ impl Configuration {
         let groups: Vec<_> = self.groups.iter().map(|(name, g)| group_init(name, g)).collect();
         let pools: Vec<_> = self.pools.iter().map(|(name, p)| pool_init(name, p)).collect();
         let (groups, mut pools) = plan_network(&groups, &pools).map_err(|errors| {
-            let named = |e: FieldError| FieldError::new(self.named(&e.path), e.message);
+            let named = |e: FieldError| FieldError::new(self.path_by_name(&e.path), e.message);
             errors.into_iter().map(named).collect::<Vec<_>>()
         })?;
-        self.complete(&mut pools)?;
+        self.add_reservations_and_relays(&mut pools)?;
         Ok((groups, pools))
     }
 
-    /// Puts reservations and relay agents into their pools.
-    fn complete(&self, pools: &mut [Pool]) -> Result<(), Vec<FieldError>> {
+    /// Adds reservations and relay agents to their pools.
+    fn add_reservations_and_relays(&self, pools: &mut [Pool]) -> Result<(), Vec<FieldError>> {
         let mut errors = Vec::new();
         for pool in &mut *pools {
             let Some(config) = self.pools.get(&pool.name) else { continue };
@@ -172,7 +172,9 @@ impl Configuration {
                     Ok((address, planned)) => {
                         pool.reservations.insert(address, planned);
                     }
-                    Err(error) => errors.push(within(&pool.name, "reservations", key, error)),
+                    Err(error) => {
+                        errors.push(pool_entry_error(&pool.name, "reservations", key, error))
+                    }
                 }
             }
             for (key, config) in &config.relays {
@@ -180,16 +182,16 @@ impl Configuration {
                     Ok((address, planned)) => {
                         pool.relays.insert(address, planned);
                     }
-                    Err(error) => errors.push(within(&pool.name, "relays", key, error)),
+                    Err(error) => errors.push(pool_entry_error(&pool.name, "relays", key, error)),
                 }
             }
         }
-        errors.extend(unreachable(pools));
+        errors.extend(relay_errors(pools));
         if errors.is_empty() { Ok(()) } else { Err(errors) }
     }
 
-    /// `pools.home.range` for `pools[0].range`.
-    fn named(&self, path: &str) -> String {
+    /// Replaces an index in a path by the name: `pools[0].range` becomes `pools.home.range`.
+    fn path_by_name(&self, path: &str) -> String {
         let by_name = |list: &str, names: Vec<&String>| {
             let rest = path.strip_prefix(list)?.strip_prefix('[')?;
             let (index, rest) = rest.split_once(']')?;
@@ -201,7 +203,7 @@ impl Configuration {
             .unwrap_or_else(|| path.to_owned())
     }
 
-    fn rates_and_networks(&self) -> Vec<FieldError> {
+    fn value_errors(&self) -> Vec<FieldError> {
         let mut errors = self.route_errors();
         errors.extend(self.pppoe.errors());
         for (name, pool) in &self.pools {
@@ -217,19 +219,19 @@ impl Configuration {
                 && network.parse::<std::net::IpAddr>().is_err()
             {
                 let path = format!("api.purenas.allowed[{i}]");
-                errors.push(FieldError::new(path, "is no address and no network"));
+                errors.push(FieldError::new(path, "is not an address or network"));
             }
         }
         if self.api.aifw.address.is_some() && self.api.aifw.listen().is_none() {
-            let why = "is no address with a port, such as 0.0.0.0:8080";
+            let why = "is not an address with a port, such as 0.0.0.0:8080";
             errors.push(FieldError::new("api.aifw.address", why));
         }
         errors
     }
 }
 
-/// An error of something that a pool has by address.
-fn within(
+/// Prefixes an error with the path of a pool's reservation or relay agent.
+fn pool_entry_error(
     pool: &str,
     list: &str,
     key: &str,
@@ -240,20 +242,20 @@ fn within(
     FieldError::new(super::path(&keys), message)
 }
 
-/// Pools behind routers that can be none.
-fn unreachable(pools: &[Pool]) -> impl Iterator<Item = FieldError> + '_ {
+/// Validates the pools that are behind relay agents.
+fn relay_errors(pools: &[Pool]) -> impl Iterator<Item = FieldError> + '_ {
     pools.iter().filter(|pool| pool.is_routed()).filter_map(|pool| {
-        let is_way = |other: &Pool| {
+        let is_transit = |other: &Pool| {
             (other.group, other.service) == (pool.group, pool.service) && !other.is_routed()
         };
         let problem = if pool.service != GroupService::Dhcp {
-            "only a DHCP pool can lie behind routers"
+            "only a DHCP pool can have relay agents"
         } else if pool.ipv6.is_some() {
-            "a pool behind routers has no IPv6"
+            "a pool with relay agents cannot have IPv6"
         } else if pool.relays.keys().any(|address| pool.range.contains(*address)) {
-            "the address of a relay agent lies in the range, where a client could get it"
-        } else if !pools.iter().any(is_way) {
-            "the group needs another DHCP pool, in whose network the routers reach its gateway"
+            "a relay agent's address is inside the range and could be leased to a client"
+        } else if !pools.iter().any(is_transit) {
+            "the group needs a directly connected DHCP pool through which the relay agents reach its gateway"
         } else {
             return None;
         };
@@ -280,7 +282,7 @@ fn group_init(name: &str, group: &GroupConfig) -> GroupInit {
 }
 
 fn pool_init(name: &str, pool: &PoolConfig) -> PoolInit {
-    // An unreadable rate has been reported with its own path.
+    // An invalid rate has already been reported under its own path.
     let bps = |text: &Option<String>| text.as_deref().map(parse_rate);
     let bps = |text| bps(text).and_then(Result::ok).unwrap_or(0);
     PoolInit {
@@ -328,15 +330,15 @@ mod tests {
     }
 
     #[test]
-    fn a_whole_configuration_is_read_and_an_empty_one_too() {
-        let config = Configuration::check(&good()).expect("is right");
-        let (groups, pools) = config.plan().expect("is right");
+    fn full_and_empty_configurations_are_valid() {
+        let config = Configuration::check(&good()).expect("valid");
+        let (groups, pools) = config.plan().expect("valid");
         assert_eq!((groups[0].vrid, pools[0].rate.down_bps), (51, 100_000_000));
         assert_eq!(Configuration::check(&json!({})), Ok(Configuration::default()));
     }
 
     #[test]
-    fn every_error_of_shape_is_told_at_once_with_its_path() {
+    fn all_schema_errors_are_reported_with_their_paths() {
         let mut tree = good();
         tree["pppoe"] = json!({"lcp_echo_interval": "often", "lcp_echo_failure": 0});
         tree["groups"]["south"]["vrid"] = json!(256);
@@ -357,7 +359,7 @@ mod tests {
     }
 
     #[test]
-    fn every_error_of_meaning_is_told_by_the_name_of_its_object() {
+    fn semantic_errors_name_their_object() {
         let mut tree = good();
         tree["pools"]["home"]["group"] = json!("north");
         tree["pools"]["home"]["rate_up"] = json!("fast");
@@ -381,7 +383,7 @@ mod tests {
     }
 
     #[test]
-    fn a_wrong_reservation_is_told_by_its_address() {
+    fn reservation_errors_name_the_address() {
         let mut tree = good();
         tree["pools"]["home"]["reservations"] = json!({
             "100.64.0.9": {"mac": "02"}, "100.64.0.8": {"mac": "02:00:00:00:00:01"}, "here": {},
@@ -391,7 +393,7 @@ mod tests {
     }
 
     #[test]
-    fn a_pool_behind_routers_names_where_they_are_and_needs_a_network_that_they_are_in() {
+    fn a_relayed_pool_needs_valid_relays_and_a_transit_pool() {
         let mut tree = good();
         tree["groups"]["south"]["services"] = json!(["pppoe", "dhcp"]);
         let pool = |net: &str, relays: Value| {
@@ -404,8 +406,8 @@ mod tests {
         tree["pools"]["village"] = pool("100.65.8", json!({"100.65.8.1": router}));
         assert_eq!(paths(&tree), ["pools.village.relays"]);
         tree["pools"]["links"] = pool("100.65.0", json!({}));
-        let (_, pools) = Configuration::check(&tree).expect("is right").plan().expect("is right");
-        let village = pools.iter().find(|pool| pool.is_routed()).expect("it is behind a router");
+        let (_, pools) = Configuration::check(&tree).expect("valid").plan().expect("valid");
+        let village = pools.iter().find(|pool| pool.is_routed()).expect("one pool is relayed");
         let written = village.relays.values().map(RelayConfig::from).collect::<Vec<_>>();
         assert_eq!(json!(written), json!([router]));
 
@@ -418,15 +420,15 @@ mod tests {
         let want = [at("\"100.65.8.2\".interface"), at("\"100.65.8.3\".mac"), at("here")].to_vec();
         assert_eq!(paths(&wrong), want);
         tree["pools"]["home"]["relays"] = json!({"100.64.0.1": router});
-        assert_eq!(paths(&tree), ["pools.home.relays"], "PPPoE passes no router");
+        assert_eq!(paths(&tree), ["pools.home.relays"], "PPPoE cannot be relayed");
     }
 
     #[test]
-    fn wrong_ipv6_settings_are_told_by_the_pool_and_their_name() {
+    fn ipv6_errors_name_the_pool_and_key() {
         let mut tree = good();
         tree["pools"]["home"]["ipv6"] = json!({"links": "2001:db8::/40"});
-        let config = Configuration::check(&tree).expect("right");
-        let (_, pools) = config.plan().expect("right");
+        let config = Configuration::check(&tree).expect("valid");
+        let (_, pools) = config.plan().expect("valid");
         assert!(pools[0].ipv6.as_ref().is_some_and(|ipv6| ipv6.links.is_some()));
         tree["pools"]["home"]["ipv6"] = json!({"links": "2001:db8::/64"});
         assert_eq!(paths(&tree), ["pools.home.ipv6.links"]);
@@ -435,14 +437,14 @@ mod tests {
     }
 
     #[test]
-    fn a_refused_secret_is_not_repeated() {
+    fn errors_do_not_echo_secrets() {
         let tree = json!({"api": {"freeradius": {"token": "hunter2"}}});
         let errors = Configuration::check(&tree).expect_err("too short");
         assert!(!format!("{errors:?}").contains("hunter2"), "{errors:?}");
     }
 
     #[test]
-    fn a_rate_reads_as_it_is_written() {
+    fn rates_round_trip() {
         for (text, bps) in [
             ("0", 0),
             ("1bit", 1),

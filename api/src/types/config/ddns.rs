@@ -1,4 +1,4 @@
-//! Names that the cluster keeps up to date in a name server of the operator's, by signed updates. RFC 2136, RFC 8945.
+//! Dynamic DNS configuration: TSIG-signed updates to the operator's name server (RFC 2136, RFC 8945).
 
 use super::Upstream;
 use super::ntp::is_name;
@@ -14,43 +14,43 @@ use utoipa::ToSchema;
 const RECORDS_MAX: usize = 100;
 const DNS_PORT: u16 = 53;
 
-/// A name server that takes updates, and what is written there.
+/// Dynamic DNS: the name server to update and the records to maintain.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct DdnsConfig {
-    /// The primary server of the zones: `192.0.2.53`, `192.0.2.53:5353` or `192.0.2.53@5353`. It is asked by TCP.
+    /// Primary server of the zones: `192.0.2.53`, `192.0.2.53:5353` or `192.0.2.53@5353`. Updates are sent over TCP.
     #[schema(max_length = 63)]
     pub dns_server: String,
-    /// Name of the key that signs the updates.
+    /// Name of the TSIG key.
     #[schema(max_length = 253)]
     pub tsig_key: String,
-    /// How it signs.
+    /// TSIG algorithm.
     pub tsig_algorithm: TsigAlgorithm,
-    /// The key, in Base64.
+    /// TSIG secret in Base64.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(value_type = Option<String>, format = Password, max_length = 256)]
     pub tsig_secret: Option<Secret>,
-    /// The zone of all names. Subscribers choose theirs, so give them a zone of their own.
+    /// Forward zone for all names. Subscribers choose their own host names, so use a dedicated zone.
     #[schema(max_length = 189, example = "dyn.example.net")]
     pub forward_zone: String,
-    /// Give each DHCP client that tells a host name this name in the zone, for as long as it has its lease.
+    /// Register the host name of each DHCP client in the zone for the duration of its lease.
     pub leases: bool,
-    /// The zone in which their addresses lead back to these names; none when empty.
+    /// Reverse zone for the clients' PTR records; none if empty.
     #[schema(max_length = 63, example = "65.100.in-addr.arpa")]
     pub reverse_zone_v4: String,
-    /// Seconds for which others may remember these names.
+    /// TTL of the clients' records, in seconds.
     #[schema(minimum = 1, maximum = 86_400)]
     pub ttl: u32,
-    /// Names of the gateway itself, by ids of your choice.
+    /// Records for the gateway itself, by an ID of your choice.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub records: BTreeMap<String, DdnsRecordConfig>,
-    /// Seconds between two looks at their addresses.
+    /// Seconds between checks of the records' addresses.
     #[schema(minimum = 30, maximum = 86_400)]
     pub poll_interval_secs: u32,
-    /// A web service that answers with the IPv4 address from which it is asked; only for records with the source `auto-public`.
+    /// URL of a web service that returns the caller's IPv4 address. Used only by records with the source `auto-public`.
     #[schema(pattern = "^https?://", max_length = 255)]
     pub ip_echo_url_v4: String,
-    /// The same for IPv6.
+    /// URL of a web service that returns the caller's IPv6 address.
     #[schema(pattern = "^https?://", max_length = 255)]
     pub ip_echo_url_v6: String,
 }
@@ -74,7 +74,7 @@ impl Default for DdnsConfig {
     }
 }
 
-/// How updates are signed. RFC 8945 §6.
+/// TSIG algorithm (RFC 8945 §6).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "kebab-case")]
 pub enum TsigAlgorithm {
@@ -85,21 +85,21 @@ pub enum TsigAlgorithm {
     HmacSha512,
 }
 
-/// Which addresses a name has.
+/// Record types to maintain for a name.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "lowercase")]
 pub enum DdnsTypes {
-    /// One of IPv4.
+    /// An A record.
     #[default]
     A,
-    /// One of IPv6.
+    /// An AAAA record.
     Aaaa,
-    /// One of each.
+    /// Both an A and an AAAA record.
     Both,
 }
 
 impl DdnsTypes {
-    /// For each of its addresses, whether it is one of IPv4.
+    /// Returns one entry per record: `true` for IPv4, `false` for IPv6.
     #[must_use]
     pub fn versions(self) -> &'static [bool] {
         match self {
@@ -110,42 +110,43 @@ impl DdnsTypes {
     }
 }
 
-/// Where they come from.
+/// Source of a record's address.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "kebab-case")]
 pub enum DdnsSource {
-    /// As a web service sees the node that serves.
+    /// The active node's public address, as reported by a web service.
     #[default]
     AutoPublic,
-    /// As `interface` of that node has them.
+    /// The address of `interface` on the active node.
     Interface,
-    /// `explicit_ip`.
+    /// The address in `explicit_ip`.
     Explicit,
 }
 
-/// A name that leads to the node that owns the first group.
+/// A DNS record that points to the active node of the first group.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct DdnsRecordConfig {
-    /// The whole name, within `forward_zone`.
+    /// Fully qualified name, within `forward_zone`.
     #[schema(max_length = 253, example = "gw.dyn.example.net")]
     pub hostname: String,
-    /// Which addresses it has.
+    /// Record types to maintain.
     pub record_type: DdnsTypes,
-    /// Where they come from.
+    /// Source of the address: `auto-public` queries a web service from the active node, `interface` reads it from that
+    /// node's interface, `explicit` uses `explicit_ip`.
     pub source: DdnsSource,
-    /// With the source `interface`: its Linux name.
+    /// Linux interface name, for the source `interface`.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(max_length = 15)]
     pub interface: Option<String>,
-    /// With the source `explicit`: the address.
+    /// Address, for the source `explicit`.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(value_type = Option<String>)]
     pub explicit_ip: Option<IpAddr>,
-    /// Seconds for which others may remember it.
+    /// TTL in seconds.
     #[schema(minimum = 1, maximum = 86_400)]
     pub ttl: u32,
-    /// Whether it is kept up to date.
+    /// Whether the record is kept up to date.
     pub enabled: bool,
 }
 
@@ -163,7 +164,7 @@ impl Default for DdnsRecordConfig {
     }
 }
 
-/// Whether a name is a zone's own or below it.
+/// Returns whether `name` is the zone's apex or below it.
 #[must_use]
 pub fn is_within(name: &str, zone: &str) -> bool {
     let [name, zone] = [name, zone].map(|text| format!(".{}", text.trim_end_matches('.')));
@@ -175,11 +176,11 @@ impl DdnsRecordConfig {
         let versions = self.explicit_ip.map(|address| [address.is_ipv4()]);
         let fits = versions.is_some_and(|versions| versions == self.record_type.versions());
         if !is_name(&self.hostname) || !is_within(&self.hostname, zone) {
-            Some(("hostname", "is no whole name within ddns.forward_zone"))
+            Some(("hostname", "is not a fully qualified name within ddns.forward_zone"))
         } else if self.source == DdnsSource::Interface && self.interface.is_none() {
             Some(("interface", "is missing"))
         } else if self.source == DdnsSource::Explicit && !fits {
-            Some(("explicit_ip", "is not the one address that record_type asks for"))
+            Some(("explicit_ip", "must be a single address that matches record_type"))
         } else {
             None
         }
@@ -187,7 +188,7 @@ impl DdnsRecordConfig {
 }
 
 impl DdnsConfig {
-    /// Where the server is.
+    /// Returns the server's socket address.
     #[must_use]
     pub fn server(&self) -> Option<SocketAddr> {
         let text = self.dns_server.trim();
@@ -196,14 +197,14 @@ impl DdnsConfig {
         plain.or_else(|| text.parse().ok())
     }
 
-    /// The octets of the key.
+    /// Returns the decoded TSIG secret.
     #[must_use]
     pub fn key(&self) -> Option<Vec<u8>> {
-        let octets = STANDARD.decode(self.tsig_secret.as_ref()?.expose().trim()).ok();
-        octets.filter(|octets| !octets.is_empty())
+        let bytes = STANDARD.decode(self.tsig_secret.as_ref()?.expose().trim()).ok();
+        bytes.filter(|bytes| !bytes.is_empty())
     }
 
-    /// What is wrong, each with its path. While nothing is to be written, the rest may be half done.
+    /// Returns all validation errors. An incomplete configuration is accepted while there are no records to update.
     pub(super) fn errors(&self) -> Vec<FieldError> {
         if !self.leases && self.records.is_empty() {
             return Vec::new();
@@ -211,25 +212,25 @@ impl DdnsConfig {
         let reverse = &self.reverse_zone_v4;
         let is_reverse =
             reverse.is_empty() || (is_name(reverse) && is_within(reverse, "in-addr.arpa"));
-        let too_many = format!("has at most {RECORDS_MAX}");
+        let too_many = format!("must have at most {RECORDS_MAX} entries");
         let checks = [
             (
                 self.server().is_some(),
                 "dns_server",
-                "is no address such as 192.0.2.53 or 192.0.2.53:5353",
+                "is not an address such as 192.0.2.53 or 192.0.2.53:5353",
             ),
-            (is_name(&self.tsig_key), "tsig_key", "is not the name of a key"),
+            (is_name(&self.tsig_key), "tsig_key", "is not a valid key name"),
             (
                 self.key().is_some(),
                 "tsig_secret",
-                "is no key in Base64, as tsig-keygen and keymgr print it",
+                "is not a Base64 key as printed by tsig-keygen or keymgr",
             ),
-            (is_name(&self.forward_zone), "forward_zone", "is no zone such as dyn.example.net"),
-            (is_reverse, "reverse_zone_v4", "is no zone such as 65.100.in-addr.arpa"),
+            (is_name(&self.forward_zone), "forward_zone", "is not a zone such as dyn.example.net"),
+            (is_reverse, "reverse_zone_v4", "is not a zone such as 65.100.in-addr.arpa"),
             (self.records.len() <= RECORDS_MAX, "records", &too_many),
         ];
-        let wrong = checks.iter().filter(|(is_right, ..)| !is_right);
-        let own = wrong.map(|(_, key, why)| FieldError::new(format!("ddns.{key}"), *why));
+        let failed = checks.iter().filter(|(is_valid, ..)| !is_valid);
+        let own = failed.map(|(_, key, why)| FieldError::new(format!("ddns.{key}"), *why));
         let records = self.records.iter().filter_map(|(id, record)| {
             let (key, why) = record.error(&self.forward_zone)?;
             Some(FieldError::new(super::path(&["ddns", "records", id, key]), why))
@@ -244,7 +245,7 @@ mod tests {
     use serde_json::json;
 
     #[test]
-    fn what_no_server_would_take_is_refused_with_its_place() {
+    fn invalid_settings_are_reported_with_their_paths() {
         let good = json!({
             "dns_server": "192.0.2.53", "tsig_key": "k", "tsig_secret": "c2VjcmV0\n",
             "forward_zone": "Dyn.Example.", "leases": true,

@@ -1,4 +1,4 @@
-//! The name service: what subscribers ask at their gateway.
+//! DNS resolver configuration.
 
 use super::ntp::{is_name, network};
 use crate::types::FieldError;
@@ -8,72 +8,72 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::str::FromStr;
 use utoipa::ToSchema;
 
-/// Most entries of one kind.
+/// Maximum number of entries in each map.
 const ITEMS_MAX: usize = 4096;
-/// Most block lists: all of them are in the log of the cluster.
+/// Maximum number of blocklists; their contents are stored in the Raft log.
 const LISTS_MAX: usize = 12;
 
-/// The name service: unbound on every data node.
+/// DNS resolver: unbound on every data node.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct DnsConfig {
-    /// Run it on every data node, at the gateways of its pools.
+    /// Run the resolver on every data node, listening on the pools' gateway addresses.
     pub enabled: bool,
-    /// Servers that know all names: `192.0.2.53`, `192.0.2.53@5353`, or `192.0.2.53@853#dns.example.net` by TLS. Without any, the nodes ask
-    /// the servers of each domain themselves.
+    /// Upstream resolvers: `192.0.2.53`, `192.0.2.53@5353`, or `192.0.2.53@853#dns.example.net` for DNS over TLS. If
+    /// empty, the nodes resolve recursively.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     #[schema(max_items = 16, example = json!(["192.0.2.53"]))]
     pub forwarding_servers: Vec<String>,
-    /// Refuse answers whose signature is wrong (RFC 4035).
+    /// Validate DNSSEC signatures and reject bogus responses (RFC 4035).
     pub dnssec: bool,
-    /// Take private addresses out of answers from elsewhere: web pages would reach into homes with them.
+    /// DNS rebinding protection: remove private addresses from upstream responses.
     pub rebind_protection: bool,
-    /// Names of our own, by id.
+    /// Local records (host overrides), by ID.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub hosts: BTreeMap<String, DnsHostConfig>,
-    /// Domains that a server of their own knows, by id.
+    /// Domains forwarded to a specific server (conditional forwarding), by ID.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub domains: BTreeMap<String, DnsDomainConfig>,
-    /// Who may ask besides subscribers and members, and who may not, by id.
+    /// Access control entries, by ID. Subscribers and cluster nodes are allowed by default.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub acls: BTreeMap<String, DnsAclConfig>,
-    /// Whether anything is blocked.
+    /// Enable DNS blocking.
     pub blocklists_enabled: bool,
-    /// Lists of names that are blocked, by id.
+    /// Blocklists, by ID.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub blocklists: BTreeMap<String, BlocklistConfig>,
-    /// Hours between two looks at the lists.
+    /// Hours between blocklist downloads.
     #[schema(minimum = 1, maximum = 720)]
     pub refresh_hours: u32,
-    /// Single domains that are blocked with all below them, each with a note.
+    /// Blocked domains, including subdomains. The value is a note.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub customblocks: BTreeMap<String, String>,
-    /// Domains that are never blocked, with all below them, each with a note.
+    /// Domains that are never blocked, including subdomains. The value is a note.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub whitelist: BTreeMap<String, String>,
-    /// Threads of the program.
+    /// Number of unbound threads.
     #[schema(minimum = 1, maximum = 64)]
     pub num_threads: u8,
-    /// Memory for answers.
+    /// Size of the message cache in bytes, with an optional suffix `k`, `m` or `g`.
     #[schema(pattern = "^[0-9]{1,6}[kmg]?$", example = "8m")]
     pub msg_cache_size: String,
-    /// Memory for records, about twice as much.
+    /// Size of the record cache; about twice `msg_cache_size`.
     #[schema(pattern = "^[0-9]{1,6}[kmg]?$", example = "16m")]
     pub rrset_cache_size: String,
-    /// Longest time that a record is kept, in seconds.
+    /// Maximum cache TTL in seconds.
     #[schema(maximum = 604_800)]
     pub cache_max_ttl: u32,
-    /// Shortest time that a record is kept, in seconds; more than 0 breaks names that move.
+    /// Minimum cache TTL in seconds. A value above 0 breaks names whose addresses change quickly.
     #[schema(maximum = 3600)]
     pub cache_min_ttl: u32,
-    /// Ask again for names that are in use before they run out.
+    /// Refresh popular cache entries before they expire.
     pub prefetch: bool,
-    /// Questions of one client per second that are answered; 0 is unlimited.
+    /// Maximum queries per second per client; 0 is unlimited.
     #[schema(maximum = 1_000_000)]
     pub client_rate_limit: u32,
-    /// Write each question into the log. It says who looks at what.
+    /// Log every query. The log then reveals which names each subscriber looks up.
     pub log_queries: bool,
-    /// Write each question for a blocked name into the log, and tell it in the stream. The log says who has asked.
+    /// Log every query for a blocked name and publish it on the stream. The log identifies the client.
     pub log_blocked: bool,
 }
 
@@ -109,100 +109,101 @@ fn yes() -> bool {
     true
 }
 
-/// A name of our own.
+/// A local DNS record.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct DnsHostConfig {
-    /// The name without its domain; empty for the domain itself.
+    /// Host name without the domain; empty for the domain itself.
     #[serde(default)]
     #[schema(example = "portal")]
     pub hostname: String,
     /// The domain.
     #[schema(example = "isp.example")]
     pub domain: String,
-    /// What the value is.
+    /// Record type.
     #[serde(default)]
     pub record_type: DnsRecordType,
-    /// An address, or the name of another host.
+    /// An address, or the target host name for MX and CNAME.
     #[schema(example = "192.0.2.80")]
     pub value: String,
-    /// Of several mail servers the smallest is asked first.
+    /// MX preference; the lowest value is tried first.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub mx_priority: Option<u16>,
-    /// Words about it.
+    /// Free-text description.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     #[schema(max_length = 255)]
     pub description: String,
-    /// Whether it is answered.
+    /// Whether the record is served.
     #[serde(default = "yes")]
     pub enabled: bool,
 }
 
-/// What is said of a name.
+/// DNS record type.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "UPPERCASE")]
 pub enum DnsRecordType {
-    /// Its IPv4 address.
+    /// IPv4 address.
     #[default]
     A,
-    /// Its IPv6 address.
+    /// IPv6 address.
     Aaaa,
-    /// Who takes its mail.
+    /// Mail exchanger.
     Mx,
-    /// Its other name.
+    /// Alias of another name.
     Cname,
 }
 
-/// A domain that a server of its own knows.
+/// A domain that is forwarded to a specific server.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct DnsDomainConfig {
-    /// The domain, with all below it.
+    /// The domain, including subdomains.
     #[schema(example = "corp.example")]
     pub domain: String,
-    /// Address of the server, with `@` and its port where that is not 53.
+    /// Server address, followed by `@` and the port if that is not 53.
     #[schema(example = "192.0.2.53")]
     pub server: String,
-    /// Words about it.
+    /// Free-text description.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     #[schema(max_length = 255)]
     pub description: String,
-    /// Whether that server is asked.
+    /// Whether forwarding is enabled.
     #[serde(default = "yes")]
     pub enabled: bool,
 }
 
-/// Who may ask, or may not.
+/// An access control entry of the resolver.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct DnsAclConfig {
-    /// A network or one address; the smallest network that holds an address decides.
+    /// Client network or address; the longest prefix match applies.
     #[schema(example = "198.51.100.0/24")]
     pub network: String,
-    /// What becomes of its questions.
+    /// Action for queries from this network: `allow`, `deny` (drop), `refuse` (respond with REFUSED) or `allow_snoop`
+    /// (also allow cache inspection).
     pub action: DnsAclAction,
-    /// Words about it.
+    /// Free-text description.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     #[schema(max_length = 255)]
     pub description: String,
 }
 
-/// What becomes of questions.
+/// Action of a resolver access control entry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum DnsAclAction {
-    /// They are answered.
+    /// Answer queries.
     Allow,
-    /// They are dropped.
+    /// Drop queries.
     Deny,
-    /// They are refused.
+    /// Respond with REFUSED.
     Refuse,
-    /// They are answered, also those about what others have asked.
+    /// Answer queries, including non-recursive ones that inspect the cache.
     AllowSnoop,
 }
 
 impl DnsAclAction {
-    /// As the configuration has it.
+    /// Returns the name used in the configuration.
     #[must_use]
     pub const fn as_str(self) -> &'static str {
         match self {
@@ -214,36 +215,36 @@ impl DnsAclAction {
     }
 }
 
-/// A list of names that are blocked, with all below them.
+/// A list of blocked domains. Subdomains are blocked too.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct BlocklistConfig {
-    /// What people call it.
+    /// Display name.
     #[schema(max_length = 255)]
     pub name: String,
-    /// What it is about, such as `ads` or `malware`.
+    /// Category, such as `ads` or `malware`.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     #[schema(max_length = 64)]
     pub category: String,
-    /// Where it is, `http` or `https`.
+    /// Download URL, `http` or `https`.
     #[schema(example = "https://lists.example.net/ads.txt", max_length = 2048)]
     pub url: String,
-    /// How it is written.
+    /// File format.
     #[serde(default)]
     pub format: BlocklistFormat,
-    /// What clients are told of its names.
+    /// Response to queries for blocked names.
     #[serde(default)]
     pub action: BlockAction,
-    /// The address that they are told with `redirect`.
+    /// Address returned by the action `redirect`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(example = "192.0.2.80")]
     pub redirect_ip: Option<String>,
-    /// Whether it is used.
+    /// Whether the list is used.
     #[serde(default = "yes")]
     pub enabled: bool,
 }
 
-/// How a block list is written.
+/// File format of a blocklist.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "lowercase")]
 pub enum BlocklistFormat {
@@ -252,35 +253,35 @@ pub enum BlocklistFormat {
     Hosts,
     /// One name on each line.
     Domains,
-    /// Rules of browsers: those of the form `||name^`.
+    /// Adblock rules of the form `||name^`.
     Adblock,
     /// A response policy zone: names with `CNAME .` and the like.
     Rpz,
 }
 
-/// What clients are told of a name that is blocked.
+/// Response to a query for a blocked name.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "lowercase")]
 pub enum BlockAction {
-    /// That it does not exist.
+    /// NXDOMAIN: the name does not exist.
     #[default]
     Nxdomain,
-    /// That it has no address.
+    /// NODATA: the name has no address.
     Nodata,
-    /// Nothing.
+    /// No response.
     Drop,
-    /// Another address.
+    /// The address in `redirect_ip`.
     Redirect,
 }
 
-/// A server that other questions go to.
+/// An upstream DNS server.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Upstream {
-    /// Its address.
+    /// Server address.
     pub address: IpAddr,
-    /// Its port, where that is not the usual one.
+    /// Port, if not the default.
     pub port: Option<u16>,
-    /// The name in its certificate: it is asked by TLS.
+    /// Name in the server's certificate; if set, queries use DNS over TLS.
     pub tls_name: Option<String>,
 }
 
@@ -289,14 +290,14 @@ impl FromStr for Upstream {
 
     fn from_str(text: &str) -> Result<Self, Self::Err> {
         let why =
-            "is no server such as 192.0.2.53, 192.0.2.53@5353 or 192.0.2.53@853#dns.example.net";
-        let (place, name) = match text.split_once('#') {
-            Some((place, name)) => (place, Some(name)),
+            "is not a server such as 192.0.2.53, 192.0.2.53@5353 or 192.0.2.53@853#dns.example.net";
+        let (endpoint, name) = match text.split_once('#') {
+            Some((endpoint, name)) => (endpoint, Some(name)),
             None => (text, None),
         };
-        let (address, port) = match place.split_once('@') {
+        let (address, port) = match endpoint.split_once('@') {
             Some((address, port)) => (address, Some(port.parse().map_err(|_| why)?)),
-            None => (place, None),
+            None => (endpoint, None),
         };
         let is_named = name.is_none_or(is_name);
         let address = address.parse().ok().filter(|_| is_named && port != Some(0)).ok_or(why)?;
@@ -304,14 +305,14 @@ impl FromStr for Upstream {
     }
 }
 
-/// Whether a text is the name of a domain, and nothing else.
+/// Returns whether `text` is a valid domain name.
 #[must_use]
 pub fn is_domain(text: &str) -> bool {
     is_name(text)
 }
 
 impl DnsHostConfig {
-    /// The whole name, without a dot at its end.
+    /// Returns the fully qualified name without a trailing dot.
     #[must_use]
     pub fn full_name(&self) -> String {
         let domain = self.domain.trim_end_matches('.');
@@ -323,15 +324,15 @@ impl DnsHostConfig {
     }
 
     fn error(&self) -> Option<(&'static str, &'static str)> {
-        let is_right = match self.record_type {
+        let is_valid = match self.record_type {
             DnsRecordType::A => self.value.parse::<Ipv4Addr>().is_ok(),
             DnsRecordType::Aaaa => self.value.parse::<Ipv6Addr>().is_ok(),
             DnsRecordType::Mx | DnsRecordType::Cname => is_name(&self.value),
         };
         if !is_name(&self.full_name()) {
-            Some(("hostname", "makes no name of a host with the domain"))
-        } else if !is_right {
-            Some(("value", "is not what a record of that type has"))
+            Some(("hostname", "does not form a valid host name with the domain"))
+        } else if !is_valid {
+            Some(("value", "is not valid for this record type"))
         } else {
             None
         }
@@ -343,11 +344,11 @@ impl BlocklistConfig {
         let address = self.redirect_ip.as_ref().map(|text| text.parse::<IpAddr>());
         let is_web = ["http://", "https://"].iter().any(|scheme| self.url.starts_with(scheme));
         if !is_web || self.url.chars().any(|c| c.is_control() || c.is_whitespace()) {
-            Some(("url", "is no address that begins with http:// or https://"))
+            Some(("url", "is not a URL that starts with http:// or https://"))
         } else if address.as_ref().is_some_and(Result::is_err) {
-            Some(("redirect_ip", "is no IP address"))
+            Some(("redirect_ip", "is not an IP address"))
         } else if self.action == BlockAction::Redirect && address.is_none() {
-            Some(("redirect_ip", "is needed with redirect"))
+            Some(("redirect_ip", "is required for the action redirect"))
         } else {
             None
         }
@@ -355,48 +356,53 @@ impl BlocklistConfig {
 }
 
 impl DnsConfig {
-    /// What is wrong, each with its path.
+    /// Returns all validation errors, each with its path.
     pub(super) fn errors(&self) -> Vec<FieldError> {
         let mut errors = Vec::new();
-        let mut tell = |keys: &[&str], why: &str| {
+        let mut report = |keys: &[&str], why: &str| {
             errors.push(FieldError::new(super::path(&[&["dns"][..], keys].concat()), why));
         };
         let upstreams: Vec<Result<Upstream, _>> =
             self.forwarding_servers.iter().map(|text| text.parse()).collect();
         for (i, upstream) in upstreams.iter().enumerate() {
             if let Err(why) = upstream {
-                tell(&[&format!("forwarding_servers[{i}]")], why);
+                report(&[&format!("forwarding_servers[{i}]")], why);
             }
         }
         let tls = upstreams.iter().flatten().filter(|server| server.tls_name.is_some()).count();
         if tls > 0 && tls < upstreams.len() {
-            tell(&["forwarding_servers"], "are asked by TLS all, or none");
+            report(&["forwarding_servers"], "must either all use TLS or all be plain DNS");
         }
         for (id, host) in &self.hosts {
-            host.error().into_iter().for_each(|(field, why)| tell(&["hosts", id, field], why));
+            host.error().into_iter().for_each(|(field, why)| report(&["hosts", id, field], why));
         }
         for (id, domain) in &self.domains {
             if !is_name(&domain.domain) {
-                tell(&["domains", id, "domain"], "is no domain");
+                report(&["domains", id, "domain"], "is not a valid domain");
             }
             if domain.server.parse::<Upstream>().is_ok_and(|server| server.tls_name.is_none()) {
                 continue;
             }
-            tell(&["domains", id, "server"], "is no address such as 192.0.2.53 or 192.0.2.53@5353");
+            report(
+                &["domains", id, "server"],
+                "is not an address such as 192.0.2.53 or 192.0.2.53@5353",
+            );
         }
         for (id, _) in self.acls.iter().filter(|(_, acl)| network(&acl.network).is_none()) {
-            tell(&["acls", id, "network"], "is no address and no network");
+            report(&["acls", id, "network"], "is not an address or network");
         }
         for (id, list) in &self.blocklists {
-            list.error().into_iter().for_each(|(field, why)| tell(&["blocklists", id, field], why));
+            list.error()
+                .into_iter()
+                .for_each(|(field, why)| report(&["blocklists", id, field], why));
         }
         for (section, all) in [("customblocks", &self.customblocks), ("whitelist", &self.whitelist)]
         {
             for domain in all.keys().filter(|domain| !is_name(domain)) {
-                tell(&[section, domain], "is no domain");
+                report(&[section, domain], "is not a valid domain");
             }
         }
-        for (section, count, most) in [
+        for (section, count, max) in [
             ("hosts", self.hosts.len(), ITEMS_MAX),
             ("domains", self.domains.len(), ITEMS_MAX),
             ("acls", self.acls.len(), ITEMS_MAX),
@@ -404,8 +410,8 @@ impl DnsConfig {
             ("whitelist", self.whitelist.len(), ITEMS_MAX),
             ("blocklists", self.blocklists.len(), LISTS_MAX),
         ] {
-            if count > most {
-                tell(&[section], &format!("has at most {most}"));
+            if count > max {
+                report(&[section], &format!("must have at most {max} entries"));
             }
         }
         errors
@@ -424,7 +430,7 @@ mod tests {
     }
 
     #[test]
-    fn a_server_is_an_address_with_port_and_name_where_they_matter() {
+    fn an_upstream_has_an_optional_port_and_tls_name() {
         let port = |text: &str| text.parse::<Upstream>().map(|server| server.port);
         assert_eq!(port("192.0.2.53"), Ok(None));
         assert_eq!(port("2001:db8::53@5353"), Ok(Some(5353)));
@@ -437,7 +443,7 @@ mod tests {
     }
 
     #[test]
-    fn what_would_break_out_of_a_file_is_refused_with_its_place() {
+    fn values_that_could_inject_unbound_settings_are_rejected() {
         let host = |hostname: &str, kind: &str, value: &str| json!({ "hostname": hostname, "domain": "isp.example", "record_type": kind, "value": value });
         let list = |url: &str| json!({ "name": "ads", "url": url });
         let good = json!({

@@ -1,31 +1,31 @@
-//! IPv6 of a pool.
+//! IPv6 configuration of a pool: SLAAC, DHCPv6 addresses and prefix delegation.
 
 use crate::types::FieldError;
 use model::{Ipv6Net, PoolIpv6};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-/// IPv6 for the subscribers of a pool, beside their IPv4 address. At least one of the three networks is given; the
-/// first prefix of each stays with the routers.
+/// IPv6 for a pool's subscribers, in addition to IPv4 (dual stack). At least one of `links`, `addresses` and
+/// `delegated` is required. The first prefix of each is reserved for the routers.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct Ipv6Config {
-    /// Each subscriber's link gets a /64 of this network, in which hosts make their addresses themselves.
+    /// Network from which each subscriber link gets a /64 for SLAAC.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(example = "2001:db8:100::/40")]
     pub links: Option<String>,
-    /// DHCPv6 gives addresses of this network.
+    /// Network for DHCPv6 addresses (`IA_NA`).
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(example = "2001:db8:0:70::/64")]
     pub addresses: Option<String>,
-    /// DHCPv6 delegates prefixes of this network, for what is behind a subscriber's router.
+    /// Network for DHCPv6 prefix delegation (`IA_PD`).
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(example = "2001:db8:7000::/40")]
     pub delegated: Option<String>,
     /// Length of a delegated prefix, 32 to 64.
     #[serde(default = "delegated_len_default")]
     pub delegated_len: u8,
-    /// DNS servers, told by router advertisements and by DHCPv6; at most three.
+    /// DNS servers, announced in router advertisements and by DHCPv6; at most three.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub dns: Vec<String>,
 }
@@ -35,21 +35,22 @@ fn delegated_len_default() -> u8 {
 }
 
 impl Ipv6Config {
-    /// The settings in the types of the domain.
+    /// Converts the settings to the domain type.
     ///
     /// # Errors
-    /// What is wrong, with the name of its field.
+    /// The first invalid field.
     pub(in crate::types) fn plan(&self) -> Result<PoolIpv6, FieldError> {
         let net = |field: &str, text: &Option<String>| -> Result<Option<Ipv6Net>, FieldError> {
             let parse = |text: &String| text.parse::<Ipv6Net>();
-            let wrong = |_| {
-                let what = "is not an IPv6 network such as 2001:db8::/32, host bits zero";
-                FieldError::new(field, what)
+            let invalid = |_| {
+                let message = "is not an IPv6 network such as 2001:db8::/32 with zero host bits";
+                FieldError::new(field, message)
             };
-            text.as_ref().map(parse).transpose().map_err(wrong)
+            text.as_ref().map(parse).transpose().map_err(invalid)
         };
         let server = |text: &String| {
-            text.parse().map_err(|_| FieldError::new("dns", format!("{text:?} is no IPv6 address")))
+            text.parse()
+                .map_err(|_| FieldError::new("dns", format!("{text:?} is not an IPv6 address")))
         };
         let plan = PoolIpv6 {
             links: net("links", &self.links)?,
@@ -58,7 +59,7 @@ impl Ipv6Config {
             delegated_len: self.delegated_len,
             dns: self.dns.iter().map(server).collect::<Result<_, _>>()?,
         };
-        plan.check().map_err(|wrong| FieldError::new(wrong.field, wrong.problem))?;
+        plan.check().map_err(|invalid| FieldError::new(invalid.field, invalid.problem))?;
         Ok(plan)
     }
 }
@@ -82,7 +83,7 @@ mod tests {
     use serde_json::json;
 
     #[test]
-    fn settings_are_written_as_they_are_read() {
+    fn settings_round_trip() {
         let tree = json!({
             "links": "2001:db8:100::/40", "delegated": "2001:db8:7000::/40", "delegated_len": 60,
             "dns": ["2001:db8::53"],
@@ -95,7 +96,7 @@ mod tests {
     }
 
     #[test]
-    fn a_mistake_is_told_by_its_field() {
+    fn an_error_names_its_field() {
         let rows = [
             (json!({}), "links"),
             (json!({"links": "2001:db8::1/40"}), "links"),

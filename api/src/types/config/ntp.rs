@@ -1,4 +1,4 @@
-//! The time: whom the nodes ask for it, and who may ask them.
+//! NTP client and server configuration.
 
 use super::Configuration;
 use crate::types::FieldError;
@@ -8,46 +8,48 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use utoipa::ToSchema;
 
-/// Most servers that the nodes ask.
+/// Maximum number of NTP sources.
 const SOURCES_MAX: usize = 32;
 /// UDP port of NTP. RFC 5905 §7.2.
 const NTP_PORT: u16 = 123;
 /// UDP and TCP port of DNS. RFC 1035 §4.2.
 const DNS_PORT: u16 = 53;
-/// Longest name of a host, in octets, and of a part between two dots. RFC 1035 §2.3.4.
-const HOST_OCTETS_MAX: usize = 253;
-const LABEL_OCTETS_MAX: usize = 63;
+/// Maximum lengths of a host name and of one label, in bytes. RFC 1035 §2.3.4.
+const HOST_BYTES_MAX: usize = 253;
+const LABEL_BYTES_MAX: usize = 63;
 
-/// The time service: chrony on every data node.
+/// NTP: chrony on every data node.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct TimeConfig {
-    /// Run it on every data node, in the place of the machine's own.
+    /// Run chrony on every data node, replacing the host's own NTP service.
     pub enabled: bool,
-    /// Servers that the nodes ask, by names of your choice.
+    /// Upstream NTP servers, by a name of your choice.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub sources: BTreeMap<String, TimeSourceConfig>,
-    /// Keep the machines' clocks right; `false` where something else does.
+    /// Adjust the system clocks. Set to `false` if something else does.
     pub clock_discipline: bool,
-    /// A clock that is wrong by more when the service starts is set at once, in milliseconds; smaller errors are mended bit by bit.
+    /// At startup, step the clock if its offset exceeds this many milliseconds; smaller offsets are slewed.
     #[schema(minimum = 1, maximum = 3_600_000)]
     pub clock_step_threshold_ms: u32,
-    /// Later errors beyond this are not believed at first, in milliseconds. When they last, the service starts anew and sets the clock.
+    /// After startup, ignore offsets above this many milliseconds. If they persist, chrony restarts and steps the
+    /// clock.
     #[schema(minimum = 1, maximum = 3_600_000)]
     pub clock_panic_threshold_ms: u32,
-    /// Answer subscribers at their gateways, and the members of the cluster.
+    /// Serve NTP to subscribers on their gateway addresses, and to cluster nodes.
     pub ntp_enabled: bool,
-    /// Answers to one client per second; 0 is unlimited.
+    /// Maximum responses per second per client; 0 is unlimited.
     #[schema(maximum = 65_536)]
     pub ntp_rate_limit: u32,
-    /// Answers that a client gets at once before that counts.
+    /// Number of responses that a client may get in a burst before the rate limit applies.
     #[schema(minimum = 1, maximum = 255)]
     pub ntp_rate_burst: u8,
-    /// Other networks that may ask, at the nodes' own addresses.
+    /// Additional client networks, served on the nodes' own addresses.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     #[schema(max_items = 64, example = json!(["192.0.2.0/24"]))]
     pub allowed: Vec<String>,
-    /// While no source answers, give the time of the machine's clock as a server of this stratum; 0 tells clients that the time is unknown.
+    /// Stratum at which to serve the local clock while no source is reachable. With 0, clients are served as
+    /// unsynchronised.
     #[schema(maximum = 15)]
     pub local_stratum: u8,
 }
@@ -69,25 +71,25 @@ impl Default for TimeConfig {
     }
 }
 
-/// A server that the nodes ask for the time.
+/// An upstream NTP server.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct TimeSourceConfig {
-    /// Its name or IP address.
+    /// Host name or IP address.
     #[schema(example = "ntp.example.net", min_length = 1, max_length = 253)]
     pub address: String,
-    /// Ask it by NTS (RFC 8915), which shows that the answer is its own. It needs a name.
+    /// Authenticate the server with NTS (RFC 8915). Requires a host name.
     #[serde(default, skip_serializing_if = "super::is_default")]
     pub nts: bool,
-    /// Shortest time between two questions, in seconds as a power of 2.
+    /// Minimum polling interval, as log2 of seconds.
     #[serde(default = "min_poll")]
     #[schema(maximum = 24)]
     pub min_poll: u8,
-    /// Longest time between two questions, likewise.
+    /// Maximum polling interval, as log2 of seconds.
     #[serde(default = "max_poll")]
     #[schema(maximum = 24)]
     pub max_poll: u8,
-    /// Whether it is asked.
+    /// Whether the source is used.
     #[serde(default = "yes")]
     pub enabled: bool,
 }
@@ -104,24 +106,25 @@ fn yes() -> bool {
     true
 }
 
-/// Whether a text is the name of a host or domain, and nothing else: it goes into files of other programs.
+/// Returns whether `text` is a valid host or domain name. Names are written into other programs' configuration files,
+/// so nothing else may pass.
 pub(super) fn is_name(text: &str) -> bool {
     let plain = |b: u8| b.is_ascii_alphanumeric() || matches!(b, b'-' | b'_');
     let is_label = |label: &str| {
-        (1..=LABEL_OCTETS_MAX).contains(&label.len())
+        (1..=LABEL_BYTES_MAX).contains(&label.len())
             && label.bytes().all(plain)
             && !label.starts_with('-')
     };
     let name = text.strip_suffix('.').unwrap_or(text);
-    name.len() <= HOST_OCTETS_MAX && name.split('.').all(is_label)
+    name.len() <= HOST_BYTES_MAX && name.split('.').all(is_label)
 }
 
-/// The same of a text that may also be an IP address.
+/// Returns whether `text` is a host name or an IP address.
 fn is_host(text: &str) -> bool {
     text.parse::<IpAddr>().is_ok() || is_name(text)
 }
 
-/// Reads a network, or the address of one host.
+/// Parses a network or a single host address.
 #[must_use]
 pub fn network(text: &str) -> Option<IpNet> {
     text.parse().ok().or_else(|| text.parse::<IpAddr>().ok().map(IpNet::from))
@@ -130,11 +133,11 @@ pub fn network(text: &str) -> Option<IpNet> {
 impl TimeSourceConfig {
     fn error(&self) -> Option<(&'static str, &'static str)> {
         if !is_host(&self.address) {
-            Some(("address", "is no IP address and no name of a host"))
+            Some(("address", "is not an IP address or host name"))
         } else if self.nts && self.address.parse::<IpAddr>().is_ok() {
-            Some(("address", "is no name, which the certificate of a server with NTS is for"))
+            Some(("address", "must be a host name: NTS checks it against the server's certificate"))
         } else if self.min_poll > self.max_poll {
-            Some(("min_poll", "is more than max_poll"))
+            Some(("min_poll", "is greater than max_poll"))
         } else {
             None
         }
@@ -142,43 +145,43 @@ impl TimeSourceConfig {
 }
 
 impl TimeConfig {
-    /// Those that are asked.
+    /// Returns the enabled sources.
     pub fn asked(&self) -> impl Iterator<Item = &TimeSourceConfig> {
         self.sources.values().filter(|source| source.enabled)
     }
 
-    /// What is wrong, each with its path.
+    /// Returns all validation errors, each with its path.
     pub(super) fn errors(&self) -> Vec<FieldError> {
         let mut errors = Vec::new();
-        let mut tell = |keys: &[&str], message: String| {
+        let mut report = |keys: &[&str], message: String| {
             errors.push(FieldError::new(super::path(keys), message));
         };
         if self.sources.len() > SOURCES_MAX {
-            tell(&["time", "sources"], format!("has at most {SOURCES_MAX}"));
+            report(&["time", "sources"], format!("must have at most {SOURCES_MAX} entries"));
         }
         for (name, source) in &self.sources {
             if let Some((field, why)) = source.error() {
-                tell(&["time", "sources", name, field], why.to_owned());
+                report(&["time", "sources", name, field], why.to_owned());
             }
         }
         for (i, text) in self.allowed.iter().enumerate() {
             if network(text).is_none() {
-                tell(
+                report(
                     &["time", &format!("allowed[{i}]")],
-                    "is no address and no network".to_owned(),
+                    "is not an address or network".to_owned(),
                 );
             }
         }
         if self.enabled && self.local_stratum == 0 && self.asked().next().is_none() {
-            let why = "needs one that is enabled, or nobody knows the time; `time.local_stratum` goes without";
-            tell(&["time", "sources"], why.to_owned());
+            let why = "needs an enabled source, unless `time.local_stratum` is set";
+            report(&["time", "sources"], why.to_owned());
         }
         errors
     }
 }
 
 impl Configuration {
-    /// Ports at which subscribers reach services of every data node, at their gateways.
+    /// Returns the ports of the services that data nodes offer on the subscribers' gateway addresses.
     #[must_use]
     pub fn served_ports(&self) -> BTreeSet<u16> {
         let time = self.time.enabled && self.time.ntp_enabled;
@@ -198,7 +201,7 @@ mod tests {
     }
 
     #[test]
-    fn a_time_service_needs_somebody_who_knows_the_time() {
+    fn ntp_needs_a_source_or_a_local_stratum() {
         let source = json!({ "a": { "address": "ntp.example.net" } });
         for (time, want) in [
             (json!({ "enabled": true }), &["time.sources"][..]),
@@ -215,7 +218,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_host_is_refused_with_its_place() {
+    fn invalid_hosts_are_reported_with_their_paths() {
         for good in ["192.0.2.1", "2001:db8::1", "ntp", "_ntp.example.net.", "0.pool.ntp.org"] {
             assert!(is_host(good), "{good}");
         }
@@ -241,10 +244,10 @@ mod tests {
     }
 
     #[test]
-    fn subscribers_reach_only_what_is_served() {
+    fn only_enabled_services_open_ports() {
         let of = |time: Value| {
             let tree = json!({ "time": time });
-            Configuration::check(&tree).expect("is right").served_ports()
+            Configuration::check(&tree).expect("valid").served_ports()
         };
         assert_eq!(of(json!({ "enabled": true, "local_stratum": 10 })), [NTP_PORT].into());
         assert_eq!(of(json!({ "local_stratum": 10 })), [].into());

@@ -1,4 +1,4 @@
-//! What DHCP clients are told besides address, gateway and DNS servers.
+//! DHCPv4 options: configuration, validation and encoding.
 
 use super::path;
 use crate::types::FieldError;
@@ -8,54 +8,53 @@ use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
 use utoipa::ToSchema;
 
-/// Options by name or number, each with its value as text: `ntp_servers` with `192.0.2.1, 192.0.2.2`, or `224` with
-/// `hex:0102`.
+/// Option values as text, by option name or code: `ntp_servers` = `192.0.2.1, 192.0.2.2`, or `224` = `hex:0102`.
 type Options = BTreeMap<String, String>;
-/// The octets of options, by number.
+/// Encoded option values, by option code.
 pub type OptionOctets = BTreeMap<u8, Vec<u8>>;
 
-/// Options that DHCP clients are told when they ask for them.
+/// DHCPv4 server settings, and the options sent to clients that request them.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct DhcpConfig {
-    /// Answer no DHCPv4 client in any group. Leases go on until they run out.
+    /// Stop answering DHCPv4 clients in all groups. Existing leases run until they expire.
     #[serde(skip_serializing_if = "super::is_default")]
     pub stopped: bool,
-    /// Seconds of the first lease of clients that cannot be asked to renew. They hear of a change in their first minutes soon, and renew once
-    /// more often. Without it the first lease is like all others.
+    /// Initial lease time in seconds for clients that do not support FORCERENEW. Such clients pick up an early change
+    /// sooner, at the cost of one extra renewal. If absent, the pool's lease time applies.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(minimum = 60, example = 300)]
     pub first_lease_s: Option<u32>,
-    /// In all pools.
+    /// Options for all pools, by option name or code.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub options: BTreeMap<String, String>,
-    /// In one pool, by its name; these go before those of all pools.
+    /// Options per pool, by pool name. They override the global options.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub pools: BTreeMap<String, BTreeMap<String, String>>,
-    /// To the holder of one address, such as a reserved one; these go before all others.
+    /// Options per client address, such as a reserved one. They override pool and global options.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub addresses: BTreeMap<String, BTreeMap<String, String>>,
-    /// Words of the operator about a pool, by its name.
+    /// Free-text descriptions, by pool name.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub descriptions: BTreeMap<String, String>,
 }
 
-/// Shortest first lease, in seconds.
+/// Minimum initial lease time, in seconds.
 const FIRST_LEASE_S_MIN: u32 = 60;
-/// Longest description, in octets.
+/// Maximum length of a description, in bytes.
 const DESCRIPTION_MAX: usize = 255;
 
-/// Options in one place.
+/// Maximum number of options per scope.
 const OPTIONS_MAX: usize = 64;
-/// Octets of one option.
+/// Maximum length of an option value, in octets.
 const OCTETS_MAX: usize = 1024;
 
-/// How the value of an option is written.
+/// Type of an option value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Form {
+enum ValueType {
     Text,
     Addresses,
-    /// Domain names as RFC 1035 has them, without compression.
+    /// Domain names in RFC 1035 encoding, without compression.
     Names,
     /// `10.0.0.0/8 via 192.0.2.1`, separated by commas.
     Routes,
@@ -66,9 +65,9 @@ enum Form {
     Octets,
 }
 
-impl Form {
-    /// The word before a value that says how it is written.
-    const WORDS: [(&str, Self); 8] = [
+impl ValueType {
+    /// Prefixes that declare a value's type, as in `hex:0102`.
+    const PREFIXES: [(&str, Self); 8] = [
         ("text", Self::Text),
         ("ip", Self::Addresses),
         ("names", Self::Names),
@@ -80,106 +79,109 @@ impl Form {
     ];
 }
 
-/// Options with a name, and how their values are written. RFC 2132; 100 is RFC 4833, 114 RFC 8910, 119 RFC 3397,
-/// 121 RFC 3442, 138 RFC 5417, 150 RFC 5859.
-const NAMED: [(u8, &str, Form); 20] = [
-    (4, "time_servers", Form::Addresses),
-    (7, "log_servers", Form::Addresses),
-    (12, "host_name", Form::Text),
-    (15, "domain_name", Form::Text),
-    (26, "mtu", Form::U16),
-    (42, "ntp_servers", Form::Addresses),
-    (43, "vendor_info", Form::Octets),
-    (44, "netbios_servers", Form::Addresses),
-    (RENEWAL, "renewal_time", Form::U32),
-    (REBINDING, "rebinding_time", Form::U32),
-    (60, "vendor_class", Form::Text),
-    (66, "tftp_server", Form::Text),
-    (67, "boot_file", Form::Text),
-    (69, "smtp_servers", Form::Addresses),
-    (100, "timezone", Form::Text),
-    (114, "captive_portal", Form::Text),
-    (119, "domain_search", Form::Names),
-    (ROUTES, "routes", Form::Routes),
-    (138, "capwap_controllers", Form::Addresses),
-    (150, "tftp_addresses", Form::Addresses),
+/// Well-known options with their names and types. RFC 2132; 100 is RFC 4833, 114 RFC 8910, 119 RFC 3397, 121 RFC 3442,
+/// 138 RFC 5417, 150 RFC 5859.
+const NAMED: [(u8, &str, ValueType); 20] = [
+    (4, "time_servers", ValueType::Addresses),
+    (7, "log_servers", ValueType::Addresses),
+    (12, "host_name", ValueType::Text),
+    (15, "domain_name", ValueType::Text),
+    (26, "mtu", ValueType::U16),
+    (42, "ntp_servers", ValueType::Addresses),
+    (43, "vendor_info", ValueType::Octets),
+    (44, "netbios_servers", ValueType::Addresses),
+    (RENEWAL, "renewal_time", ValueType::U32),
+    (REBINDING, "rebinding_time", ValueType::U32),
+    (60, "vendor_class", ValueType::Text),
+    (66, "tftp_server", ValueType::Text),
+    (67, "boot_file", ValueType::Text),
+    (69, "smtp_servers", ValueType::Addresses),
+    (100, "timezone", ValueType::Text),
+    (114, "captive_portal", ValueType::Text),
+    (119, "domain_search", ValueType::Names),
+    (ROUTES, "routes", ValueType::Routes),
+    (138, "capwap_controllers", ValueType::Addresses),
+    (150, "tftp_addresses", ValueType::Addresses),
 ];
 
-/// Static routes with prefix lengths, and those without. RFC 3442, RFC 2132 §5.8.
+/// Classless and classful static routes. RFC 3442, RFC 2132 §5.8.
 const ROUTES: u8 = 121;
-const OLD_ROUTES: u8 = 33;
+const CLASSFUL_ROUTES: u8 = 33;
 
-/// When a client starts to renew, and to ask any server, in seconds (T1 and T2).
+/// Renewal (T1) and rebinding (T2) times, in seconds.
 const RENEWAL: u8 = 58;
 const REBINDING: u8 = 59;
 
-/// What the server says by itself: mask, gateway, DNS, and what is about the lease.
-fn is_the_servers(code: u8) -> bool {
-    matches!(code, 0 | 1 | 3 | 6 | OLD_ROUTES | 50..=57 | 61 | 82 | 255)
+/// Returns whether the server sets this option itself: mask, router, DNS servers and lease management.
+fn is_server_managed(code: u8) -> bool {
+    matches!(code, 0 | 1 | 3 | 6 | CLASSFUL_ROUTES | 50..=57 | 61 | 82 | 255)
 }
 
-/// The number of an option, how its value is written, and the value alone.
-fn read<'a>(key: &str, value: &'a str) -> Result<(u8, Form, &'a str), String> {
+/// Parses an option into its code, its type and its value without the type prefix.
+fn parse_option<'a>(key: &str, value: &'a str) -> Result<(u8, ValueType, &'a str), String> {
     let named = NAMED.iter().find(|(code, name, _)| *name == key || code.to_string() == key);
     let code = match named {
         Some((code, _, _)) => *code,
-        None => key.parse().map_err(|_| "is neither the name nor the number of an option")?,
+        None => key.parse().map_err(|_| "is not an option name or code")?,
     };
-    if is_the_servers(code) {
+    if is_server_managed(code) {
         return Err("is set by the server itself".to_owned());
     }
-    let told = value.split_once(':').and_then(|(word, rest)| {
-        Form::WORDS.into_iter().find(|(known, _)| *known == word).map(|(_, form)| (form, rest))
+    let declared = value.split_once(':').and_then(|(token, rest)| {
+        ValueType::PREFIXES
+            .into_iter()
+            .find(|(known, _)| *known == token)
+            .map(|(_, value_type)| (value_type, rest))
     });
-    let (form, value) = told.or(named.map(|(_, _, form)| (*form, value))).ok_or(
-        "needs its type before the value: text:, ip:, names:, routes:, u8:, u16:, u32: or hex:",
-    )?;
-    Ok((code, form, value.trim()))
+    let (value_type, value) = declared
+        .or(named.map(|(_, _, value_type)| (*value_type, value)))
+        .ok_or("needs a type prefix: text:, ip:, names:, routes:, u8:, u16:, u32: or hex:")?;
+    Ok((code, value_type, value.trim()))
 }
 
-/// An option of the configuration as its number, the word for its type (as before a value) and its value alone. Domain names and
-/// routes are told in octets, for readers that have no words for them. `None` for what cannot be read.
+/// Returns a configured option's code, type prefix and bare value, or `None` if it is invalid. Domain names and routes
+/// are returned as hex, for consumers that lack these types.
 #[must_use]
 pub fn plain_option(
     key: &str,
     value: &str,
     gateway: Ipv4Addr,
 ) -> Option<(u8, &'static str, String)> {
-    let (code, form, plain) = read(key, value).ok()?;
-    if matches!(form, Form::Names | Form::Routes) {
+    let (code, value_type, plain) = parse_option(key, value).ok()?;
+    if matches!(value_type, ValueType::Names | ValueType::Routes) {
         let octets = encode(key, value, gateway).ok()?.remove(&code)?;
         return Some((code, "hex", hex::encode(octets)));
     }
-    let (word, _) = Form::WORDS.into_iter().find(|(_, known)| *known == form)?;
-    Some((code, word, plain.to_owned()))
+    let (token, _) = ValueType::PREFIXES.into_iter().find(|(_, known)| *known == value_type)?;
+    Some((code, token, plain.to_owned()))
 }
 
-/// The value of an option among others, without its type, however it is written there.
+/// Returns the value of option `code` without its type prefix, whether it is keyed by name or by code.
 #[must_use]
 pub fn option_value(options: &BTreeMap<String, String>, code: u8) -> Option<&str> {
-    let all = options.iter().filter_map(|(key, value)| read(key, value).ok());
+    let all = options.iter().filter_map(|(key, value)| parse_option(key, value).ok());
     all.filter(|(known, _, _)| *known == code).map(|(_, _, value)| value).next_back()
 }
 
-/// How the configuration calls an option: by its name, else by its number.
+/// Returns an option's configuration key: its name if it has one, otherwise its code.
 #[must_use]
 pub fn option_key(code: u8) -> String {
     let named = NAMED.iter().find(|(known, _, _)| *known == code);
     named.map_or_else(|| code.to_string(), |(_, name, _)| (*name).to_owned())
 }
 
-/// The number of an option that the configuration calls by that name or number.
+/// Returns the option code for a configuration key.
 #[must_use]
 pub fn option_code(key: &str) -> Option<u8> {
     let named = NAMED.iter().find(|(_, name, _)| *name == key);
     named.map(|(code, _, _)| *code).or_else(|| key.parse().ok())
 }
 
-/// The number of an option and its octets.
+/// Encodes an option value, keyed by its code.
 fn encode(key: &str, value: &str, gateway: Ipv4Addr) -> Result<OptionOctets, String> {
-    let (code, form, value) = read(key, value)?;
+    let (code, value_type, value) = parse_option(key, value)?;
     let number = |octets: usize| {
-        let number: u32 = value.parse().map_err(|_| format!("{value:?} is no number"))?;
+        let number: u32 = value.parse().map_err(|_| format!("{value:?} is not a number"))?;
         let all = number.to_be_bytes();
         let (high, low) = all.split_at(all.len() - octets);
         if high.iter().all(|b| *b == 0) {
@@ -188,31 +190,31 @@ fn encode(key: &str, value: &str, gateway: Ipv4Addr) -> Result<OptionOctets, Str
             Err(format!("{value} is too large"))
         }
     };
-    let octets = match form {
-        Form::Text => value.as_bytes().to_vec(),
-        Form::Addresses => addresses(value)?,
-        Form::Names => names(value)?,
-        Form::Routes => return routes(code, value, gateway),
-        Form::U8 => number(1)?,
-        Form::U16 => number(2)?,
-        Form::U32 => number(4)?,
-        Form::Octets => hex::decode(value.replace([' ', ':'], ""))
+    let octets = match value_type {
+        ValueType::Text => value.as_bytes().to_vec(),
+        ValueType::Addresses => addresses(value)?,
+        ValueType::Names => names(value)?,
+        ValueType::Routes => return routes(code, value, gateway),
+        ValueType::U8 => number(1)?,
+        ValueType::U16 => number(2)?,
+        ValueType::U32 => number(4)?,
+        ValueType::Octets => hex::decode(value.replace([' ', ':'], ""))
             .map_err(|_| format!("{value:?} is not hexadecimal"))?,
     };
     if octets.is_empty() || octets.len() > OCTETS_MAX {
-        return Err(format!("has 1 to {OCTETS_MAX} octets"));
+        return Err(format!("must be 1 to {OCTETS_MAX} bytes long"));
     }
     Ok([(code, octets)].into())
 }
 
 fn words(value: &str) -> impl Iterator<Item = &str> {
-    value.split([',', ' ']).filter(|word| !word.is_empty())
+    value.split([',', ' ']).filter(|token| !token.is_empty())
 }
 
 fn addresses(value: &str) -> Result<Vec<u8>, String> {
-    let address = |word: &str| {
-        let parsed: Result<Ipv4Addr, _> = word.parse();
-        parsed.map(|a| a.octets()).map_err(|_| format!("{word:?} is no IPv4 address"))
+    let address = |token: &str| {
+        let parsed: Result<Ipv4Addr, _> = token.parse();
+        parsed.map(|a| a.octets()).map_err(|_| format!("{token:?} is not an IPv4 address"))
     };
     words(value).map(address).collect::<Result<Vec<_>, _>>().map(|all| all.concat())
 }
@@ -225,7 +227,7 @@ fn names(value: &str) -> Result<Vec<u8>, String> {
             let length = u8::try_from(label.len())
                 .ok()
                 .filter(|n| (1..=LABEL_OCTETS_MAX).contains(&usize::from(*n)) && label.is_ascii());
-            octets.push(length.ok_or_else(|| format!("{name:?} is no domain name"))?);
+            octets.push(length.ok_or_else(|| format!("{name:?} is not a domain name"))?);
             octets.extend_from_slice(label.as_bytes());
         }
         octets.push(0);
@@ -233,9 +235,9 @@ fn names(value: &str) -> Result<Vec<u8>, String> {
     Ok(octets)
 }
 
-/// Routes in the form of RFC 3442, and for old clients in that of option 33 as far as it can tell them.
+/// Encodes routes as option 121 (RFC 3442) and, where classful routes can express them, as option 33 for old clients.
 ///
-/// A client that takes the first ignores the router option, so the default route is always among them.
+/// A client that accepts option 121 ignores the router option, so the default route is always included.
 fn routes(code: u8, value: &str, gateway: Ipv4Addr) -> Result<OptionOctets, String> {
     let (mut new, mut old) = (Vec::new(), Vec::new());
     let mut has_default = false;
@@ -243,11 +245,11 @@ fn routes(code: u8, value: &str, gateway: Ipv4Addr) -> Result<OptionOctets, Stri
         let parsed = route.split_once(" via ").and_then(|(network, router)| {
             Some((network.trim().parse().ok()?, router.trim().parse().ok()?))
         });
-        let (network, router): (model::Ipv4Net, Ipv4Addr) =
-            parsed.ok_or_else(|| format!("{route:?} is not like 10.0.0.0/8 via 192.0.2.1"))?;
+        let (network, router): (model::Ipv4Net, Ipv4Addr) = parsed
+            .ok_or_else(|| format!("{route:?} is not a route such as 10.0.0.0/8 via 192.0.2.1"))?;
         has_default |= network.prefix_len() == 0;
         put_route(&mut new, network.address(), network.prefix_len(), router);
-        if fits_old(network) {
+        if is_classful(network) {
             old.extend([network.address().octets(), router.octets()].concat());
         }
     }
@@ -255,20 +257,20 @@ fn routes(code: u8, value: &str, gateway: Ipv4Addr) -> Result<OptionOctets, Stri
         put_route(&mut new, Ipv4Addr::UNSPECIFIED, 0, gateway);
     }
     if code != ROUTES || new.len() > OCTETS_MAX {
-        return Err(format!("only option {ROUTES} has routes, of at most {OCTETS_MAX} octets"));
+        return Err(format!("routes are valid only in option {ROUTES}, up to {OCTETS_MAX} bytes"));
     }
-    Ok([(ROUTES, new), (OLD_ROUTES, old)].into_iter().filter(|(_, o)| !o.is_empty()).collect())
+    Ok([(ROUTES, new), (CLASSFUL_ROUTES, old)].into_iter().filter(|(_, o)| !o.is_empty()).collect())
 }
 
-/// RFC 3442: the prefix length, as many octets of the network as it covers, the router.
+/// Appends one RFC 3442 route: prefix length, significant octets of the network, router.
 fn put_route(out: &mut Vec<u8>, network: Ipv4Addr, prefix_len: u8, router: Ipv4Addr) {
     out.push(prefix_len);
     out.extend_from_slice(&network.octets()[..usize::from(prefix_len.div_ceil(8))]);
     out.extend_from_slice(&router.octets());
 }
 
-/// Whether a client without prefix lengths understands this network: a single host, or a whole class.
-fn fits_old(network: model::Ipv4Net) -> bool {
+/// Returns whether option 33 can express this network: a host route or a classful network.
+fn is_classful(network: model::Ipv4Net) -> bool {
     let class = match network.address().octets()[0] {
         1..=127 => 8,
         128..=191 => 16,
@@ -279,16 +281,19 @@ fn fits_old(network: model::Ipv4Net) -> bool {
 }
 
 impl DhcpConfig {
-    /// Everything that is wrong, each with its path.
+    /// Returns all validation errors, each with its path.
     pub(super) fn errors(&self, pools: &[Pool]) -> Vec<FieldError> {
         let mut errors = Vec::new();
-        let mut check = |way: &[&str], options: &Options| {
+        let mut check = |scope: &[&str], options: &Options| {
             let at = |more: &str| {
-                let keys = ["dhcp"].iter().chain(way).chain([&more]).map(|key| (*key).to_owned());
+                let keys = ["dhcp"].iter().chain(scope).chain([&more]).map(|key| (*key).to_owned());
                 path(&keys.filter(|key| !key.is_empty()).collect::<Vec<_>>())
             };
             if options.len() > OPTIONS_MAX {
-                errors.push(FieldError::new(at(""), format!("has at most {OPTIONS_MAX} options")));
+                errors.push(FieldError::new(
+                    at(""),
+                    format!("must have at most {OPTIONS_MAX} options"),
+                ));
             }
             for (key, value) in options {
                 if let Err(problem) = encode(key, value, Ipv4Addr::UNSPECIFIED) {
@@ -308,38 +313,41 @@ impl DhcpConfig {
             let at = path(&["dhcp", "pools", name]);
             errors.push(FieldError::new(at, "there is no DHCP pool of that name"));
         }
-        errors.extend(self.wrong_timers(pools));
+        errors.extend(self.timer_errors(pools));
         if self.first_lease_s.is_some_and(|lease_s| lease_s < FIRST_LEASE_S_MIN) {
             let at = path(&["dhcp", "first_lease_s"]);
-            errors.push(FieldError::new(at, format!("is at least {FIRST_LEASE_S_MIN}")));
+            errors.push(FieldError::new(at, format!("must be at least {FIRST_LEASE_S_MIN}")));
         }
-        for (name, words) in &self.descriptions {
+        for (name, description) in &self.descriptions {
             let at = path(&["dhcp", "descriptions", name]);
             if !is_pool(name) {
                 errors.push(FieldError::new(at, "there is no DHCP pool of that name"));
-            } else if words.len() > DESCRIPTION_MAX || words.chars().any(char::is_control) {
-                let problem = format!("has at most {DESCRIPTION_MAX} octets in one line");
+            } else if description.len() > DESCRIPTION_MAX
+                || description.chars().any(char::is_control)
+            {
+                let problem = format!("must be one line of at most {DESCRIPTION_MAX} bytes");
                 errors.push(FieldError::new(at, problem));
             }
         }
         for address in self.addresses.keys().filter(|a| a.parse::<Ipv4Addr>().is_err()) {
             let at = path(&["dhcp", "addresses", address]);
-            errors.push(FieldError::new(at, "is no IPv4 address"));
+            errors.push(FieldError::new(at, "is not an IPv4 address"));
         }
         errors
     }
 
-    /// RFC 2131 §4.4.5: T1 is less than T2, and that less than the lease.
-    fn wrong_timers(&self, pools: &[Pool]) -> Vec<FieldError> {
-        let wrong = |pool: &&Pool| {
+    /// Checks that T1 < T2 < lease time. RFC 2131 §4.4.5.
+    fn timer_errors(&self, pools: &[Pool]) -> Vec<FieldError> {
+        let is_invalid = |pool: &&Pool| {
             let (all, _) = self.of_pool(pool);
             let set = |code| all.get(&code)?.as_slice().try_into().ok().map(u32::from_be_bytes);
-            let usual = lease_timers(pool.lease_s);
+            let default = lease_timers(pool.lease_s);
             let timers = (set(RENEWAL), set(REBINDING));
-            let (t1, t2) = (timers.0.unwrap_or(usual.0), timers.1.unwrap_or(usual.1));
+            let (t1, t2) = (timers.0.unwrap_or(default.0), timers.1.unwrap_or(default.1));
             timers != (None, None) && !(t1 < t2 && t2 < pool.lease_s)
         };
-        let dhcp = pools.iter().filter(|pool| pool.service == GroupService::Dhcp).filter(wrong);
+        let dhcp =
+            pools.iter().filter(|pool| pool.service == GroupService::Dhcp).filter(is_invalid);
         let error = |pool: &Pool| {
             let own = self.pools.contains_key(&pool.name);
             let place =
@@ -347,7 +355,7 @@ impl DhcpConfig {
             let at = path(&place);
             let (t1, t2) = lease_timers(pool.lease_s);
             let problem = format!(
-                "renewal_time ({t1} unless set) must be less than rebinding_time ({t2}), and that less than the {} s of a lease in pool {}",
+                "renewal_time ({t1} unless set) must be less than rebinding_time ({t2}), which must be less than the {} s lease time of pool {}",
                 pool.lease_s, pool.name
             );
             FieldError::new(at, problem)
@@ -355,8 +363,8 @@ impl DhcpConfig {
         dhcp.map(error).collect()
     }
 
-    /// What the clients of a pool are told, and in the second place what single addresses are. What cannot be
-    /// read is left out.
+    /// Returns the encoded options for all clients of a pool, and the overrides per address. Invalid options are
+    /// skipped.
     #[must_use]
     pub fn of_pool(&self, pool: &Pool) -> (OptionOctets, BTreeMap<Ipv4Addr, OptionOctets>) {
         let octets = |options: &Options| -> OptionOctets {
@@ -389,7 +397,7 @@ mod tests {
     }
 
     #[test]
-    fn an_option_is_known_by_name_or_number_and_its_value_by_its_type() {
+    fn options_are_encoded_by_name_or_code_and_type() {
         for (key, value, want) in [
             ("ntp_servers", "192.0.2.1, 192.0.2.2", "42=c0000201c0000202"),
             ("42", "192.0.2.1", "42=c0000201"),
@@ -408,8 +416,8 @@ mod tests {
     }
 
     #[test]
-    fn routes_bring_the_default_route_along_and_their_old_form_where_there_is_one() {
-        // The examples of RFC 3442, and what RFC 2132 §5.8 can tell of them.
+    fn routes_include_the_default_route_and_option_33() {
+        // The examples of RFC 3442, and their classful equivalents (RFC 2132 §5.8).
         let old = "0a000000c0000209";
         let default = "0064410001";
         assert_eq!(
@@ -428,7 +436,7 @@ mod tests {
     }
 
     #[test]
-    fn what_cannot_be_an_option_is_refused_with_its_place() {
+    fn invalid_options_are_reported_with_their_paths() {
         for (key, value) in [
             ("nothing", "1"),
             ("51", "u32:5"),

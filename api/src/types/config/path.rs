@@ -1,27 +1,27 @@
-//! Paths into the configuration, and differences as lines: the same for nodes and clients.
+//! Configuration paths and diff formatting, shared by nodes and clients.
 
 use super::ConfigChange;
 
-/// Deepest path that is accepted.
+/// Maximum number of keys in a path.
 const DEPTH_MAX: usize = 16;
-/// Longest key, in octets.
-const KEY_OCTETS_MAX: usize = 255;
+/// Maximum length of a key, in bytes.
+const KEY_BYTES_MAX: usize = 255;
 
-/// Why a path cannot be read.
+/// Error parsing a configuration path.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum PathError {
-    /// Nothing between two separators, or an open quote.
+    /// A key is empty or a quote is not closed.
     #[error("the path is empty, has an empty key or an open quote")]
     Empty,
-    /// Deeper or longer than any configuration.
-    #[error("a path has at most {DEPTH_MAX} keys of {KEY_OCTETS_MAX} octets")]
+    /// The path is too deep or a key is too long.
+    #[error("a path has at most {DEPTH_MAX} keys of {KEY_BYTES_MAX} bytes")]
     TooLong,
 }
 
-/// The keys of `pools.home`, `pools/home`, `pools home` or `pools."my.home"`.
+/// Splits a path such as `pools.home`, `pools/home`, `pools home` or `pools."my.home"` into keys.
 ///
 /// # Errors
-/// [`PathError`].
+/// [`PathError`] if the path is malformed or too long.
 pub fn keys(path: &str) -> Result<Vec<String>, PathError> {
     let mut keys = Vec::new();
     let mut rest = path.trim().trim_start_matches('/');
@@ -38,7 +38,7 @@ pub fn keys(path: &str) -> Result<Vec<String>, PathError> {
         if key.is_empty() {
             return Err(PathError::Empty);
         }
-        if keys.len() == DEPTH_MAX || key.len() > KEY_OCTETS_MAX {
+        if keys.len() == DEPTH_MAX || key.len() > KEY_BYTES_MAX {
             return Err(PathError::TooLong);
         }
         keys.push(key.to_owned());
@@ -53,7 +53,7 @@ fn is_separator(c: char) -> bool {
     matches!(c, '.' | '/' | ' ')
 }
 
-/// The path of keys, as differences and errors print it.
+/// Joins keys into a dotted path, quoting them where needed.
 #[must_use]
 pub fn path<K: AsRef<str>>(keys: &[K]) -> String {
     let quoted = |key: &K| {
@@ -63,7 +63,7 @@ pub fn path<K: AsRef<str>>(keys: &[K]) -> String {
     keys.iter().map(quoted).collect::<Vec<_>>().join(".")
 }
 
-/// Differences as lines for people, `-` before and `+` after.
+/// Formats changes as a diff: `-` for old values, `+` for new ones.
 #[must_use]
 pub fn text(changes: &[ConfigChange]) -> String {
     let mut out = String::new();
@@ -82,7 +82,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_path_is_read_in_each_of_its_forms() {
+    fn all_path_syntaxes_parse() {
         for form in ["pppoe.mtu", "pppoe/mtu", "/pppoe/mtu", "pppoe mtu", " pppoe.\"mtu\" "] {
             assert_eq!(keys(form).unwrap(), ["pppoe", "mtu"], "{form}");
         }

@@ -1,56 +1,57 @@
-//! PPPoE and PPP, for all groups.
+//! PPPoE and PPP configuration.
 
 use super::is_default;
 use crate::types::FieldError;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-/// PPPoE and PPP, for all groups.
+/// PPPoE and PPP settings for all groups.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct PppoeConfig {
-    /// Seconds between LCP echoes to a silent peer; 0 sends none.
+    /// Seconds between LCP Echo-Requests to an idle peer; 0 disables them.
     #[schema(maximum = 3600)]
     pub lcp_echo_interval: u32,
-    /// Unanswered echoes after which the session ends.
+    /// Number of unanswered Echo-Requests after which the session is terminated.
     #[schema(minimum = 1, maximum = 100)]
     pub lcp_echo_failure: u8,
-    /// How subscribers may log in, best first: the first is asked for, the others are for those who refuse it.
+    /// Authentication protocols in order of preference. The first is proposed; the others are fallbacks for clients
+    /// that reject it.
     #[schema(min_items = 1, max_items = 3)]
-    #[serde(skip_serializing_if = "is_usual_auth")]
+    #[serde(skip_serializing_if = "is_default_auth")]
     pub auth: Vec<PppAuth>,
-    /// Service-Names that are offered. Without any, each name is accepted.
+    /// Service-Names to offer. If empty, any name is accepted.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     #[schema(max_items = 16)]
     pub services: Vec<String>,
-    /// Refuse hosts that leave their Service-Name blank.
+    /// Reject clients that send an empty Service-Name.
     #[serde(skip_serializing_if = "is_default")]
     pub refuse_blank_service: bool,
-    /// Largest packet, in octets, for hosts that ask for more than 1492 (PPP-Max-Payload, RFC 4638), as far as the
-    /// access ports carry it.
-    #[serde(skip_serializing_if = "is_usual_payload")]
+    /// Maximum PPP payload in bytes for clients that request more than 1492 (PPP-Max-Payload, RFC 4638). Also limited
+    /// by the MTU of the access ports.
+    #[serde(skip_serializing_if = "is_default_payload")]
     #[schema(minimum = 1492, maximum = 1500)]
     pub max_payload: u16,
-    /// How many calls are answered.
+    /// PADI rate limits.
     #[serde(skip_serializing_if = "is_default")]
     pub calls: CallLimits,
-    /// How many sessions there may be.
+    /// Session limits.
     #[serde(skip_serializing_if = "is_default")]
     pub sessions: SessionBounds,
-    /// Which hosts may call.
+    /// MAC address filter.
     #[serde(skip_serializing_if = "is_default")]
     pub hosts: HostLists,
-    /// Answer calls later the more sessions there are, so that clusters which share an access network share its
-    /// subscribers. In the order of the sessions.
+    /// PADO delay by session count, to balance subscribers between clusters on the same access network. List the steps
+    /// in ascending order of `sessions`.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     #[schema(max_items = 16)]
     pub pado_delay: Vec<PadoDelay>,
 }
 
-/// PPP payload of an Ethernet that carries 1508 octets.
+/// PPP payload on an Ethernet with an MTU of 1508 bytes.
 const MAX_PAYLOAD: u16 = 1500;
 
-fn is_usual_payload(octets: &u16) -> bool {
+fn is_default_payload(octets: &u16) -> bool {
     *octets == MAX_PAYLOAD
 }
 
@@ -71,36 +72,36 @@ impl Default for PppoeConfig {
     }
 }
 
-/// A way to log in over PPP.
+/// A PPP authentication protocol.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "kebab-case")]
 pub enum PppAuth {
     /// CHAP with MD5, RFC 1994.
     ChapMd5,
-    /// Microsoft's CHAP, version 2, RFC 2759.
+    /// MS-CHAPv2, RFC 2759.
     #[serde(rename = "ms-chapv2")]
     MsChapV2,
-    /// The password in the clear, RFC 1334.
+    /// PAP (clear-text password), RFC 1334.
     Pap,
 }
 
-/// Members that run an earlier build do not know the key, and need not while it has its default.
-fn is_usual_auth(auth: &[PppAuth]) -> bool {
+/// The default is not serialised, because nodes on an older build do not know this key.
+fn is_default_auth(auth: &[PppAuth]) -> bool {
     auth == PppoeConfig::default().auth
 }
 
-/// How many PADIs are answered in a second. What is above is dropped, and the host calls again.
+/// PADI rate limits, per second. Excess PADIs are dropped and the client retries.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct CallLimits {
-    /// Of one MAC address.
+    /// PADIs per second per MAC address.
     #[schema(minimum = 1, maximum = 255)]
     pub per_host: u8,
-    /// Of one VLAN; absent is no limit.
+    /// PADIs per second per VLAN; unlimited if absent.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(minimum = 1, maximum = 100_000)]
     pub per_vlan: Option<u32>,
-    /// Of one access port; twice as many may come at once.
+    /// PADIs per second per access port; bursts of twice this number are allowed.
     #[schema(minimum = 1, maximum = 100_000)]
     pub per_port: u32,
 }
@@ -111,24 +112,26 @@ impl Default for CallLimits {
     }
 }
 
-/// How many sessions there may be.
+/// PPPoE session limits.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct SessionBounds {
-    /// Of one MAC address behind one port and VLAN. Its oldest session always gives way to a new one.
+    /// Maximum sessions per MAC address on one port and VLAN. A new session always replaces the oldest.
     #[schema(minimum = 1, maximum = 1000)]
     pub per_host: u16,
-    /// Of one port and VLAN; absent is no limit.
+    /// Maximum sessions per port and VLAN; unlimited if absent.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(minimum = 1, maximum = 10_000)]
     pub per_vlan: Option<u16>,
-    /// Of one user, in the whole cluster; absent is no limit.
+    /// Maximum sessions per user across the cluster; unlimited if absent.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(minimum = 1, maximum = 10_000)]
     pub per_user: Option<u16>,
-    /// What happens to a session that would be too many for its VLAN or user.
+    /// Action when a new session would exceed `per_vlan` or `per_user`: `replace` terminates the oldest session,
+    /// `deny` rejects the new one.
     pub beyond: Beyond,
-    /// Of a group: with so many it answers no call, and leaves them to other clusters. Absent is no limit.
+    /// Maximum sessions per group. At the limit the group sends no PADO, leaving clients to other clusters. Unlimited
+    /// if absent.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(minimum = 1, maximum = 65_534)]
     pub per_group: Option<u32>,
@@ -141,44 +144,44 @@ impl Default for SessionBounds {
     }
 }
 
-/// What happens to a session that would be too many.
+/// Action when a new session would exceed a limit.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "lowercase")]
 pub enum Beyond {
-    /// The oldest one ends for it.
+    /// Terminate the oldest session.
     #[default]
     Replace,
-    /// It is refused.
+    /// Reject the new session.
     Deny,
 }
 
-/// Which hosts may call, by MAC address or by the beginning of one, such as `00:1b:21`.
+/// PPPoE client filter by MAC address or prefix, such as `00:1b:21`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct HostLists {
-    /// Only these; empty lets all.
+    /// Allowed MAC addresses or prefixes; all if empty.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     #[schema(max_items = 4096)]
     pub allow: Vec<String>,
-    /// None of these, whatever `allow` says.
+    /// Denied MAC addresses or prefixes; overrides `allow`.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     #[schema(max_items = 4096)]
     pub deny: Vec<String>,
 }
 
-/// One step of the delay of PADOs.
+/// One step of the PADO delay.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct PadoDelay {
-    /// With so many PPPoE sessions of the group,
+    /// Number of PPPoE sessions in the group from which this delay applies.
     #[schema(minimum = 0, maximum = 65_534)]
     pub sessions: u32,
-    /// a PADO leaves this much later, in milliseconds.
+    /// PADO delay in milliseconds.
     #[schema(minimum = 0, maximum = 5000)]
     pub delay_ms: u16,
 }
 
-/// The octets of a MAC address, or of the beginning of one.
+/// Parses a MAC address or a prefix of one.
 #[must_use]
 pub fn mac_prefix(text: &str) -> Option<Vec<u8>> {
     const MAC_OCTETS: usize = 6;
@@ -191,31 +194,31 @@ pub fn mac_prefix(text: &str) -> Option<Vec<u8>> {
 }
 
 impl PppoeConfig {
-    /// What the schema cannot say.
+    /// Checks the constraints that the schema cannot express.
     pub(super) fn errors(&self) -> Vec<FieldError> {
-        /// Longest Service-Name, in octets: several have to fit into one PADO.
+        /// Maximum length of a Service-Name, in bytes: several must fit into one PADO.
         const SERVICE_OCTETS_MAX: usize = 64;
         let mut errors = Vec::new();
-        let mut tell = |path: String, message: &str| errors.push(FieldError::new(path, message));
+        let mut report = |path: String, message: &str| errors.push(FieldError::new(path, message));
         for (i, service) in self.services.iter().enumerate() {
             let path = format!("pppoe.services[{i}]");
             if service.is_empty() || service.len() > SERVICE_OCTETS_MAX {
-                tell(path, "has 1 to 64 octets");
+                report(path, "must be 1 to 64 bytes long");
             } else if self.services[..i].contains(service) {
-                tell(path, "is there already");
+                report(path, "is a duplicate");
             }
         }
         for (name, list) in [("allow", &self.hosts.allow), ("deny", &self.hosts.deny)] {
             for (i, host) in list.iter().enumerate().filter(|(_, host)| mac_prefix(host).is_none())
             {
-                let message = format!("{host:?} is no MAC address and no beginning of one");
-                tell(format!("pppoe.hosts.{name}[{i}]"), &message);
+                let message = format!("{host:?} is not a MAC address or prefix");
+                report(format!("pppoe.hosts.{name}[{i}]"), &message);
             }
         }
         for (i, pair) in self.pado_delay.windows(2).enumerate() {
             if pair[0].sessions >= pair[1].sessions {
                 let path = format!("pppoe.pado_delay[{}].sessions", i + 1);
-                tell(path, "must be above that of the step before");
+                report(path, "must be greater than in the previous step");
             }
         }
         errors
@@ -234,7 +237,7 @@ mod tests {
     }
 
     #[test]
-    fn what_cannot_work_is_told_with_its_path() {
+    fn invalid_settings_are_reported_with_their_paths() {
         let good = json!({
             "services": ["internet", "voice"], "max_payload": 1492, "calls": {"per_vlan": 10},
             "sessions": {"per_user": 1, "beyond": "deny"}, "hosts": {"deny": ["00:1b:21"]},
@@ -258,13 +261,13 @@ mod tests {
     }
 
     #[test]
-    fn what_is_not_set_is_not_written() {
+    fn defaults_are_not_serialised() {
         let written = serde_json::to_value(PppoeConfig::default()).unwrap();
         assert_eq!(written, json!({"lcp_echo_interval": 30, "lcp_echo_failure": 3}));
     }
 
     #[test]
-    fn a_mac_address_may_be_cut_short_between_its_octets() {
+    fn a_mac_prefix_ends_on_an_octet_boundary() {
         assert_eq!(mac_prefix("00:1B:21"), Some(vec![0, 0x1b, 0x21]));
         assert_eq!(mac_prefix("02"), Some(vec![2]));
         for bad in ["", "0", "001b21", "00:1b:2", "00-1b", "+1", "00:1b:21:"] {

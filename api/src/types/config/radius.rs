@@ -1,4 +1,4 @@
-//! RADIUS servers of subscribers: who may come in, and who is told.
+//! RADIUS configuration: authentication, accounting and CoA.
 
 use crate::types::FieldError;
 use model::{ClusterId, Secret};
@@ -7,85 +7,86 @@ use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use utoipa::ToSchema;
 
-/// Most servers of one kind, and most senders of changes.
+/// Maximum number of authentication servers, of accounting servers and of CoA clients.
 const SERVERS_MAX: usize = 16;
 
-/// RADIUS for subscribers. Without servers the cluster's own users come in, and nobody is told.
+/// RADIUS for subscribers. Without servers, only local users can log in and no accounting is sent.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct RadiusConfig {
-    /// Who decides whether a subscriber may come in.
+    /// Authentication order. `local-then-radius` uses RADIUS for unknown usernames; `radius-then-local` falls back to
+    /// local users if no server responds.
     #[serde(skip_serializing_if = "super::is_default")]
     pub login: LoginOrder,
-    /// Whether RADIUS decides about DHCP clients, too, and by which name.
+    /// RADIUS authentication of DHCP clients. `open` accepts every client; `mac` and `circuit-id` send the MAC address
+    /// or the circuit ID of option 82 as username and password.
     #[serde(skip_serializing_if = "super::is_default")]
     pub dhcp: DhcpLogin,
-    /// NAS-Identifier, the same on all nodes; the cluster's id when empty.
+    /// NAS-Identifier, the same on all nodes; the cluster ID if empty.
     #[schema(max_length = 253)]
     #[serde(skip_serializing_if = "String::is_empty")]
     pub nas_identifier: String,
-    /// NAS-IP-Address: one that all nodes share, such as a group's address on the core.
+    /// NAS-IP-Address. Use an address that all nodes share, such as a group's core address.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(example = "192.0.2.1")]
     pub nas_address: Option<String>,
-    /// Servers that let subscribers in.
+    /// Authentication servers.
     #[serde(skip_serializing_if = "super::is_default")]
     pub authentication: AuthenticationConfig,
-    /// Servers that are told of sessions.
+    /// Accounting servers.
     #[serde(skip_serializing_if = "super::is_default")]
     pub accounting: AccountingConfig,
-    /// Changes and ends of sessions that others ask for (RFC 5176).
+    /// CoA and Disconnect-Request (RFC 5176).
     #[serde(skip_serializing_if = "super::is_default")]
     pub coa: CoaConfig,
 }
 
-/// Who decides whether a subscriber may come in.
+/// Authentication order for subscribers.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "kebab-case")]
 pub enum LoginOrder {
-    /// The cluster's own users only.
+    /// Local users only.
     #[default]
     Local,
     /// RADIUS only.
     Radius,
-    /// The cluster for the users that it knows, RADIUS for all others.
+    /// Local users first; RADIUS for unknown usernames.
     LocalThenRadius,
-    /// RADIUS; the cluster's own users when no server answers.
+    /// RADIUS first; local users if no server responds.
     RadiusThenLocal,
 }
 
-/// What a RADIUS server knows DHCP clients by, in User-Name and in User-Password.
+/// Identity sent in User-Name and User-Password for DHCP clients.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "kebab-case")]
 pub enum DhcpLogin {
-    /// None is asked: every client gets an address.
+    /// No authentication: every client gets an address.
     #[default]
     Open,
-    /// The hardware address, such as `02:00:00:00:00:01`.
+    /// The MAC address, such as `02:00:00:00:00:01`.
     Mac,
-    /// The line: the Agent Circuit ID of option 82. Clients without one get no address.
+    /// The Agent Circuit ID of option 82. Clients without one get no address.
     CircuitId,
 }
 
-/// Servers that let subscribers in.
+/// RADIUS authentication settings.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct AuthenticationConfig {
-    /// By name; the first in the order of names that answers is asked.
+    /// Servers by name. They are tried in name order until one responds.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub servers: BTreeMap<String, RadiusServerConfig>,
-    /// Seconds until a request is repeated, twice as many after each repetition.
+    /// Initial retransmission timeout in seconds; it doubles with each retransmission.
     #[schema(minimum = 1, maximum = 10)]
     pub timeout_s: u32,
-    /// How often one server is asked before the next one is.
+    /// Number of attempts per server before failing over to the next.
     #[schema(minimum = 1, maximum = 10)]
     pub tries: u8,
-    /// Ask a server that was given up whether it is back, by Status-Server (RFC 5997), instead of trying it with a login.
-    /// All servers must know it.
+    /// Probe dead servers with Status-Server (RFC 5997) instead of real logins. All servers must support it.
     #[serde(skip_serializing_if = "super::is_default")]
     pub status_server: bool,
-    /// Take answers without Message-Authenticator, for servers that cannot sign. Anybody on the way can then let subscribers in
-    /// (CVE-2024-3596).
+    /// Accept responses without Message-Authenticator, for servers that cannot send it. An on-path attacker can then
+    /// forge an Access-Accept (CVE-2024-3596).
     #[serde(skip_serializing_if = "super::is_default")]
     pub unsigned_answers: bool,
 }
@@ -97,23 +98,23 @@ impl Default for AuthenticationConfig {
     }
 }
 
-/// Servers that are told of sessions.
+/// RADIUS accounting settings.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct AccountingConfig {
-    /// As those that let subscribers in.
+    /// Servers by name. They are tried in name order until one responds.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub servers: BTreeMap<String, RadiusServerConfig>,
-    /// Seconds until a record is repeated, twice as many after each repetition.
+    /// Initial retransmission timeout in seconds; it doubles with each retransmission.
     #[schema(minimum = 1, maximum = 60)]
     pub timeout_s: u32,
-    /// How often one server is told before the next one is.
+    /// Number of attempts per server before failing over to the next.
     #[schema(minimum = 1, maximum = 10)]
     pub tries: u8,
-    /// As for those that let subscribers in.
+    /// Probe dead servers with Status-Server (RFC 5997). All servers must support it.
     #[serde(skip_serializing_if = "super::is_default")]
     pub status_server: bool,
-    /// Seconds between interim updates of sessions whose login names no interval; 0 sends none.
+    /// Seconds between interim updates, unless the Access-Accept sets an interval; 0 disables them.
     #[schema(maximum = 86_400)]
     pub interim_s: u32,
 }
@@ -134,28 +135,28 @@ impl Default for AccountingConfig {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct RadiusServerConfig {
-    /// Its IP address.
+    /// IP address.
     #[schema(example = "192.0.2.10")]
     pub address: String,
-    /// Its UDP port; 1812 for authentication and 1813 for accounting when absent.
+    /// UDP port; default 1812 for authentication and 1813 for accounting.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(minimum = 1, maximum = 65_535)]
     pub port: Option<u16>,
-    /// Shared with this server.
+    /// Shared secret.
     #[schema(value_type = String, format = Password, min_length = 8, max_length = 128)]
     pub secret: Secret,
 }
 
-/// Changes and ends of sessions that others ask for. Every data node listens once there is a sender.
+/// CoA and Disconnect-Request (RFC 5176). Every data node listens once a sender is configured.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct CoaConfig {
     /// UDP port.
     #[schema(minimum = 1, maximum = 65_535)]
     pub port: u16,
-    /// Refuse requests without Event-Timestamp: a recorded one is good again after five minutes.
+    /// Reject requests without Event-Timestamp, which could otherwise be replayed after five minutes.
     pub require_timestamp: bool,
-    /// Who may ask, by name.
+    /// Clients allowed to send requests, by name.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub senders: BTreeMap<String, CoaSenderConfig>,
 }
@@ -166,20 +167,20 @@ impl Default for CoaConfig {
     }
 }
 
-/// Who may ask for changes of sessions.
+/// A client that may send CoA and Disconnect requests.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct CoaSenderConfig {
-    /// Its IP address.
+    /// IP address.
     #[schema(example = "192.0.2.10")]
     pub address: String,
-    /// Shared with this sender.
+    /// Shared secret.
     #[schema(value_type = String, format = Password, min_length = 8, max_length = 128)]
     pub secret: Secret,
 }
 
 impl RadiusServerConfig {
-    /// Where it listens; `port` is the usual one. `None` only in a tree that was not checked.
+    /// Returns the server's socket address, with `port` as the default. `None` only in an unvalidated configuration.
     #[must_use]
     pub fn socket(&self, port: u16) -> Option<SocketAddr> {
         Some(SocketAddr::new(host(&self.address)?, self.port.unwrap_or(port)))
@@ -187,21 +188,21 @@ impl RadiusServerConfig {
 }
 
 impl CoaSenderConfig {
-    /// Where it sends from. `None` only in a tree that was not checked.
+    /// Returns the client's source address. `None` only in an unvalidated configuration.
     #[must_use]
     pub fn host(&self) -> Option<IpAddr> {
         host(&self.address)
     }
 }
 
-/// The address of a machine.
+/// Parses a unicast IP address.
 fn host(text: &str) -> Option<IpAddr> {
     let address: IpAddr = text.parse().ok()?;
     (!address.is_unspecified() && !address.is_multicast()).then_some(address)
 }
 
 impl RadiusConfig {
-    /// NAS-IP-Address.
+    /// Returns the NAS-IP-Address.
     #[must_use]
     pub fn nas_address(&self) -> Option<Ipv4Addr> {
         match host(self.nas_address.as_deref()?)? {
@@ -210,7 +211,7 @@ impl RadiusConfig {
         }
     }
 
-    /// NAS-Identifier, in the cluster with this id.
+    /// Returns the NAS-Identifier, which defaults to the cluster ID.
     #[must_use]
     pub fn nas_identifier(&self, cluster: Option<&ClusterId>) -> String {
         if self.nas_identifier.is_empty() {
@@ -220,27 +221,26 @@ impl RadiusConfig {
         }
     }
 
-    /// What is wrong, each with its path.
+    /// Returns all validation errors, each with its path.
     pub(super) fn errors(&self) -> Vec<FieldError> {
         let mut errors = Vec::new();
-        let mut wrong = |keys: &[&str], message: &str| {
+        let mut report = |keys: &[&str], message: &str| {
             let keys: Vec<String> =
                 ["radius"].iter().chain(keys).map(|key| (*key).to_owned()).collect();
             errors.push(FieldError::new(super::path(&keys), message));
         };
-        let asks = self.login != LoginOrder::Local;
-        for (key, asks) in [("login", asks), ("dhcp", self.dhcp != DhcpLogin::Open)] {
-            if asks && self.authentication.servers.is_empty() {
-                wrong(&[key], "needs a server in radius.authentication.servers");
+        let uses_radius = self.login != LoginOrder::Local;
+        for (key, uses_radius) in [("login", uses_radius), ("dhcp", self.dhcp != DhcpLogin::Open)] {
+            if uses_radius && self.authentication.servers.is_empty() {
+                report(&[key], "needs a server in radius.authentication.servers");
             }
         }
         if self.nas_address.is_some() && self.nas_address().is_none() {
-            wrong(&["nas_address"], "is not the IPv4 address of a machine");
+            report(&["nas_address"], "is not a unicast IPv4 address");
         }
         if self.nas_address.is_none() && !self.accounting.servers.is_empty() {
-            let why =
-                "is needed with accounting servers: they would take each node for another gateway";
-            wrong(&["nas_address"], why);
+            let why = "is required with accounting servers: otherwise they see each node as a separate NAS";
+            report(&["nas_address"], why);
         }
         let authentication = self.authentication.servers.iter();
         let authentication = authentication.map(|(name, s)| ("authentication", name, &s.address));
@@ -249,22 +249,22 @@ impl RadiusConfig {
         for (section, name, address) in authentication.chain(accounting) {
             if host(address).is_none() {
                 let keys = [section, "servers", name, "address"];
-                wrong(&keys, "is not the IP address of a machine");
+                report(&keys, "is not a unicast IP address");
             }
         }
         for (name, server) in &self.accounting.servers {
             if host(&server.address).is_some_and(|address| address.is_ipv6()) {
                 let keys = ["accounting", "servers", name, "address"];
-                wrong(&keys, "must be an IPv4 address, as radius.nas_address is");
+                report(&keys, "must be an IPv4 address, like radius.nas_address");
             }
         }
         for (name, sender) in &self.coa.senders {
             if sender.host().is_none() {
-                wrong(&["coa", "senders", name, "address"], "is not the IP address of a machine");
+                report(&["coa", "senders", name, "address"], "is not a unicast IP address");
             }
         }
         if (1..60).contains(&self.accounting.interim_s) {
-            wrong(&["accounting", "interim_s"], "must be 0, or 60 and more");
+            report(&["accounting", "interim_s"], "must be 0 or at least 60");
         }
         for (keys, count) in [
             (["authentication", "servers"], self.authentication.servers.len()),
@@ -272,7 +272,7 @@ impl RadiusConfig {
             (["coa", "senders"], self.coa.senders.len()),
         ] {
             if count > SERVERS_MAX {
-                wrong(&keys, "has at most 16 entries");
+                report(&keys, "must have at most 16 entries");
             }
         }
         errors
@@ -290,7 +290,7 @@ mod tests {
     }
 
     #[test]
-    fn servers_are_read_with_their_usual_ports() {
+    fn servers_get_the_default_ports() {
         let server = json!({"address": "192.0.2.10", "secret": "shared with it"});
         let radius = json!({
             "login": "radius-then-local",
@@ -298,7 +298,7 @@ mod tests {
             "authentication": {"servers": {"a": {"address": "2001:db8::1", "port": 7, "secret": "shared with it"}}},
             "accounting": {"servers": {"a": server}},
         });
-        let config = Configuration::check(&json!({ "radius": radius })).expect("is right").radius;
+        let config = Configuration::check(&json!({ "radius": radius })).expect("valid").radius;
         let sockets = [
             config.authentication.servers["a"].socket(1812),
             config.accounting.servers["a"].socket(1813),
@@ -309,10 +309,10 @@ mod tests {
     }
 
     #[test]
-    fn what_cannot_work_is_told_with_its_path() {
+    fn invalid_settings_are_reported_with_their_paths() {
         let server = |address: &str| json!({"address": address, "secret": "shared with it"});
         assert_eq!(paths(&json!({"login": "radius"})), ["radius.login"]);
-        let meaning = json!({
+        let semantic = json!({
             "nas_address": "2001:db8::1",
             "authentication": {"servers": {"a": server("aaa.example.net")}},
             "accounting": {"servers": {"b.c": server("0.0.0.0")}, "interim_s": 30},
@@ -325,7 +325,7 @@ mod tests {
             "radius.coa.senders.d.address",
             "radius.accounting.interim_s",
         ];
-        assert_eq!(paths(&meaning), want);
+        assert_eq!(paths(&semantic), want);
         let mut shape = paths(&json!({
             "login": "maybe",
             "authentication": {"servers": {"a": {"address": "192.0.2.1", "secret": "short"}}},

@@ -1,29 +1,29 @@
-//! Routers in front of a DHCP pool's network.
+//! Trusted DHCP relay agents of a pool.
 
 use crate::types::FieldError;
 use model::Relay;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-/// Where a router is attached whose relay agent speaks for DHCP clients. Anybody can write its address into a message,
-/// so this is what it is known by.
+/// Attachment point of a DHCP relay agent. `giaddr` can be spoofed, so the agent is identified by its port and MAC
+/// address.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct RelayConfig {
-    /// Its access port with VLAN tags, as in `interface` of a session.
+    /// Access port with VLAN tags, as in a session's `interface`.
     #[schema(example = "port1.200")]
     pub interface: String,
-    /// Source of its frames there. May be left out only where nobody else is on that line.
+    /// Source MAC address of the relay agent. Omit it only if no other host is on that port and VLAN.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(example = "02:00:00:00:00:01")]
     pub mac: Option<String>,
 }
 
 impl RelayConfig {
-    /// The router in the types of the domain.
+    /// Converts the relay agent to the domain type.
     ///
     /// # Errors
-    /// What is wrong, with the name of its field.
+    /// The first invalid field.
     pub(super) fn plan(&self) -> Result<Relay, FieldError> {
         let line = self
             .interface

@@ -1,4 +1,4 @@
-//! Reservations of DHCP pools, and the identifiers of their clients as text.
+//! DHCP reservations and the text form of client identifiers.
 
 use crate::types::FieldError;
 use model::{ClientMark, Reservation, octets_text, text_octets};
@@ -6,41 +6,41 @@ use serde::{Deserialize, Serialize};
 use std::net::Ipv4Addr;
 use utoipa::ToSchema;
 
-/// Who gets an address. One of `mac`, `client_id` and `circuit_id` is given.
+/// A DHCP reservation. Exactly one of `mac`, `client_id` and `circuit_id` is required.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct ReservationConfig {
-    /// Hardware address of the client.
+    /// MAC address of the client.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(example = "02:00:00:00:00:01")]
     pub mac: Option<String>,
-    /// Its client identifier (option 61): text, or octets such as `0x01020000000001`.
+    /// Client identifier (option 61), as text or in hex such as `0x01020000000001`.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(min_length = 1, max_length = 512)]
     pub client_id: Option<String>,
-    /// Its line: the Agent Circuit ID that the access network puts into option 82, written likewise.
+    /// Agent Circuit ID (option 82), as text or in hex with the prefix `0x`.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(min_length = 1, max_length = 512)]
     pub circuit_id: Option<String>,
-    /// Its name, for displays.
+    /// Host name, for display.
     #[serde(skip_serializing_if = "String::is_empty")]
     #[schema(max_length = 63)]
     pub hostname: String,
-    /// Words about it.
+    /// Free-text description.
     #[serde(skip_serializing_if = "String::is_empty")]
     #[schema(max_length = 255)]
     pub description: String,
 }
 
-fn octets(text: &str) -> Result<Vec<u8>, String> {
-    text_octets(text).ok_or_else(|| format!("{text:?} is not 0x and pairs of digits"))
+fn parse_identifier(text: &str) -> Result<Vec<u8>, String> {
+    text_octets(text).ok_or_else(|| format!("{text:?} must be 0x followed by pairs of hex digits"))
 }
 
 impl ReservationConfig {
-    /// The reservation in the types of the domain.
+    /// Converts the reservation to the domain type.
     ///
     /// # Errors
-    /// What is wrong, with the name of its field.
+    /// The first invalid field.
     pub(super) fn plan(&self) -> Result<Reservation, FieldError> {
         let client = match (&self.mac, &self.client_id, &self.circuit_id) {
             (Some(mac), None, None) => mac
@@ -48,24 +48,29 @@ impl ReservationConfig {
                 .map(ClientMark::Mac)
                 .map_err(|e| FieldError::new("mac", e.to_string()))?,
             (None, Some(id), None) => ClientMark::ClientId(
-                octets(id).map_err(|problem| FieldError::new("client_id", problem))?,
+                parse_identifier(id).map_err(|problem| FieldError::new("client_id", problem))?,
             ),
             (None, None, Some(id)) => ClientMark::CircuitId(
-                octets(id).map_err(|problem| FieldError::new("circuit_id", problem))?,
+                parse_identifier(id).map_err(|problem| FieldError::new("circuit_id", problem))?,
             ),
-            _ => return Err(FieldError::new("", "give one of mac, client_id and circuit_id")),
+            _ => {
+                return Err(FieldError::new(
+                    "",
+                    "needs exactly one of mac, client_id and circuit_id",
+                ));
+            }
         };
         let (hostname, description) = (self.hostname.clone(), self.description.clone());
         Ok(Reservation { client, hostname, description })
     }
 }
 
-/// The key of a reservation or a relay agent: its address.
+/// Parses the key of a reservation or relay agent, which is an IPv4 address.
 pub(super) fn address(key: &str) -> Result<Ipv4Addr, FieldError> {
     let address: Option<Ipv4Addr> = key.parse().ok();
-    // Else one address could have two keys.
-    let same = address.filter(|address| address.to_string() == key);
-    same.ok_or_else(|| FieldError::new("", "is not an IPv4 address"))
+    // Require the canonical form, so that an address has only one key.
+    let canonical = address.filter(|address| address.to_string() == key);
+    canonical.ok_or_else(|| FieldError::new("", "is not an IPv4 address"))
 }
 
 impl From<&Reservation> for ReservationConfig {
@@ -88,7 +93,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_reservation_reads_as_it_is_written() {
+    fn a_reservation_round_trips() {
         let marks = [
             ClientMark::Mac(model::MacAddr([2, 0, 0, 0, 0, 1])),
             ClientMark::ClientId(vec![1, 2, 0, 0, 0, 0, 1]),
@@ -105,7 +110,7 @@ mod tests {
     }
 
     #[test]
-    fn what_names_no_client_or_two_is_refused_with_its_field() {
+    fn a_reservation_needs_exactly_one_valid_identifier() {
         let text = |text: &str| Some(text.to_owned());
         let mac = text("02:00:00:00:00:01");
         let none = ReservationConfig::default();

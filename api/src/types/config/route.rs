@@ -1,40 +1,40 @@
 //! Static routes.
 
 use super::Configuration;
-use super::node::{NO_LINK_NAME, is_link_name};
+use super::node::{INVALID_LINK_NAME, is_link_name};
 use crate::types::FieldError;
 use model::{Ipv4Net, Pool, StaticRoute};
 use serde::{Deserialize, Serialize};
 use std::net::Ipv4Addr;
 use utoipa::ToSchema;
 
-/// Most static routes: for more there are routing protocols.
+/// Maximum number of static routes; use a routing protocol for more.
 const ROUTES_MAX: usize = 1024;
-/// What is said of a key that names no destination.
-const NO_DESTINATION: &str = "is no network such as 192.0.2.0/24 with host bits zero, or 192.0.2.0/24@100 for another routing table";
-/// The table of the machine's own addresses.
+/// Error message for an invalid route key.
+const INVALID_DESTINATION: &str = "is not a network such as 192.0.2.0/24 with zero host bits, or 192.0.2.0/24@100 for another routing table";
+/// The kernel's `local` routing table.
 const LOCAL: u32 = 255;
-/// What is said of a text that [`router`] does not take.
-pub(super) const NO_ROUTER: &str = "is not the IPv4 address of a router";
+/// Error message for an address that [`router`] rejects.
+pub(super) const INVALID_NEXT_HOP: &str = "is not a valid IPv4 next hop";
 
-/// A route that every data node has, by its destination.
+/// A static route, installed on every data node.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct RouteConfig {
-    /// Next hop, on a network that the data nodes are connected to.
+    /// Next hop, on a network directly connected to the data nodes.
     #[schema(example = "10.254.0.254")]
     pub gateway: String,
-    /// Linux name of the interface, the same on every data node; absent is the one that leads to the gateway.
+    /// Linux interface name, the same on every data node. Default: the interface that reaches the next hop.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(example = "eth2")]
     pub interface: Option<String>,
-    /// Metric in the kernel: among routes to one destination the lowest counts.
+    /// Route metric; the lowest wins among routes to the same destination.
     #[serde(default, skip_serializing_if = "super::is_default")]
     pub metric: u32,
-    /// Whether the route is in the kernels; absent is true.
+    /// Whether the route is installed; default true.
     #[serde(default = "yes", skip_serializing_if = "Clone::clone")]
     pub enabled: bool,
-    /// Words about it.
+    /// Free-text description.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     #[schema(max_length = 255)]
     pub description: String,
@@ -44,7 +44,7 @@ fn yes() -> bool {
     true
 }
 
-/// The key of a route in the configuration.
+/// Returns a route's key in the configuration.
 #[must_use]
 pub fn route_key(destination: Ipv4Net, table: u32) -> String {
     match table {
@@ -54,31 +54,32 @@ pub fn route_key(destination: Ipv4Net, table: u32) -> String {
 }
 
 impl Configuration {
-    /// The static routes that are to be in the kernels, by destination.
+    /// Returns the enabled static routes, sorted by key.
     #[must_use]
     pub fn static_routes(&self) -> Vec<StaticRoute> {
         let enabled = self.routes.iter().filter(|(_, route)| route.enabled);
-        // A running tree was checked.
+        // The running configuration has been validated.
         enabled.filter_map(|(key, route)| route_of(key, route).ok()).collect()
     }
 
-    /// Routes that would take packets away from subscribers.
-    pub(super) fn diverting_routes(&self, pools: &[Pool]) -> Vec<FieldError> {
+    /// Reports routes that would divert traffic from a pool's network.
+    pub(super) fn route_pool_conflicts(&self, pools: &[Pool]) -> Vec<FieldError> {
         let diverts = |key: &String| {
             let destination: Ipv4Net = key.parse().ok()?;
             let within = |p: &&Pool| p.network().is_some_and(|net| net.covers(destination));
             let pool = pools.iter().find(within)?;
-            let message = format!("lies in the network of pool {:?}", pool.name);
+            let message = format!("is inside the network of pool {:?}", pool.name);
             Some(FieldError::new(super::path(&["routes", key]), message))
         };
         self.routes.keys().filter_map(diverts).collect()
     }
 
-    /// What is wrong with the routes, each with its path.
+    /// Validates the routes.
     pub(super) fn route_errors(&self) -> Vec<FieldError> {
         let mut errors = Vec::new();
         if self.routes.len() > ROUTES_MAX {
-            errors.push(FieldError::new("routes", format!("has at most {ROUTES_MAX}")));
+            errors
+                .push(FieldError::new("routes", format!("must have at most {ROUTES_MAX} entries")));
         }
         for (key, route) in &self.routes {
             if let Err((field, message)) = route_of(key, route) {
@@ -99,22 +100,22 @@ fn route_of(
         Some((destination, table)) => (destination, table.parse().ok()),
         None => (key, Some(StaticRoute::MAIN)),
     };
-    let place = destination.parse::<Ipv4Net>().ok().zip(table);
-    // Else one network could have two keys.
-    let place = place.filter(|(net, table)| route_key(*net, *table) == key);
-    let (destination, table) = place.ok_or((None, NO_DESTINATION))?;
+    let parsed = destination.parse::<Ipv4Net>().ok().zip(table);
+    // Require the canonical form, so that a network has only one key.
+    let parsed = parsed.filter(|(net, table)| route_key(*net, *table) == key);
+    let (destination, table) = parsed.ok_or((None, INVALID_DESTINATION))?;
     if [0, LOCAL].contains(&table) {
-        return Err((None, "names a routing table that is the kernel's own"));
+        return Err((None, "uses a routing table that the kernel reserves"));
     }
     if route.interface.as_ref().is_some_and(|name| !is_link_name(name)) {
-        return Err((Some("interface"), NO_LINK_NAME));
+        return Err((Some("interface"), INVALID_LINK_NAME));
     }
-    let gateway = router(&route.gateway).ok_or((Some("gateway"), NO_ROUTER))?;
+    let gateway = router(&route.gateway).ok_or((Some("gateway"), INVALID_NEXT_HOP))?;
     let interface = route.interface.clone();
     Ok(StaticRoute { destination, gateway, metric: route.metric, interface, table })
 }
 
-/// Reads the IPv4 address of a next hop.
+/// Parses the IPv4 address of a next hop.
 pub(super) fn router(text: &str) -> Option<Ipv4Addr> {
     let usable = |a: &Ipv4Addr| !(a.is_unspecified() || a.is_loopback() || a.octets()[0] >= 224);
     text.parse().ok().filter(usable)
@@ -126,21 +127,21 @@ mod tests {
     use serde_json::json;
 
     #[test]
-    fn only_enabled_routes_are_to_be_in_the_kernels() {
+    fn only_enabled_routes_are_installed() {
         let tree = json!({"routes": {
             "0.0.0.0/0": {"gateway": "10.0.0.1", "metric": 50},
             "0.0.0.0/0@100": {"gateway": "10.0.0.3", "interface": "eth2"},
             "192.0.2.0/24": {"gateway": "10.0.0.2", "enabled": false},
         }});
-        let config = Configuration::check(&tree).expect("is right");
+        let config = Configuration::check(&tree).expect("valid");
         let routes = config.static_routes();
         assert_eq!((routes.len(), routes[0].metric, routes[0].table), (2, 50, StaticRoute::MAIN));
         assert_eq!((routes[1].interface.as_deref(), routes[1].table), (Some("eth2"), 100));
-        assert_eq!(serde_json::to_value(&config).expect("is a tree"), tree);
+        assert_eq!(serde_json::to_value(&config).expect("serialisable"), tree);
     }
 
     #[test]
-    fn a_route_takes_no_packets_from_subscribers() {
+    fn a_route_inside_a_pool_is_rejected() {
         let tree = json!({
             "groups": {"south": {
                 "vrid": 51, "core_address": "10.0.0.1/24", "ac_name": "ac", "services": ["dhcp"]
@@ -159,7 +160,7 @@ mod tests {
     }
 
     #[test]
-    fn a_wrong_route_is_told_by_its_destination() {
+    fn route_errors_name_the_destination() {
         let tree = json!({"routes": {
             "192.0.2.1/24": {"gateway": "10.0.0.1"},
             "192.0.2.7": {"gateway": "10.0.0.1"},

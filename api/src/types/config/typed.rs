@@ -1,47 +1,47 @@
-//! What the schema says of a place in the tree: to take what people type there, and to explain it.
+//! Schema lookup by configuration path: coerces user input to the expected type and describes keys.
 
 use super::check;
 use serde_json::{Map, Number, Value};
 use std::sync::LazyLock;
 
-/// What a place holds.
+/// Description of a configuration key.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Explanation {
-    /// What it means.
+    /// Meaning of the key.
     pub description: String,
-    /// What may stand there: `text`, `number`, a choice, a list, a section.
+    /// Type in words: text, a number, a choice, a list or a section.
     pub kind: String,
-    /// Its bounds, default and an example, each with its name.
+    /// Limits, default and example, as pairs of label and value.
     pub facts: Vec<(&'static str, String)>,
-    /// What a section holds: the name, and what it means. `NAME` stands for names that people choose.
+    /// Keys of a section, with their descriptions. `NAME` stands for a user-chosen key.
     pub members: Vec<(String, String)>,
 }
 
-/// The schema itself behind references and choices with nothing.
-fn real(schema: &'static Value) -> &'static Value {
+/// Resolves `$ref` and unwraps nullable alternatives.
+fn resolve(schema: &'static Value) -> &'static Value {
     if let Some(name) = schema.get("$ref").and_then(Value::as_str) {
         let name = name.rsplit('/').next().unwrap_or_default();
         return check::schema().pointer(&format!("/components/schemas/{name}")).unwrap_or(schema);
     }
     let choices = ["oneOf", "anyOf"].iter().find_map(|key| schema.get(key)?.as_array());
-    let is_nothing = |choice: &&Value| choice.get("type").and_then(Value::as_str) == Some("null");
-    match choices.and_then(|all| all.iter().find(|choice| !is_nothing(choice))) {
-        Some(choice) => real(choice),
+    let is_null = |choice: &&Value| choice.get("type").and_then(Value::as_str) == Some("null");
+    match choices.and_then(|all| all.iter().find(|choice| !is_null(choice))) {
+        Some(choice) => resolve(choice),
         None => schema,
     }
 }
 
-fn below(schema: &'static Value, key: &str) -> Option<&'static Value> {
-    let schema = real(schema);
+fn child(schema: &'static Value, key: &str) -> Option<&'static Value> {
+    let schema = resolve(schema);
     let named = schema.get("properties").and_then(|all| all.get(key));
     named.or_else(|| schema.get("additionalProperties").filter(|any| any.is_object()))
 }
 
-fn at(keys: &[String]) -> Option<&'static Value> {
-    keys.iter().try_fold(check::schema(), |schema, key| below(schema, key))
+fn schema_at(keys: &[String]) -> Option<&'static Value> {
+    keys.iter().try_fold(check::schema(), |schema, key| child(schema, key))
 }
 
-fn is_a(schema: &Value, kind: &str) -> bool {
+fn has_type(schema: &Value, kind: &str) -> bool {
     match schema.get("type") {
         Some(Value::String(only)) => only == kind,
         Some(Value::Array(all)) => all.iter().any(|one| one == kind),
@@ -49,60 +49,60 @@ fn is_a(schema: &Value, kind: &str) -> bool {
     }
 }
 
-/// A value as the place wants it: a number where text is wanted is text, one value where a list is wanted is a list. What fits in no way stays,
-/// and the check says so.
+/// Coerces `value` to the type expected at `keys`: a number to text, a single value to a list, and so on. A value that
+/// cannot be coerced is left for validation to report.
 #[must_use]
 pub fn typed(keys: &[String], value: Value) -> Value {
-    match at(keys) {
-        Some(schema) => fitted(schema, value),
+    match schema_at(keys) {
+        Some(schema) => coerce(schema, value),
         None => value,
     }
 }
 
-fn fitted(schema: &'static Value, value: Value) -> Value {
-    let schema = real(schema);
-    let items = schema.get("items").filter(|_| is_a(schema, "array"));
+fn coerce(schema: &'static Value, value: Value) -> Value {
+    let schema = resolve(schema);
+    let items = schema.get("items").filter(|_| has_type(schema, "array"));
     match (value, items) {
         (Value::Array(all), Some(items)) => {
-            Value::Array(all.into_iter().map(|item| fitted(items, item)).collect())
+            Value::Array(all.into_iter().map(|item| coerce(items, item)).collect())
         }
         (Value::String(text), Some(items)) => {
             let words = text.split([',', ';', ' ', '\n']).filter(|word| !word.is_empty());
-            Value::Array(words.map(|word| fitted(items, word.into())).collect())
+            Value::Array(words.map(|word| coerce(items, word.into())).collect())
         }
         (one @ (Value::Number(_) | Value::Bool(_) | Value::Object(_)), Some(items)) => {
-            Value::Array(vec![fitted(items, one)])
+            Value::Array(vec![coerce(items, one)])
         }
         (Value::Object(members), None) => {
-            let member = |(key, value): (String, Value)| match below(schema, &key) {
-                Some(inner) => (key, fitted(inner, value)),
+            let member = |(key, value): (String, Value)| match child(schema, &key) {
+                Some(inner) => (key, coerce(inner, value)),
                 None => (key, value),
             };
             Value::Object(members.into_iter().map(member).collect::<Map<_, _>>())
         }
-        (Value::Number(number), None) if is_a(schema, "string") => plain(&number).into(),
-        // Spreadsheets and scripts write whole numbers with a point.
-        (Value::Number(number), None) if number.is_f64() && is_a(schema, "integer") => {
-            plain(&number).parse::<i64>().map_or(Value::Number(number), Value::from)
+        (Value::Number(number), None) if has_type(schema, "string") => number_text(&number).into(),
+        // Spreadsheets and scripts may write integers with a decimal point.
+        (Value::Number(number), None) if number.is_f64() && has_type(schema, "integer") => {
+            number_text(&number).parse::<i64>().map_or(Value::Number(number), Value::from)
         }
-        (Value::Bool(is), None) if is_a(schema, "string") => is.to_string().into(),
+        (Value::Bool(is), None) if has_type(schema, "string") => is.to_string().into(),
         (Value::String(text), None) => from_text(schema, text),
         (other, _) => other,
     }
 }
 
-/// A number without a fraction that says nothing.
-fn plain(number: &Number) -> String {
+/// Formats a number without a trailing `.0`.
+fn number_text(number: &Number) -> String {
     let float = number.as_f64().filter(|_| number.is_f64());
     float.map_or_else(|| number.to_string(), |float| float.to_string())
 }
 
 fn from_text(schema: &Value, text: String) -> Value {
     let word = text.trim();
-    if is_a(schema, "integer") {
+    if has_type(schema, "integer") {
         return word.parse::<i64>().map_or_else(|_| text.clone().into(), Value::from);
     }
-    if is_a(schema, "boolean") {
+    if has_type(schema, "boolean") {
         return match word.to_ascii_lowercase().as_str() {
             "true" | "yes" | "on" => true.into(),
             "false" | "no" | "off" => false.into(),
@@ -121,14 +121,14 @@ fn text(schema: &Value, key: &str) -> String {
     schema.get(key).and_then(Value::as_str).unwrap_or_default().replace('\n', " ")
 }
 
-/// What a schema says of itself, or what it refers to.
+/// Returns the schema's description, or that of the schema it refers to.
 fn description(schema: &'static Value) -> String {
     let own = text(schema, "description");
-    if own.is_empty() { text(real(schema), "description") } else { own }
+    if own.is_empty() { text(resolve(schema), "description") } else { own }
 }
 
 fn kind(schema: &'static Value) -> String {
-    let schema = real(schema);
+    let schema = resolve(schema);
     let choices = schema.get("enum").and_then(Value::as_array);
     if let Some(choices) = choices {
         let all: Vec<_> = choices.iter().filter_map(Value::as_str).collect();
@@ -143,15 +143,15 @@ fn kind(schema: &'static Value) -> String {
         ("boolean", "true or false"),
         ("string", "text"),
     ];
-    let known = names.iter().find(|(name, _)| is_a(schema, name));
+    let known = names.iter().find(|(name, _)| has_type(schema, name));
     known.map_or_else(|| "a value".to_owned(), |(_, words)| (*words).to_owned())
 }
 
-/// What stands at a place of the tree; `None` where nothing can.
+/// Describes the key at `keys`; `None` if there is no such key.
 #[must_use]
 pub fn explain(keys: &[String]) -> Option<Explanation> {
-    let schema = at(keys)?;
-    let inner = real(schema);
+    let schema = schema_at(keys)?;
+    let inner = resolve(schema);
     let fact = |name: &'static str, key: &str| {
         let value = schema.get(key).or_else(|| inner.get(key))?;
         let text = value.as_str().map_or_else(|| value.to_string(), str::to_owned);
@@ -182,24 +182,24 @@ pub fn explain(keys: &[String]) -> Option<Explanation> {
     })
 }
 
-/// Deepest path that is listed.
+/// Maximum depth of the listed paths.
 const DEPTH_MAX: usize = 6;
 
-/// All paths without names that people choose, for shells to complete.
+/// Returns all paths without user-chosen keys, for shell completion.
 pub fn paths() -> &'static [String] {
     static PATHS: LazyLock<Vec<String>> = LazyLock::new(|| {
         let mut all = Vec::new();
-        gather(check::schema(), "", DEPTH_MAX, &mut all);
+        collect_paths(check::schema(), "", DEPTH_MAX, &mut all);
         all
     });
     &PATHS
 }
 
-fn gather(schema: &'static Value, path: &str, depth: usize, all: &mut Vec<String>) {
-    let named = real(schema).get("properties").and_then(Value::as_object);
+fn collect_paths(schema: &'static Value, path: &str, depth: usize, all: &mut Vec<String>) {
+    let named = resolve(schema).get("properties").and_then(Value::as_object);
     for (name, inner) in named.into_iter().flatten().filter(|_| depth > 0) {
         let path = if path.is_empty() { name.clone() } else { format!("{path}.{name}") };
-        gather(inner, &path, depth - 1, all);
+        collect_paths(inner, &path, depth - 1, all);
         all.push(path);
     }
 }
@@ -211,7 +211,7 @@ mod tests {
     use serde_json::json;
 
     #[test]
-    fn what_people_type_becomes_what_the_place_wants() {
+    fn input_is_coerced_to_the_expected_type() {
         let rows = [
             ("dhcp.options.mtu", json!(1500), json!("1500")),
             ("pools.home.dns", json!("9.9.9.9"), json!(["9.9.9.9"])),
@@ -226,7 +226,7 @@ mod tests {
                 json!({ "dns": ["9.9.9.9"], "service": "dhcp" }),
             ),
             ("system.name", json!("a, b"), json!("a, b")),
-            // What cannot be meant stays for the check.
+            // Values that cannot be coerced are left for validation.
             ("pools.home.lease_s", json!("soon"), json!("soon")),
             ("nothing.here", json!(1), json!(1)),
         ];
@@ -244,13 +244,13 @@ mod tests {
     }
 
     #[test]
-    fn a_place_is_explained_with_what_may_stand_there() {
-        let told = explain(&keys("pools.home.lease_s").unwrap()).unwrap();
+    fn an_explanation_has_type_limits_and_members() {
+        let explanation = explain(&keys("pools.home.lease_s").unwrap()).unwrap();
         assert_eq!(
-            (told.kind.as_str(), told.description.as_str()),
+            (explanation.kind.as_str(), explanation.description.as_str()),
             ("a number", "DHCP lease time in seconds.")
         );
-        assert!(told.facts.contains(&("from", "10".to_owned())), "{told:?}");
+        assert!(explanation.facts.contains(&("from", "10".to_owned())), "{explanation:?}");
         let pools = explain(&keys("pools").unwrap()).unwrap();
         assert_eq!(pools.members, [("NAME".to_owned(), "An address pool.".to_owned())]);
         let group = explain(&keys("groups.south").unwrap()).unwrap();

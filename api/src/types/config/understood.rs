@@ -1,35 +1,35 @@
-//! A configuration that a newer build has written, as far as this one knows it.
+//! Lenient parsing of a configuration written by a newer build: unknown keys are skipped.
 
 use super::{Configuration, path};
 use serde_json::Value;
 use serde_path_to_error::Segment;
 
-/// After so many single places, whole sections are left out: each costs a look at the whole tree.
-const PLACES_MAX: usize = 64;
+/// Number of single keys to skip before whole sections are skipped instead. Each skip parses the tree again.
+const SKIPPED_KEYS_MAX: usize = 64;
 
 impl Configuration {
-    /// What a tree says in the words of this build, and the places that were left out.
+    /// Parses the parts of `tree` that this build supports. Also returns the paths that were skipped.
     #[must_use]
     pub fn understood(mut tree: Value) -> (Self, Vec<String>) {
-        let mut left_out = Vec::new();
+        let mut skipped = Vec::new();
         loop {
             let error = match serde_path_to_error::deserialize(&tree) {
-                Ok(config) => return (config, left_out),
+                Ok(config) => return (config, skipped),
                 Err(error) => error,
             };
             let mut keys = keys(error.path());
-            if left_out.len() >= PLACES_MAX {
+            if skipped.len() >= SKIPPED_KEYS_MAX {
                 keys.truncate(1);
             }
-            left_out.push(path(&keys));
+            skipped.push(path(&keys));
             if !remove(&mut tree, &keys) {
-                return (Self::default(), left_out);
+                return (Self::default(), skipped);
             }
         }
     }
 }
 
-/// The keys and indexes on the way to a place, as far as it has some.
+/// Converts an error path to keys and indexes, up to the first segment that is neither.
 fn keys(path: &serde_path_to_error::Path) -> Vec<String> {
     let key = |segment: &Segment| match segment {
         Segment::Seq { index } => Some(index.to_string()),
@@ -40,8 +40,8 @@ fn keys(path: &serde_path_to_error::Path) -> Vec<String> {
 }
 
 fn remove(tree: &mut Value, keys: &[String]) -> bool {
-    let Some((last, way)) = keys.split_last() else { return false };
-    let at = way.iter().try_fold(tree, |at, key| match at {
+    let Some((last, parents)) = keys.split_last() else { return false };
+    let at = parents.iter().try_fold(tree, |at, key| match at {
         Value::Object(object) => object.get_mut(key),
         Value::Array(items) => items.get_mut(key.parse::<usize>().ok()?),
         Value::Null | Value::Bool(_) | Value::Number(_) | Value::String(_) => None,
@@ -65,7 +65,7 @@ mod tests {
     use serde_json::json;
 
     #[test]
-    fn what_this_build_knows_stays_beside_what_it_does_not() {
+    fn unknown_keys_are_skipped_and_known_ones_kept() {
         let server =
             |address: &str| json!({ "address": address, "secret": "a-long-enough-secret" });
         let tree = json!({
@@ -84,23 +84,23 @@ mod tests {
         let mut newer = tree;
         newer["teleport"] = json!({ "on": true });
         newer["radius"]["authentication"]["servers"]["b"]["transport"] = json!("tls");
-        let (config, mut left_out) = Configuration::understood(newer);
+        let (config, mut skipped) = Configuration::understood(newer);
         assert_eq!(config, want);
-        left_out.sort();
+        skipped.sort();
         assert_eq!(
-            left_out,
+            skipped,
             ["radius.authentication.servers.b.transport", "system.mood", "teleport"]
         );
-        let (config, left_out) = Configuration::understood(json!(7));
-        assert_eq!((config, left_out.len()), (Configuration::default(), 1));
+        let (config, skipped) = Configuration::understood(json!(7));
+        assert_eq!((config, skipped.len()), (Configuration::default(), 1));
     }
 
     #[test]
-    fn a_tree_full_of_new_words_is_read_in_few_steps() {
+    fn many_unknown_keys_take_a_bounded_number_of_passes() {
         let rule = |n: usize| (format!("r{n:04}"), json!({ "action": "pass", "mood": n }));
         let rules: serde_json::Map<_, _> = (0..2000).map(rule).collect();
         let tree = json!({ "firewall": { "rules": rules }, "system": { "name": "south" } });
-        let (config, left_out) = Configuration::understood(tree);
-        assert_eq!((config.system.name.as_str(), left_out.len()), ("south", PLACES_MAX + 1));
+        let (config, skipped) = Configuration::understood(tree);
+        assert_eq!((config.system.name.as_str(), skipped.len()), ("south", SKIPPED_KEYS_MAX + 1));
     }
 }

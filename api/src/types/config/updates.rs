@@ -1,31 +1,31 @@
-//! When machines look for updates by themselves.
+//! Weekly window for automatic operating system updates.
 
 use model::UnixMs;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-/// From Thursday, 1 January 1970.
+/// Weekdays, starting with that of the Unix epoch (a Thursday).
 const DAYS: [&str; 7] = ["thu", "fri", "sat", "sun", "mon", "tue", "wed"];
 const DAY_S: u64 = 86_400;
 
-/// A window of two hours in each week, in which every node looks after the packages of its machine. Tandem itself is left as it is.
+/// A weekly two-hour window in which each node updates its operating system packages. Tandem itself is not updated.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(default, deny_unknown_fields)]
-#[expect(clippy::struct_excessive_bools, reason = "switches of operators")]
+#[expect(clippy::struct_excessive_bools, reason = "independent configuration switches")]
 pub struct UpdatesConfig {
-    /// Whether there is such a window.
+    /// Enable the update window.
     pub enabled: bool,
-    /// Its day.
+    /// Day of the week, `mon` to `sun`.
     #[schema(pattern = "^(mon|tue|wed|thu|fri|sat|sun)$")]
     pub day_of_week: String,
-    /// When it begins, by `system.timezone`.
+    /// Start time as `HH:MM` in `system.timezone`.
     #[schema(pattern = "^([01][0-9]|2[0-3]):[0-5][0-9]$")]
     pub time: String,
-    /// Whether the lists of packages are fetched.
+    /// Refresh the package lists.
     pub auto_check: bool,
-    /// Whether newer packages are installed.
+    /// Install available updates.
     pub auto_install: bool,
-    /// Whether a machine that needs it reboots: drained, and one at a time.
+    /// Reboot hosts that need it, one at a time, draining each first.
     pub auto_reboot: bool,
 }
 
@@ -43,7 +43,7 @@ impl Default for UpdatesConfig {
 }
 
 impl UpdatesConfig {
-    /// For how many seconds the window has been open when clocks show that time; `None` while it is shut.
+    /// Returns the seconds since the window opened at local time `local`, or `None` if it is closed.
     #[must_use]
     pub fn open_for(&self, local: UnixMs) -> Option<u64> {
         let day = (0..).zip(DAYS).find(|(_, day)| *day == self.day_of_week)?.0;

@@ -1,4 +1,4 @@
-//! Several ways out: routers that are probed, groups of them, and policies that say whose packets take which.
+//! Multi-WAN configuration: monitored gateways, gateway groups, routing policies, instances and route leaks.
 
 mod check;
 
@@ -10,109 +10,111 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use utoipa::ToSchema;
 
-/// The instance that is always there: the main routing table.
+/// Name of the built-in routing instance: the main routing table.
 pub const DEFAULT_INSTANCE: &str = "default";
 
-/// The ways that subscribers' packets take out. Without a policy they take the routes of the machine.
+/// Multi-WAN routing of subscriber traffic. Traffic that matches no policy uses the host's routes.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct UplinksConfig {
-    /// Routers that lead out, by ids of your choice. Each data node probes them.
+    /// Uplink gateways, by an ID of your choice. Every data node probes them.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub gateways: BTreeMap<String, UplinkGatewayConfig>,
-    /// Gateways that stand in for each other, or share the load.
+    /// Gateway groups for failover or load balancing, by ID.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub groups: BTreeMap<String, UplinkGroupConfig>,
-    /// Whose packets take which gateway, group or instance; by `priority` and then by id, the first that matches and has a way decides.
+    /// Routing policies, by ID. They are evaluated by `priority`, then by ID; the first match with a usable target
+    /// applies.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub policies: BTreeMap<String, UplinkPolicyConfig>,
-    /// Routing tables besides the main one, which is called `default`.
+    /// Routing instances (additional routing tables), by ID. The main table is called `default`.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub instances: BTreeMap<String, InstanceConfig>,
-    /// Destinations for which packets of one instance take the routes of another.
+    /// Route leaks between instances, by ID.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub leaks: BTreeMap<String, LeakConfig>,
 }
 
-/// How a gateway is asked whether it leads anywhere.
+/// Type of health probe for a gateway.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "lowercase")]
 pub enum ProbeKind {
-    /// A ping.
+    /// ICMP echo.
     #[default]
     Icmp,
-    /// A connection, to port 443 unless you name another.
+    /// TCP connect; default port 443.
     Tcp,
-    /// `GET /`, at port 80 unless you name another.
+    /// HTTP `GET /`; default port 80.
     Http,
-    /// A question for the servers of the root zone, at port 53 unless you name another.
+    /// DNS query for the root name servers; default port 53.
     Dns,
 }
 
-/// A router that leads out.
+/// An uplink gateway.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct UplinkGatewayConfig {
-    /// What people call it.
+    /// Display name.
     #[schema(max_length = 63)]
     pub name: String,
-    /// Its address, IPv4 or IPv6, on a network of the data nodes.
+    /// IPv4 or IPv6 next hop, on a network connected to the data nodes.
     #[schema(max_length = 45, example = "10.254.0.253")]
     pub next_hop: String,
-    /// `core`, or the Linux name of another interface. Subscribers behind NAT leave by the core alone.
+    /// `core`, or the Linux name of another interface. CGNAT traffic can leave only through `core`.
     #[schema(max_length = 15)]
     pub interface: String,
-    /// The instance whose default route it is.
+    /// Routing instance for which this gateway is the default route.
     pub instance_id: String,
-    /// How it is probed.
+    /// Probe type: `icmp` echo, `tcp` connect (port 443), `http` GET (port 80) or a `dns` query (port 53).
     pub monitor_kind: ProbeKind,
-    /// An address behind it that probes go to; the gateway itself when absent.
+    /// Address to probe through the gateway; default: the gateway itself.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(value_type = Option<String>, example = "198.51.100.1")]
     pub monitor_target: Option<IpAddr>,
-    /// The port there.
+    /// Port to probe; the default depends on `monitor_kind`.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(minimum = 1)]
     pub monitor_port: Option<u16>,
-    /// For `http`, the status of the answer, or a text that its first 4 KiB have; any status below 400 when absent.
+    /// For `http`: the expected status code, or text expected in the first 4 KiB of the response. Default: any status
+    /// below 400.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(max_length = 255)]
     pub monitor_expect: Option<String>,
-    /// The DSCP of probes.
+    /// DSCP value of the probes.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(maximum = 63)]
     pub dscp_tag: Option<u8>,
-    /// Milliseconds between two probes.
+    /// Probe interval in milliseconds.
     #[schema(minimum = 100, maximum = 60_000)]
     pub interval_ms: u32,
-    /// Milliseconds after which a probe has failed.
+    /// Probe timeout in milliseconds.
     #[schema(minimum = 50, maximum = 10_000)]
     pub timeout_ms: u32,
-    /// It is down after so many failures in a row.
+    /// Number of consecutive failed probes that mark the gateway down.
     #[schema(minimum = 1, maximum = 100)]
     pub consec_fail_down: u32,
-    /// It is up again after so many answers in a row, at the earliest.
+    /// Minimum number of consecutive successful probes to mark it up again.
     #[schema(minimum = 1, maximum = 100)]
     pub consec_ok_up: u32,
-    /// It is down when more of the last 20 probes have failed, in percent.
+    /// Mark the gateway down when the loss over the last 20 probes exceeds this percentage.
     #[schema(maximum = 100)]
     pub loss_pct_down: u32,
-    /// It comes back with no more loss than that; with more, one that is used has the state `warning`.
+    /// Maximum loss, in percent, to mark it up again. A gateway in use with higher loss has the state `warning`.
     #[schema(maximum = 100)]
     pub loss_pct_up: u32,
-    /// It is down when the last 20 probes took longer on average, in milliseconds.
+    /// Mark the gateway down when the average latency of the last 20 probes exceeds this many milliseconds.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub latency_ms_down: Option<u32>,
-    /// As `loss_pct_up`, for that time.
+    /// Maximum average latency, in milliseconds, to mark it up again. Works like `loss_pct_up`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub latency_ms_up: Option<u32>,
-    /// Seconds for which one that went down stays so at least.
+    /// Minimum number of seconds that a failed gateway stays down.
     #[schema(maximum = 3600)]
     pub dampening_secs: u32,
-    /// Its share of the load.
+    /// Load-balancing weight.
     #[schema(minimum = 1, maximum = 255)]
     pub weight: u32,
-    /// Whether it is probed and used.
+    /// Whether the gateway is probed and used.
     pub enabled: bool,
 }
 
@@ -143,51 +145,53 @@ impl Default for UplinkGatewayConfig {
     }
 }
 
-/// Which of the usable gateways of a group's best tier carry its packets.
+/// Load-sharing mode among the usable gateways of a group's best tier.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum Sharing {
-    /// One: that with the highest weight.
+    /// Use only the gateway with the highest weight.
     #[default]
     Failover,
-    /// All, by their weights.
+    /// Use all gateways in proportion to their weights.
     WeightedLb,
-    /// The same, without those in the state `warning` while there are others.
+    /// Like `weighted_lb`, but avoid gateways in the state `warning` while others are available.
     Adaptive,
-    /// All alike.
+    /// Use all gateways equally.
     LoadBalance,
 }
 
-/// What stays with one gateway while several share the load.
+/// Affinity: the traffic that stays on one gateway during load balancing.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum Sticky {
-    /// The packets between two addresses.
+    /// Traffic between the same pair of addresses.
     #[default]
     None,
-    /// The same, and so each connection.
+    /// Same as `none`, which already keeps each connection on one gateway.
     FiveTuple,
-    /// All packets of a subscriber. The kernel has one setting for it, so it holds for all routes of the machine.
+    /// All traffic of a subscriber. This is a global kernel setting and affects all multipath routes of the host.
     Src,
 }
 
-/// Gateways that stand in for each other.
+/// A group of gateways for failover or load balancing.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct UplinkGroupConfig {
-    /// What people call it.
+    /// Display name.
     #[schema(max_length = 63)]
     pub name: String,
-    /// Which gateways carry its packets.
+    /// Load sharing within the best tier: `failover` uses the gateway with the highest weight, `weighted_lb` all by
+    /// weight, `adaptive` the same while avoiding those in the state `warning`, and `load_balance` all equally.
     pub policy: Sharing,
-    /// Whether packets return to a lower tier that is up again.
+    /// Fail back to a lower tier when it recovers.
     pub preempt: bool,
-    /// What stays with one gateway.
+    /// Affinity during load balancing. `none` and `five_tuple` keep each address pair on one gateway. `src` keeps each
+    /// subscriber on one, and affects all multipath routes of the host.
     pub sticky: Sticky,
-    /// Milliseconds for which a gateway has to be up again before packets return to it. One that is down is left at once.
+    /// Milliseconds for which a recovered gateway must stay up before traffic returns to it. Failover is immediate.
     #[schema(maximum = 3_600_000)]
     pub hysteresis_ms: u32,
-    /// Its gateways, by their ids.
+    /// Member gateways, by gateway ID.
     pub members: BTreeMap<String, UplinkMemberConfig>,
 }
 
@@ -208,9 +212,9 @@ impl Default for UplinkGroupConfig {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct UplinkMemberConfig {
-    /// A higher tier is used while no lower one has a gateway that is up.
+    /// Priority tier. A higher tier is used only while no lower tier has a gateway that is up.
     pub tier: u32,
-    /// What its own weight is multiplied by.
+    /// Multiplier for the gateway's own weight.
     #[schema(minimum = 1, maximum = 255)]
     pub weight: u32,
 }
@@ -221,61 +225,62 @@ impl Default for UplinkMemberConfig {
     }
 }
 
-/// What packets carry.
+/// IP protocol to match.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "lowercase")]
 pub enum UplinkProtocol {
-    /// Anything.
+    /// Any protocol.
     #[default]
     Any,
     /// TCP.
     Tcp,
     /// UDP.
     Udp,
-    /// ICMP of either IP version.
+    /// ICMP or ICMPv6.
     Icmp,
 }
 
-/// Which packets take which way. With a protocol or ports in any policy, all packets of the node go through its IP stack.
+/// A routing policy. If any policy matches on protocol or ports, all of the node's traffic bypasses the fast path.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct UplinkPolicyConfig {
-    /// What people call it.
+    /// Display name.
     #[schema(max_length = 63)]
     pub name: String,
-    /// Words about it.
+    /// Free-text description.
     #[schema(max_length = 255)]
     pub description: String,
-    /// Policies with a lower one come first.
+    /// Evaluation order; lower values come first.
     pub priority: u32,
     /// IP version.
     pub ip_version: IpVersion,
-    /// Linux name of the interface that packets come in by; all access ports when absent.
+    /// Linux name of the ingress interface; all access ports if absent.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(max_length = 15)]
     pub iface_in: Option<String>,
-    /// `any`, an address or a network; of a subscriber behind NAT the private one.
+    /// Source: `any`, an address or a network. For CGNAT subscribers, use the private address.
     #[schema(max_length = 63, example = "100.64.0.0/16")]
     pub src_addr: String,
-    /// The same for where they go.
+    /// Destination: `any`, an address or a network.
     #[schema(max_length = 63)]
     pub dst_addr: String,
-    /// What they carry.
+    /// IP protocol.
     pub protocol: UplinkProtocol,
-    /// Up to 8 ports or ranges, such as `443,8000-8100`.
+    /// Source ports: up to 8 ports or ranges, such as `443,8000-8100`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub src_port: Option<String>,
-    /// As `src_port`.
+    /// Destination ports, in the same syntax as `src_port`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub dst_port: Option<String>,
-    /// Id of the gateway, group or instance that they take.
+    /// ID of the gateway, group or instance for matching traffic.
     pub target_id: String,
-    /// The same for the time in which that has no way.
+    /// ID of the gateway, group or instance to use while the target is down.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub fallback_target_id: Option<String>,
-    /// What stays with one gateway.
+    /// Affinity during load balancing. `none` and `five_tuple` keep each address pair on one gateway. `src` keeps each
+    /// subscriber on one, and affects all multipath routes of the host.
     pub sticky: Sticky,
-    /// Whether it is in force.
+    /// Whether the policy is enabled.
     pub enabled: bool,
 }
 
@@ -300,23 +305,24 @@ impl Default for UplinkPolicyConfig {
     }
 }
 
-/// A routing table of the kernel. It has the static routes with its number, and a default route through its gateways that are up.
+/// A routing instance: a kernel routing table with the static routes for its number and a default route through those
+/// of its gateways that are up.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct InstanceConfig {
-    /// What people call it.
+    /// Display name.
     #[schema(max_length = 63)]
     pub name: String,
-    /// Words about it.
+    /// Free-text description.
     #[schema(max_length = 255)]
     pub description: String,
-    /// The number of the table.
+    /// Kernel routing table number.
     #[schema(example = 100)]
     pub fib_number: u32,
-    /// Linux names of interfaces whose packets take it, unless a policy says otherwise.
+    /// Linux names of the interfaces whose ingress traffic uses this instance, unless a policy overrides it.
     #[schema(max_items = 16)]
     pub interfaces: BTreeSet<String>,
-    /// Whether any packets take it.
+    /// Whether the instance is used.
     pub enabled: bool,
 }
 
@@ -327,39 +333,39 @@ impl Default for InstanceConfig {
     }
 }
 
-/// Whether a leak has a way back.
+/// Direction of a route leak.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum LeakDirection {
-    /// What comes from its network in the other instance takes the routes of the first.
+    /// Return traffic from the prefix uses the routes of the source instance.
     #[default]
     Bidirectional,
-    /// It has none.
+    /// No return path.
     OneWay,
 }
 
-/// A destination for which packets of one instance take the routes of another.
+/// A route leak: traffic from one instance to a prefix uses the routes of another instance.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct LeakConfig {
-    /// What people call it.
+    /// Display name.
     #[schema(max_length = 63)]
     pub name: String,
-    /// The instance whose packets it is about.
+    /// Instance that the traffic comes from.
     pub src_instance_id: String,
-    /// The instance whose routes they take.
+    /// Instance whose routes the traffic uses.
     pub dst_instance_id: String,
-    /// Where they go: an address or a network.
+    /// Destination address or network.
     #[schema(max_length = 63, example = "192.0.2.0/24")]
     pub prefix: String,
-    /// What they carry.
+    /// IP protocol.
     pub protocol: UplinkProtocol,
-    /// The ports that they go to, as in a policy.
+    /// Destination ports, in the same syntax as in a policy.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub ports: Option<String>,
-    /// Whether it has a way back.
+    /// Whether return traffic is leaked too.
     pub direction: LeakDirection,
-    /// Whether it is in force.
+    /// Whether the leak is enabled.
     pub enabled: bool,
 }
 
@@ -372,15 +378,15 @@ impl Default for LeakConfig {
     }
 }
 
-/// Packets, by what a policy or a leak says of them; what is `None` may be anything.
+/// Match criteria of a policy or leak; `None` matches anything.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Packets {
     /// IP version.
     pub version: IpVersion,
-    /// What they carry.
+    /// IP protocol.
     pub protocol: UplinkProtocol,
-    /// Source and destination.
+    /// Source and destination networks.
     pub networks: [Option<IpNet>; 2],
-    /// The same.
+    /// Source and destination ports.
     pub ports: [Option<PortRange>; 2],
 }

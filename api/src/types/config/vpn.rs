@@ -1,4 +1,4 @@
-//! Tunnels that end at the gateway.
+//! VPN configuration: the shared endpoint address and WireGuard tunnels.
 
 use super::{Configuration, IpsecConfig, network};
 use crate::types::FieldError;
@@ -13,62 +13,63 @@ use utoipa::ToSchema;
 
 const TUNNELS_MAX: usize = 16;
 const PEERS_MAX: usize = 1000;
-const NO_KEY: &str = "is no key of WireGuard: 44 characters of Base64, as `wg genkey` prints them";
-const NO_NETWORK: &str = "has something that is no address and no network";
+const INVALID_KEY: &str = "is not a WireGuard key: 44 Base64 characters, as printed by `wg genkey`";
+const INVALID_NETWORKS: &str = "must contain only addresses and networks";
 
-/// Tunnels, which are where the owner of one group is.
+/// VPN tunnels. They terminate on the active node of one redundancy group and fail over with it.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct VpnConfig {
-    /// The address that peers dial. The core routes it to the core address of the group, as it does the pools; no interface has it.
+    /// Endpoint address that peers connect to. The core must route it to the group's core address, as it does the
+    /// pools. Do not assign it to an interface.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(value_type = Option<String>, format = Ipv4, example = "203.0.113.250")]
     pub address: Option<Ipv4Addr>,
-    /// Name of that group; the first one when absent.
+    /// Redundancy group that the tunnels follow; default: the first group.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub group: Option<String>,
-    /// Tunnels of WireGuard, by the names of their devices: `wg0`, `wg1` and so on.
+    /// WireGuard tunnels, by device name: `wg0`, `wg1` and so on.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub wireguard: BTreeMap<String, TunnelConfig>,
-    /// Tunnels of IPsec.
+    /// Site-to-site IPsec.
     #[serde(skip_serializing_if = "super::is_default")]
     pub ipsec: IpsecConfig,
 }
 
-/// A tunnel of WireGuard.
+/// A WireGuard tunnel.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct TunnelConfig {
-    /// Words about it.
+    /// Free-text description.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     #[schema(max_length = 255)]
     pub name: String,
-    /// Its UDP port.
+    /// UDP listen port.
     #[schema(minimum = 1, example = 51820)]
     pub listen_port: u16,
-    /// The gateway's address within it, with the prefix length of its network.
+    /// The gateway's address inside the tunnel, with prefix length.
     #[schema(max_length = 63, example = "10.10.0.1/24")]
     pub address: String,
-    /// The gateway's key. The API makes one for a tunnel that comes without.
+    /// The gateway's private key. The API generates one for a tunnel created without it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(value_type = Option<String>, format = Password, max_length = 64)]
     pub private_key: Option<Secret>,
-    /// Name servers that peers are told.
+    /// DNS servers for the peers' configuration files.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schema(value_type = Vec<String>, max_items = 4)]
     pub dns: Vec<IpAddr>,
-    /// Largest packet within it, in octets; 1420 when absent.
+    /// MTU in bytes; default 1420.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(minimum = 1280, maximum = 9000)]
     pub mtu: Option<u16>,
-    /// Networks that peers reach through it besides its own, unless they send everything there.
+    /// Networks that split-tunnel peers route through the tunnel, in addition to the tunnel's own.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schema(max_items = 64)]
     pub split_routes: Vec<String>,
-    /// Whether it is there.
+    /// Whether the tunnel is enabled.
     #[serde(default = "yes")]
     pub enabled: bool,
-    /// Who may connect, by ids of your choice.
+    /// Peers, by an ID of your choice.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub peers: BTreeMap<String, PeerConfig>,
 }
@@ -77,39 +78,40 @@ fn yes() -> bool {
     true
 }
 
-/// The other end of a tunnel.
+/// A WireGuard peer.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct PeerConfig {
-    /// Words about it.
+    /// Free-text description.
     #[serde(skip_serializing_if = "String::is_empty")]
     #[schema(max_length = 255)]
     pub name: String,
-    /// Its key. The API makes a pair for a peer that comes without.
+    /// The peer's public key. The API generates a key pair for a peer created without it.
     #[schema(max_length = 64)]
     pub public_key: String,
-    /// The other half of a pair that was made here, for the file that the peer gets.
+    /// The private key of a generated pair, kept for the peer's configuration file.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(value_type = Option<String>, format = Password, max_length = 64)]
     pub private_key: Option<Secret>,
-    /// A further key that both ends have.
+    /// Optional pre-shared key.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(value_type = Option<String>, format = Password, max_length = 64)]
     pub preshared_key: Option<Secret>,
-    /// Address and port at which the gateway dials it; absent for one that dials in.
+    /// Address and port of the peer; absent if the peer initiates the connection.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(value_type = Option<String>, example = "198.51.100.7:51820")]
     pub endpoint: Option<SocketAddr>,
-    /// Its address within the tunnel first, then networks behind it. The API gives the next free address to a peer that comes without.
+    /// The peer's tunnel address, followed by the networks behind it. The API assigns the next free address to a peer
+    /// created without one.
     #[schema(max_items = 64, example = json!(["10.10.0.2/32"]))]
     pub allowed_ips: Vec<String>,
-    /// Seconds between packets that keep its way through NAT open; none when absent.
+    /// Persistent keepalive interval in seconds, to keep NAT mappings open; off if absent.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(minimum = 1)]
     pub keepalive: Option<u16>,
 }
 
-/// The octets of a key.
+/// Decodes a Base64 WireGuard key.
 #[must_use]
 pub fn wireguard_key(text: &str) -> Option<[u8; 32]> {
     STANDARD.decode(text.trim()).ok()?.try_into().ok()
@@ -124,20 +126,20 @@ fn overlap(a: &IpNet, b: &IpNet) -> bool {
 }
 
 impl PeerConfig {
-    /// Its `allowed_ips`.
+    /// Parses `allowed_ips`.
     pub fn networks(&self) -> impl Iterator<Item = IpNet> + '_ {
         self.allowed_ips.iter().filter_map(|text| Some(network(text.trim())?.trunc()))
     }
 
     fn error(&self) -> Option<(&'static str, &'static str)> {
         if wireguard_key(&self.public_key).is_none() {
-            Some(("public_key", NO_KEY))
+            Some(("public_key", INVALID_KEY))
         } else if !self.private_key.iter().all(is_key) {
-            Some(("private_key", NO_KEY))
+            Some(("private_key", INVALID_KEY))
         } else if !self.preshared_key.iter().all(is_key) {
-            Some(("preshared_key", NO_KEY))
+            Some(("preshared_key", INVALID_KEY))
         } else if self.allowed_ips.is_empty() || self.networks().count() < self.allowed_ips.len() {
-            Some(("allowed_ips", "is empty, or has something that is no address and no network"))
+            Some(("allowed_ips", "must be a non-empty list of addresses and networks"))
         } else {
             None
         }
@@ -145,7 +147,7 @@ impl PeerConfig {
 }
 
 impl TunnelConfig {
-    /// One without key and peers.
+    /// Creates a tunnel without a key or peers.
     #[must_use]
     pub fn new(address: String, listen_port: u16) -> Self {
         Self {
@@ -161,13 +163,13 @@ impl TunnelConfig {
         }
     }
 
-    /// The gateway's address within it, and its network.
+    /// Parses the gateway's address and prefix length inside the tunnel.
     #[must_use]
     pub fn own(&self) -> Option<IpNet> {
         self.address.trim().parse().ok()
     }
 
-    /// Networks behind peers, beyond its own.
+    /// Returns the networks behind peers that are outside the tunnel's own network.
     #[must_use]
     pub fn routes(&self) -> BTreeSet<IpNet> {
         let own = self.own();
@@ -175,14 +177,14 @@ impl TunnelConfig {
         all.filter(|net| own.is_none_or(|own| !own.contains(net))).collect()
     }
 
-    /// The first address of its network that nobody has.
+    /// Returns the first unused address of the tunnel's network.
     #[must_use]
     pub fn free_address(&self) -> Option<IpAddr> {
         let own = self.own()?;
-        let taken: BTreeSet<_> = self.peers.values().flat_map(PeerConfig::networks).collect();
+        let used: BTreeSet<_> = self.peers.values().flat_map(PeerConfig::networks).collect();
         let is_free = |address: &IpAddr| {
             ![own.addr(), own.network()].contains(address)
-                && !taken.iter().any(|net| net.contains(address))
+                && !used.iter().any(|net| net.contains(address))
         };
         own.hosts().take(4 * PEERS_MAX).find(is_free)
     }
@@ -190,15 +192,15 @@ impl TunnelConfig {
     fn error(&self, device: &str) -> Option<(&'static str, &'static str)> {
         let number = device.strip_prefix("wg").filter(|n| n.bytes().all(|b| b.is_ascii_digit()));
         if number.is_none_or(|number| number.parse::<u16>().is_err()) || device.len() > 7 {
-            Some(("name", "belongs to a device that is not called wg0, wg1 or so"))
+            Some(("name", "the device name must be wg0, wg1 and so on"))
         } else if self.own().is_none() {
-            Some(("address", "is no address with a prefix length, such as 10.10.0.1/24"))
+            Some(("address", "is not an address with a prefix length, such as 10.10.0.1/24"))
         } else if !self.private_key.as_ref().is_some_and(is_key) {
-            Some(("private_key", NO_KEY))
+            Some(("private_key", INVALID_KEY))
         } else if self.split_routes.iter().any(|text| network(text.trim()).is_none()) {
-            Some(("split_routes", NO_NETWORK))
+            Some(("split_routes", INVALID_NETWORKS))
         } else if self.peers.len() > PEERS_MAX {
-            Some(("peers", "has more than 1000"))
+            Some(("peers", "must have at most 1000 entries"))
         } else {
             None
         }
@@ -206,39 +208,40 @@ impl TunnelConfig {
 }
 
 impl VpnConfig {
-    /// The tunnels that are to be there.
+    /// Returns the enabled WireGuard tunnels.
     pub fn enabled(&self) -> impl Iterator<Item = (&String, &TunnelConfig)> {
         self.wireguard.iter().filter(|(_, tunnel)| tunnel.enabled)
     }
 
-    /// Tunnels that would take packets away from one of these networks, each with whose it is.
+    /// Reports tunnels whose networks overlap each other or one of `others`, which pairs each network with a
+    /// description of its user.
     #[must_use]
     pub fn diverts(&self, others: &[(IpNet, String)]) -> Vec<FieldError> {
-        let mut taken = others.to_vec();
+        let mut used = others.to_vec();
         let mut errors = Vec::new();
         let wireguard = self.wireguard.iter().map(|(device, tunnel)| {
             let own = tunnel.own().map(|own| own.trunc()).into_iter().chain(tunnel.routes());
             (vec!["vpn", "wireguard", device], device, own.collect::<Vec<_>>())
         });
         let ipsec = self.ipsec.tunnels.iter().map(|(id, tunnel)| {
-            let [_, theirs] = tunnel.networks(Ipv4Addr::UNSPECIFIED);
-            (vec!["vpn", "ipsec", "tunnels", id], id, theirs.into_iter().map(IpNet::V4).collect())
+            let [_, remote] = tunnel.networks(Ipv4Addr::UNSPECIFIED);
+            (vec!["vpn", "ipsec", "tunnels", id], id, remote.into_iter().map(IpNet::V4).collect())
         });
         for (keys, id, own) in wireguard.chain(ipsec) {
             for net in &own {
-                if let Some((other, whose)) = taken.iter().find(|(other, _)| overlap(net, other)) {
-                    let why = format!("its network {net} overlaps {other} of {whose}");
+                if let Some((other, used_by)) = used.iter().find(|(other, _)| overlap(net, other)) {
+                    let why = format!("its network {net} overlaps {other} of {used_by}");
                     errors.push(FieldError::new(super::path(&keys), why));
                 }
             }
-            taken.extend(own.into_iter().map(|net| (net, format!("tunnel {id}"))));
+            used.extend(own.into_iter().map(|net| (net, format!("tunnel {id}"))));
         }
         errors
     }
 }
 
 impl Configuration {
-    /// Networks that are somebody's.
+    /// Returns the networks of pools and groups, each with a description of its user.
     #[must_use]
     pub fn taken_networks<'a>(
         &self,
@@ -263,54 +266,56 @@ impl Configuration {
         all
     }
 
-    /// What is wrong with the tunnels, each with its path.
+    /// Validates the VPN section.
     pub(super) fn vpn_errors(&self, pools: &[Pool]) -> Vec<FieldError> {
         let vpn = &self.vpn;
         if *vpn == VpnConfig::default() {
             return Vec::new();
         }
-        let mut taken = self.taken_networks(pools);
+        let mut used = self.taken_networks(pools);
         let mut errors = Vec::new();
-        let mut tell = |keys: &[&str], why: &str| {
+        let mut report = |keys: &[&str], why: &str| {
             errors.push(FieldError::new(super::path(&[&["vpn"], keys].concat()), why));
         };
         if let Some(address) = vpn.address.map(IpAddr::from) {
-            if let Some((_, whose)) = taken.iter().find(|(net, _)| net.contains(&address)) {
-                tell(&["address"], &format!("belongs to {whose}"));
+            if let Some((_, used_by)) = used.iter().find(|(net, _)| net.contains(&address)) {
+                report(&["address"], &format!("belongs to {used_by}"));
             }
-            taken.push((address.into(), "vpn.address".to_owned()));
+            used.push((address.into(), "vpn.address".to_owned()));
         } else if vpn.enabled().next().is_some() || vpn.ipsec.in_force().next().is_some() {
-            tell(
+            report(
                 &["address"],
-                "is missing: peers dial it, and the core routes it to the group's core address",
+                "is missing: peers connect to it, and the core routes it to the group's core address",
             );
         }
         if vpn.group.as_ref().is_some_and(|name| !self.groups.contains_key(name)) {
-            tell(&["group"], "is no group");
+            report(&["group"], "is not a redundancy group");
         }
         if vpn.wireguard.len() > TUNNELS_MAX {
-            tell(&["wireguard"], &format!("has at most {TUNNELS_MAX}"));
+            report(&["wireguard"], &format!("must have at most {TUNNELS_MAX} entries"));
         }
         let mut ports = BTreeSet::new();
         for (device, tunnel) in &vpn.wireguard {
-            let twice = (!ports.insert(tunnel.listen_port))
-                .then_some(("listen_port", "is another tunnel's"));
-            if let Some((key, why)) = tunnel.error(device).or(twice) {
-                tell(&["wireguard", device, key], why);
+            let duplicate = (!ports.insert(tunnel.listen_port))
+                .then_some(("listen_port", "is already used by another tunnel"));
+            if let Some((key, why)) = tunnel.error(device).or(duplicate) {
+                report(&["wireguard", device, key], why);
             }
             let (mut keys, mut networks) = (BTreeSet::new(), BTreeSet::new());
             for (id, peer) in &tunnel.peers {
                 let is_new = keys.insert(wireguard_key(&peer.public_key));
-                let same_key = (!is_new).then_some(("public_key", "is another peer's"));
-                let is_own = peer.networks().all(|net| networks.insert(net));
-                let same_net = (!is_own).then_some(("allowed_ips", "has what another peer has"));
+                let same_key =
+                    (!is_new).then_some(("public_key", "is already used by another peer"));
+                let is_unique = peer.networks().all(|net| networks.insert(net));
+                let same_net =
+                    (!is_unique).then_some(("allowed_ips", "contains a network of another peer"));
                 if let Some((key, why)) = peer.error().or(same_key).or(same_net) {
-                    tell(&["wireguard", device, "peers", id, key], why);
+                    report(&["wireguard", device, "peers", id, key], why);
                 }
             }
         }
         errors.extend(vpn.ipsec.errors());
-        errors.extend(vpn.diverts(&taken));
+        errors.extend(vpn.diverts(&used));
         errors
     }
 }
@@ -336,7 +341,7 @@ mod tests {
     }
 
     #[test]
-    fn a_new_peer_gets_the_first_free_address_and_networks_behind_peers_are_routed() {
+    fn a_new_peer_gets_the_first_free_address_and_peer_networks_are_routed() {
         let config = Configuration::check(&good()).unwrap();
         let tunnel = &config.vpn.wireguard["wg0"];
         assert_eq!(tunnel.free_address(), "10.10.0.3".parse().ok());
@@ -344,7 +349,7 @@ mod tests {
     }
 
     #[test]
-    fn what_would_divert_packets_or_reach_the_tools_as_more_than_a_value_is_refused() {
+    fn overlapping_networks_and_injected_arguments_are_rejected() {
         let (tunnel, peer) = ("/vpn/wireguard/wg0", "/vpn/wireguard/wg0/peers/a");
         let twin = good().pointer(peer).cloned().unwrap();
         let site = |net: &str, key: &str| {

@@ -1,4 +1,4 @@
-//! Rules about whole countries. They are filter rules like all others, whose source is a country.
+//! GeoIP rules: ordinary filter rules whose source is a country.
 
 use super::resource::created_at;
 use super::{FirewallConfig, RuleAction, RuleConfig, RuleDirection, RuleRequest, RuleStatus};
@@ -8,34 +8,34 @@ use serde::{Deserialize, Serialize};
 use std::net::IpAddr;
 use utoipa::ToSchema;
 
-/// What stands before a country in the place of an address.
+/// Prefix that marks an address field as a country code.
 pub(super) const PREFIX: &str = "country:";
-/// Where Debian's `geoipupdate` puts it.
-const FILE: &str = "/var/lib/GeoIP/GeoLite2-Country.mmdb";
-/// The highest priority that a rule can have.
+/// Default path of the GeoIP database, as installed by Debian's `geoipupdate`.
+const DEFAULT_GEOIP_FILE: &str = "/var/lib/GeoIP/GeoLite2-Country.mmdb";
+/// Maximum priority value of a rule.
 const PRIORITY_MAX: u32 = 1_000_000;
-pub(super) const NO_COUNTRY: &str = "is no country: two letters of ISO 3166, such as NZ";
+pub(super) const INVALID_COUNTRY: &str = "is not a two-letter ISO 3166 country code such as NZ";
 
-/// What becomes of connections that begin in a country.
+/// Action for connections that originate in a country.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "lowercase")]
 pub enum CountryAction {
-    /// They pass, unless an earlier rule blocks them.
+    /// Accept them, unless an earlier rule blocks them.
     Allow,
-    /// They are dropped, whatever other rules say.
+    /// Drop them, regardless of other rules.
     Block,
 }
 
-/// A rule about connections from a country that come in at the core.
+/// A GeoIP rule for inbound connections on the core interface.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct CountryRuleRequest {
-    /// Two letters of ISO 3166.
+    /// Two-letter ISO 3166 country code.
     #[schema(example = "NZ")]
     pub country_code: String,
-    /// What becomes of them.
+    /// Action for matching connections.
     pub action: CountryAction,
-    /// Whether it is in force; a new one is.
+    /// Rule status; a new rule is active by default.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub status: Option<RuleStatus>,
 }
@@ -43,45 +43,45 @@ pub struct CountryRuleRequest {
 /// A filter rule whose source is a country.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct CountryRule {
-    /// The same as among all rules.
+    /// ID of the underlying filter rule.
     pub id: String,
-    /// Two capital letters.
+    /// ISO 3166 country code in upper case.
     pub country: String,
-    /// What it does.
+    /// Action for matching connections.
     pub action: CountryAction,
-    /// Words about it.
+    /// Free-text description.
     pub label: String,
-    /// Whether it is in force.
+    /// Rule status.
     pub status: RuleStatus,
-    /// When it was made through the API, in seconds since 1970.
+    /// Creation time (Unix seconds), if the rule was created through the API.
     pub created_at: Option<u64>,
 }
 
-/// All of them.
+/// All GeoIP rules.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct CountryRuleList {
-    /// By id.
+    /// Entries, sorted by ID.
     pub rules: Vec<CountryRule>,
-    /// How many there are.
+    /// Number of entries.
     pub count: usize,
 }
 
-/// Where an address is, by the file of the node that answers.
+/// Result of a GeoIP lookup in the responding node's database.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct CountryLookup {
     /// The address.
     #[schema(value_type = String)]
     pub ip: IpAddr,
-    /// Two capital letters; null when the file does not say.
+    /// ISO 3166 country code in upper case; null if the database has none.
     pub country: Option<String>,
-    /// The network around it of which the file says the same.
+    /// The database network that contains the address.
     pub network: Option<String>,
-    /// When the file was made, in seconds since 1970.
+    /// Build time of the database (Unix seconds).
     pub built_at: u64,
 }
 
 impl CountryRule {
-    fn of(id: &str, rule: &RuleConfig) -> Option<Self> {
+    fn from_rule(id: &str, rule: &RuleConfig) -> Option<Self> {
         let is_passed = rule.action == RuleAction::Pass;
         Some(Self {
             id: id.to_owned(),
@@ -95,36 +95,36 @@ impl CountryRule {
 }
 
 impl FirewallConfig {
-    /// The file that says where addresses are.
+    /// Returns the path of the GeoIP database.
     #[must_use]
     pub fn countries_file(&self) -> &str {
-        self.countries_file.as_deref().unwrap_or(FILE)
+        self.countries_file.as_deref().unwrap_or(DEFAULT_GEOIP_FILE)
     }
 
-    /// The filter rules whose source is a country.
+    /// Returns the filter rules whose source is a country.
     #[must_use]
     pub fn country_rules(&self) -> Vec<CountryRule> {
-        self.rules.iter().filter_map(|(id, rule)| CountryRule::of(id, rule)).collect()
+        self.rules.iter().filter_map(|(id, rule)| CountryRule::from_rule(id, rule)).collect()
     }
 
-    /// One of them.
+    /// Returns one GeoIP rule.
     ///
     /// # Errors
-    /// [`ApiError::NotFound`], also for another kind of rule.
+    /// [`ApiError::NotFound`] if there is no such rule or it is not a GeoIP rule.
     pub fn country_rule(&self, id: &str) -> Result<CountryRule, ApiError> {
-        let rule = self.rules.get(id).and_then(|rule| CountryRule::of(id, rule));
-        rule.ok_or_else(|| ApiError::not_found(format!("rule {id} about a country")))
+        let rule = self.rules.get(id).and_then(|rule| CountryRule::from_rule(id, rule));
+        rule.ok_or_else(|| ApiError::not_found(format!("GeoIP rule {id}")))
     }
 
-    /// What a request says of a filter rule that had this action before. One that begins to block goes before all others, one that begins to
-    /// allow behind them.
+    /// Converts a GeoIP request to a filter rule request; `before` is the rule's previous action. A rule that becomes
+    /// `block` moves before all others, and one that becomes `allow` moves after them.
     fn rule_request(
         &self,
         request: &CountryRuleRequest,
         before: Option<CountryAction>,
     ) -> Result<RuleRequest, ApiError> {
         let country = Country::read(&request.country_code);
-        let country = country.ok_or_else(|| ApiError::invalid("country_code", NO_COUNTRY))?;
+        let country = country.ok_or_else(|| ApiError::invalid("country_code", INVALID_COUNTRY))?;
         let last = self.rules.values().map(|rule| rule.priority).max().unwrap_or(0);
         let (action, priority) = match request.action {
             CountryAction::Allow => {
@@ -142,7 +142,7 @@ impl FirewallConfig {
         })
     }
 
-    /// Adds one under a new id.
+    /// Adds a GeoIP rule under a new ID.
     ///
     /// # Errors
     /// As [`FirewallConfig::add_item`].
@@ -153,14 +153,15 @@ impl FirewallConfig {
     ) -> Result<CountryRule, ApiError> {
         let (interface, direction) = (Some("core".to_owned()), Some(RuleDirection::In));
         let request = RuleRequest { interface, direction, ..self.rule_request(request, None)? };
-        // One that allows comes last by itself, the same in a repetition.
+        // Leave the priority of an allow rule to `add_item`: it puts the rule last, and a retried request stays
+        // identical.
         let request =
             RuleRequest { priority: request.priority.filter(|first| *first == 0), ..request };
-        let made = self.add_item::<RuleConfig>(id, request)?;
-        self.country_rule(&made.id)
+        let created = self.add_item::<RuleConfig>(id, request)?;
+        self.country_rule(&created.id)
     }
 
-    /// Changes one.
+    /// Updates a GeoIP rule.
     ///
     /// # Errors
     /// [`ApiError::NotFound`] and [`ApiError::Invalid`].

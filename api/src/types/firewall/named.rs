@@ -1,4 +1,4 @@
-//! What rules refer to: aliases and schedules.
+//! Firewall aliases and schedules, which rules refer to by name or ID.
 
 use super::resource::{Item, created_at, replace};
 use super::{AliasConfig, AliasType, ById, FirewallConfig, ScheduleConfig};
@@ -6,42 +6,42 @@ use crate::error::ApiError;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-/// Addresses, networks or ports under one name.
+/// An alias: a named list of addresses, networks or ports.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Alias {
-    /// The same as its name.
+    /// Alias ID; equal to the name.
     pub id: String,
-    /// What rules call it.
+    /// Name by which rules refer to the alias.
     pub name: String,
-    /// What the entries are.
+    /// Type of the entries.
     pub alias_type: AliasType,
     /// The entries.
     pub entries: Vec<String>,
-    /// Words about it.
+    /// Free-text description.
     pub description: String,
-    /// Whether it has its entries; else rules that name it match nothing.
+    /// Whether the alias is enabled. Rules that use a disabled alias match nothing.
     pub enabled: bool,
 }
 
-/// A new alias, or what is to change of one. What is left off stays, or is the default.
+/// Creates or updates an alias. Absent fields are unchanged or take their defaults.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct AliasRequest {
-    /// What rules are to call it; a new one needs it.
+    /// Name by which rules refer to the alias; required on creation.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(example = "office")]
     pub name: Option<String>,
-    /// What the entries are; a new one needs it.
+    /// Type of the entries; required on creation.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub alias_type: Option<AliasType>,
     /// All entries.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(example = json!(["192.0.2.0/24", "198.51.100.7"]))]
     pub entries: Option<Vec<String>>,
-    /// Words about it.
+    /// Free-text description.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub description: Option<String>,
-    /// Whether it has its entries.
+    /// Whether the alias is enabled.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub enabled: Option<bool>,
 }
@@ -59,18 +59,18 @@ impl Item for AliasConfig {
         &mut config.aliases
     }
 
-    fn wanted_id(request: &AliasRequest) -> Option<&str> {
+    fn requested_id(request: &AliasRequest) -> Option<&str> {
         request.name.as_deref()
     }
 
-    fn begin(request: &AliasRequest) -> Result<Self, ApiError> {
+    fn create(request: &AliasRequest) -> Result<Self, ApiError> {
         let missing = |field| ApiError::invalid(field, "is missing");
         request.name.as_ref().ok_or_else(|| missing("name"))?;
         let alias_type = request.alias_type.ok_or_else(|| missing("alias_type"))?;
         Ok(Self { alias_type, entries: vec![], description: String::new(), enabled: true })
     }
 
-    fn take(&mut self, request: AliasRequest) -> Result<(), ApiError> {
+    fn apply(&mut self, request: AliasRequest) -> Result<(), ApiError> {
         replace(&mut self.alias_type, request.alias_type);
         replace(&mut self.entries, request.entries);
         replace(&mut self.description, request.description);
@@ -86,20 +86,20 @@ impl Item for AliasConfig {
 }
 
 impl FirewallConfig {
-    /// Gives an alias another name, in the rules that use it too.
+    /// Renames an alias and updates the rules that use it.
     ///
     /// # Errors
-    /// [`ApiError::NotFound`], and [`ApiError::Conflict`] when another has the name.
+    /// [`ApiError::NotFound`], or [`ApiError::Conflict`] if the new name is taken.
     pub fn rename_alias(&mut self, old: &str, new: &str) -> Result<(), ApiError> {
         if self.aliases.contains_key(new) {
-            return Err(ApiError::conflict(format!("alias {new} is there already")));
+            return Err(ApiError::conflict(format!("alias {new} already exists")));
         }
         let alias = self.aliases.remove(old);
         let alias = alias.ok_or_else(|| ApiError::not_found(format!("alias {old}")))?;
         self.aliases.insert(new.to_owned(), alias);
         let rename = |addresses: [&mut String; 2], ports: [&mut Option<String>; 2]| {
-            let places = addresses.into_iter().chain(ports.into_iter().flatten());
-            places.filter(|place| *place == old).for_each(|place| new.clone_into(place));
+            let fields = addresses.into_iter().chain(ports.into_iter().flatten());
+            fields.filter(|field| *field == old).for_each(|field| new.clone_into(field));
         };
         self.change_all(|rule: &mut super::RuleConfig| {
             rename(
@@ -117,46 +117,46 @@ impl FirewallConfig {
     }
 }
 
-/// Times of the week, by `system.timezone`.
+/// A weekly schedule, in `system.timezone`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Schedule {
-    /// What rules name in `schedule_id`.
+    /// ID by which rules refer to the schedule in `schedule_id`.
     pub id: String,
-    /// What people call it.
+    /// Display name.
     pub name: String,
-    /// Words about it.
+    /// Free-text description.
     pub description: String,
-    /// Ranges, separated by commas, their ends excluded.
+    /// Comma-separated time ranges, each excluding its end.
     #[schema(example = "08:00-17:00")]
     pub time_ranges: String,
-    /// Days, separated by commas; all when empty.
+    /// Comma-separated weekdays; every day if empty.
     #[schema(example = "mon,tue,wed,thu,fri")]
     pub days_of_week: String,
-    /// When not, rules that name it are always in force.
+    /// Whether the schedule is enabled. Rules with a disabled schedule always apply.
     pub enabled: bool,
-    /// When it was made, in seconds since 1970; absent for an id that an operator chose.
+    /// Creation time (Unix seconds); absent if an operator chose the ID.
     pub created_at: Option<u64>,
 }
 
-/// A new schedule, or what is to change of one. What is left off stays, or is the default.
+/// Creates or updates a schedule. Absent fields are unchanged or take their defaults.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct ScheduleRequest {
-    /// What people call it.
+    /// Display name.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub name: Option<String>,
-    /// Words about it.
+    /// Free-text description.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub description: Option<String>,
-    /// Ranges, separated by commas, their ends excluded; a new one needs them.
+    /// Comma-separated time ranges, each excluding its end; required on creation.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(example = "08:00-17:00")]
     pub time_ranges: Option<String>,
-    /// Days, separated by commas; all when empty.
+    /// Comma-separated weekdays; every day if empty.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(example = "mon,tue,wed,thu,fri")]
     pub days_of_week: Option<String>,
-    /// When not, rules that name it are always in force.
+    /// Whether the schedule is enabled. Rules with a disabled schedule always apply.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub enabled: Option<bool>,
 }
@@ -174,7 +174,7 @@ impl Item for ScheduleConfig {
         &mut config.schedules
     }
 
-    fn begin(request: &ScheduleRequest) -> Result<Self, ApiError> {
+    fn create(request: &ScheduleRequest) -> Result<Self, ApiError> {
         let ranges = request.time_ranges.clone();
         Ok(Self {
             name: String::new(),
@@ -185,7 +185,7 @@ impl Item for ScheduleConfig {
         })
     }
 
-    fn take(&mut self, request: ScheduleRequest) -> Result<(), ApiError> {
+    fn apply(&mut self, request: ScheduleRequest) -> Result<(), ApiError> {
         replace(&mut self.name, request.name);
         replace(&mut self.description, request.description);
         replace(&mut self.time_ranges, request.time_ranges);

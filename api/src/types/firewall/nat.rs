@@ -1,72 +1,74 @@
-use super::resource::{Item, RuleStatus, created_at, one_form, ports, replace, replace_text};
+//! NAT rules as API resources.
+
+use super::resource::{Item, RuleStatus, created_at, flat_or_nested, ports, replace, replace_text};
 use super::{ById, FirewallConfig, NatRuleConfig, NatType, RuleProtocol};
 use crate::error::ApiError;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-/// A rule of address translation.
+/// A NAT rule.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct NatItem {
-    /// Its id.
+    /// Unique ID.
     pub id: String,
-    /// Rules with a lower one come first, and among equals the older ones.
+    /// Evaluation order; lower values come first, then older rules.
     pub priority: u32,
-    /// What is translated.
+    /// Type of translation.
     pub nat_type: NatType,
-    /// Where a flow enters or leaves.
+    /// Ingress or egress interface, depending on the type.
     pub interface: String,
-    /// What the flow carries.
+    /// IP protocol.
     pub protocol: RuleProtocol,
     /// Source before translation.
     pub src_addr: String,
-    /// Source port, range or alias; any when absent.
+    /// Source port, range or alias; any if absent.
     pub src_port: Option<String>,
     /// Destination before translation.
     pub dst_addr: String,
-    /// Destination port, range or alias; any when absent.
+    /// Destination port, range or alias; any if absent.
     pub dst_port: Option<String>,
-    /// What takes the place of the other.
+    /// Translated address and port.
     pub redirect: NatRedirect,
-    /// Words about it.
+    /// Free-text description.
     pub label: String,
-    /// Whether it is in force.
+    /// Rule status.
     pub status: RuleStatus,
-    /// When it was made, in seconds since 1970; absent for an id that an operator chose.
+    /// Creation time (Unix seconds); absent if an operator chose the ID.
     pub created_at: Option<u64>,
 }
 
-/// What takes the place of an address.
+/// Translated address and port of a NAT rule.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct NatRedirect {
-    /// The address; absent for `masquerade`.
+    /// Translated address; absent for `masquerade`.
     pub address: Option<String>,
-    /// The port, or ports for `snat`; as it was when absent.
+    /// Translated port, or port range for `snat`; unchanged if absent.
     pub port: Option<String>,
 }
 
-/// What is to take the place of an address.
+/// Requested translated address and port.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct NatRedirectRequest {
-    /// The address; empty for none.
+    /// Translated address; empty for none.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub address: Option<String>,
-    /// The port, or ports for `snat`; empty to keep it as it was.
+    /// Translated port, or port range for `snat`; empty to leave ports untranslated.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub port: Option<String>,
 }
 
-/// A new rule of address translation, or what is to change of one. What is left off stays, or is the default.
+/// Creates or updates a NAT rule. Absent fields are unchanged or take their defaults.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct NatRequest {
-    /// What is translated; a new rule needs it.
+    /// Type of translation; required on creation.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub nat_type: Option<NatType>,
-    /// Where a flow enters or leaves; `core` if nobody says.
+    /// Ingress or egress interface, depending on the type; default `core`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub interface: Option<String>,
-    /// What the flow carries.
+    /// IP protocol.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub protocol: Option<RuleProtocol>,
     /// Source before translation: `any`, an address, a network, or an alias.
@@ -75,10 +77,10 @@ pub struct NatRequest {
     /// Source port, range or alias; empty for any.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub src_port: Option<String>,
-    /// Instead of `src_port`: the lowest.
+    /// First source port; an alternative to `src_port`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub src_port_start: Option<u16>,
-    /// The highest, if there is more than one.
+    /// Last source port of a range.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub src_port_end: Option<u16>,
     /// Destination before translation.
@@ -87,44 +89,44 @@ pub struct NatRequest {
     /// Destination port, range or alias; empty for any.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub dst_port: Option<String>,
-    /// As `src_port_start`.
+    /// First destination port; an alternative to `dst_port`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub dst_port_start: Option<u16>,
-    /// As `src_port_end`.
+    /// Last destination port of a range.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub dst_port_end: Option<u16>,
-    /// What takes the place of the other, instead of the three fields below.
+    /// Translated address and port; an alternative to the three `redirect_*` fields.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub redirect: Option<NatRedirectRequest>,
-    /// The address that takes the place of the other; empty for none.
+    /// Translated address; empty for none.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub redirect_addr: Option<String>,
-    /// The port that takes the place of the other, the lowest of them for `snat`.
+    /// Translated port; for `snat`, the first of a range.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub redirect_port_start: Option<u16>,
-    /// The highest, if there is more than one.
+    /// Last translated port of a range.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub redirect_port_end: Option<u16>,
-    /// Rules with a lower one come first; a new rule comes last.
+    /// Evaluation order; lower values come first. A new rule goes last by default.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub priority: Option<u32>,
-    /// Words about it.
+    /// Free-text description.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub label: Option<String>,
-    /// Whether it is in force.
+    /// Rule status.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub status: Option<RuleStatus>,
 }
 
 impl NatRequest {
-    /// What takes the place of the other, from whichever form.
+    /// Returns the translated address and port from the flat or the nested fields.
     fn target(&self) -> Result<NatRedirectRequest, ApiError> {
         let (start, end) = (self.redirect_port_start, self.redirect_port_end);
         let flat = NatRedirectRequest {
             address: self.redirect_addr.clone(),
             port: ports("redirect_port", None, start, end)?,
         };
-        one_form("redirect", flat, self.redirect.as_ref())
+        flat_or_nested("redirect", flat, self.redirect.as_ref())
     }
 }
 
@@ -141,12 +143,12 @@ impl Item for NatRuleConfig {
         &mut config.nat
     }
 
-    fn begin(request: &NatRequest) -> Result<Self, ApiError> {
+    fn create(request: &NatRequest) -> Result<Self, ApiError> {
         let kind = request.nat_type.ok_or_else(|| ApiError::invalid("nat_type", "is missing"))?;
         Ok(Self::new(kind))
     }
 
-    fn take(&mut self, request: NatRequest) -> Result<(), ApiError> {
+    fn apply(&mut self, request: NatRequest) -> Result<(), ApiError> {
         let target = request.target()?;
         let (start, end) = (request.src_port_start, request.src_port_end);
         let source_port = ports("src_port", request.src_port, start, end)?;

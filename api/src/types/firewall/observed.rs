@@ -1,71 +1,72 @@
-//! What the packet filter has seen: hits of rules, packets that they logged, and how full the table of connections is.
+//! Firewall statistics: rule hit counters, logged packets and conntrack table usage.
 
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 use utoipa::{IntoParams, ToSchema};
 
-/// What a rule has matched on all data nodes together.
+/// Hit counters of a rule, summed over all data nodes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct RuleHit {
-    /// Packets. Of a flow that passes, a rule sees the first one.
+    /// Matched packets. For an accepted flow, only the first packet is counted.
     pub packets: u64,
-    /// Their octets.
+    /// Matched bytes.
     pub bytes: u64,
 }
 
-/// What the rules of one kind have matched. A node counts from when it was last told a rule or those near it.
+/// Hit counters of all filter or all NAT rules. A node resets a counter when it reprograms the rule or a neighbouring
+/// one.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct RuleHitList {
-    /// By id; a rule that is in no kernel, as one that is off, is absent.
+    /// Counters by rule ID. Rules that are not in any kernel, such as disabled ones, are absent.
     pub hits: BTreeMap<String, RuleHit>,
-    /// Data nodes that did not answer, whose packets are missing.
+    /// Data nodes that did not respond; their counts are missing.
     pub silent: Vec<String>,
 }
 
-/// How many logged packets.
+/// Firewall log query.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 #[serde(deny_unknown_fields)]
 pub struct LoggedQuery {
-    /// At most so many, 1 to 1000; 100 when absent.
+    /// Maximum number of entries, 1 to 1000; default 100.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[param(minimum = 1, maximum = 1000)]
     pub limit: Option<u32>,
 }
 
 impl LoggedQuery {
-    /// The limit when the caller names none.
+    /// Default page size.
     pub const LIMIT_DEFAULT: u32 = 100;
-    /// As many as a node keeps.
+    /// Maximum limit: the number of packets that a node retains.
     pub const LIMIT_MAX: u32 = 1000;
 }
 
-/// A packet that a rule has logged.
+/// A packet logged by a firewall rule.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct LoggedPacket {
-    /// When, in milliseconds since 1970.
+    /// Time of the match (Unix milliseconds).
     pub at_ms: u64,
-    /// The node whose kernel has seen it.
+    /// Node that logged the packet.
     pub node: String,
-    /// Id of the rule.
+    /// Rule ID.
     pub rule: String,
     /// `block` or `pass`.
     #[schema(example = "block")]
     pub action: String,
-    /// Where it came in.
+    /// Ingress interface.
     pub interface: String,
     /// `tcp`, `udp`, `icmp`, `icmp6`, or a number.
     pub protocol: String,
-    /// Its sender; a subscriber behind NAT by its private address.
+    /// Source address; for CGNAT subscribers, the private one.
     #[schema(value_type = String)]
     pub src_addr: IpAddr,
-    /// 0 without ports.
+    /// Source port; 0 if the protocol has no ports.
     pub src_port: u16,
-    /// Whom it was for.
+    /// Destination address.
     #[schema(value_type = String)]
     pub dst_addr: IpAddr,
-    /// 0 without ports.
+    /// Destination port; 0 if the protocol has no ports.
     pub dst_port: u16,
 }
 
@@ -74,26 +75,26 @@ pub struct LoggedPacket {
 pub struct LoggedList {
     /// The packets.
     pub packets: Vec<LoggedPacket>,
-    /// How many stand here.
+    /// Number of entries.
     pub count: usize,
 }
 
-/// The table of connections that the kernel keeps track of for rules.
+/// Size and usage of the conntrack table.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct StateTable {
-    /// `firewall.max_states`; null while the memory of each node decides.
+    /// `firewall.max_states`; null if each node sizes the table by its memory.
     pub configured_max_states: Option<u32>,
-    /// What the kernel of the node that answers takes; null while it keeps track of nothing.
+    /// Table size in the responding node's kernel; null while conntrack is not in use.
     pub live_max_states: Option<u64>,
-    /// What it has now.
+    /// Current number of entries.
     pub current_states: u64,
 }
 
-/// Another size of that table, on all data nodes.
+/// Sets the size of the conntrack table on all data nodes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct StateTableRequest {
-    /// The most connections; null lets the memory decide.
+    /// Maximum number of connections; null sizes the table by each node's memory.
     #[schema(minimum = 1000, maximum = 16_777_216)]
     pub max_states: Option<u32>,
 }

@@ -1,6 +1,6 @@
-//! From the words of the configuration to rules that the data plane can compile.
+//! Validates the firewall configuration and converts it to rules that the data plane can compile.
 
-use super::country::{NO_COUNTRY, PREFIX};
+use super::country::{INVALID_COUNTRY, PREFIX};
 use super::{
     AliasConfig, AliasType, ById, FirewallConfig, IpVersion, NatRuleConfig, NatType, RuleAction,
     RuleConfig, RuleDirection, RuleProtocol, ScheduleConfig,
@@ -16,45 +16,47 @@ use std::collections::BTreeMap;
 use std::fmt::Display;
 use std::net::IpAddr;
 
-/// Longest id or name, in octets.
-const NAME_OCTETS_MAX: usize = 63;
-/// Longest name of a Linux interface, in octets.
-const INTERFACE_OCTETS_MAX: usize = 15;
-/// What an alias cannot be called, because it means something else in its place.
+/// Maximum length of an ID or name, in bytes.
+const NAME_BYTES_MAX: usize = 63;
+/// Maximum length of a Linux interface name, in bytes.
+const INTERFACE_BYTES_MAX: usize = 15;
+/// Keywords of address fields, which cannot be alias names.
 const RESERVED: [&str; 2] = ["any", "self"];
 
 impl FirewallConfig {
-    /// Most rules, translations, aliases and schedules, of each.
+    /// Maximum number each of filter rules, NAT rules, aliases and schedules.
     pub const ITEMS_MAX: usize = 1_000;
 
-    /// The rules in the order in which the first that matches decides; what is switched off is left out.
+    /// Returns the enabled rules in first-match order.
     ///
     /// # Errors
-    /// Everything that is wrong, each with its path.
+    /// All validation errors, each with its path.
     pub fn plan(&self) -> Result<Firewall, Vec<FieldError>> {
-        let mut reader = Reader { config: self, errors: Vec::new() };
-        let firewall = reader.firewall();
-        if reader.errors.is_empty() { Ok(firewall) } else { Err(reader.errors) }
+        let mut planner = Planner { config: self, errors: Vec::new() };
+        let firewall = planner.firewall();
+        if planner.errors.is_empty() { Ok(firewall) } else { Err(planner.errors) }
     }
 
-    /// Everything that is wrong, also with regard to the pools.
+    /// Returns all validation errors, including conflicts with the pools' CGNAT.
     pub fn check(&self, pools: &[Pool]) -> Vec<FieldError> {
         match self.plan() {
-            Ok(firewall) => firewall.nat.iter().filter_map(|rule| idle(rule, pools)).collect(),
+            Ok(firewall) => {
+                firewall.nat.iter().filter_map(|rule| cgnat_conflict(rule, pools)).collect()
+            }
             Err(errors) => errors,
         }
     }
 }
 
-/// Items by priority, and by id among equals.
+/// Sorts items by priority, then by ID.
 pub(super) fn ordered<T>(items: &ById<T>, priority: impl Fn(&T) -> u32) -> Vec<(&String, &T)> {
     let mut all: Vec<_> = items.iter().collect();
     all.sort_by_key(|(_, item)| priority(item));
     all
 }
 
-/// A rule for sources that keep the port blocks of their pool whatever the rule says.
-fn idle(rule: &NatRule, pools: &[Pool]) -> Option<FieldError> {
+/// Reports a source NAT rule that would have no effect because a pool's CGNAT translates its sources.
+fn cgnat_conflict(rule: &NatRule, pools: &[Pool]) -> Option<FieldError> {
     if matches!(rule.translation, Translation::Destination(..)) {
         return None;
     }
@@ -63,18 +65,20 @@ fn idle(rule: &NatRule, pools: &[Pool]) -> Option<FieldError> {
         let network = ipnet::Ipv4Net::new(pool.gateway, pool.prefix_len);
         network.is_ok_and(|network| network.contains(source))
     })?;
-    let message = format!("pool {} translates these addresses by port blocks already", pool.name);
+    let message =
+        format!("these addresses are already translated by the CGNAT of pool {}", pool.name);
     Some(FieldError::new(format!("firewall.nat.{}.src_addr", rule.id), message))
 }
 
-struct Reader<'a> {
+/// Converts a configuration to rules and collects the errors.
+struct Planner<'a> {
     config: &'a FirewallConfig,
     errors: Vec<FieldError>,
 }
 
-impl Reader<'_> {
-    /// Takes the path unformatted: nothing is wrong with most values.
-    fn note<T>(&mut self, path: impl Display, result: Result<T, String>) -> Option<T> {
+impl Planner<'_> {
+    /// Records an error under `path`. The path is formatted only on failure, since most values are valid.
+    fn record<T>(&mut self, path: impl Display, result: Result<T, String>) -> Option<T> {
         let error = |message| self.errors.push(FieldError::new(path.to_string(), message));
         result.map_err(error).ok()
     }
@@ -91,19 +95,20 @@ impl Reader<'_> {
         }
         let mut schedules = BTreeMap::new();
         for (id, schedule) in &config.schedules {
-            let read = self.schedule(&format!("firewall.schedules.{id}"), schedule);
-            schedules.extend(read.filter(|_| schedule.enabled).map(|read| (id.as_str(), read)));
+            let parsed = self.schedule(&format!("firewall.schedules.{id}"), schedule);
+            schedules
+                .extend(parsed.filter(|_| schedule.enabled).map(|parsed| (id.as_str(), parsed)));
         }
         let mut rules = Vec::new();
-        let mut later = Vec::new();
+        let mut last_match = Vec::new();
         for (id, rule) in ordered(&config.rules, |rule| rule.priority) {
             let schedule = rule.schedule.as_deref().and_then(|id| schedules.get(id)).cloned();
-            let read = self.rule(id, rule).filter(|_| rule.enabled);
-            let read = read.map(|read| FilterRule { schedule, ..read });
-            if rule.quick { &mut rules } else { &mut later }.extend(read);
+            let parsed = self.rule(id, rule).filter(|_| rule.enabled);
+            let parsed = parsed.map(|parsed| FilterRule { schedule, ..parsed });
+            if rule.quick { &mut rules } else { &mut last_match }.extend(parsed);
         }
-        // The last of them decides, and any quick one goes before all of them.
-        rules.extend(later.into_iter().rev());
+        // Without `quick` the last match wins, so these rules follow the quick ones in reverse order.
+        rules.extend(last_match.into_iter().rev());
         let mut nat = Vec::new();
         for (id, rule) in ordered(&config.nat, |rule| rule.priority) {
             nat.extend(self.nat(id, rule).filter(|_| rule.enabled));
@@ -119,19 +124,19 @@ impl Reader<'_> {
 
     fn keys<'a>(
         &mut self,
-        what: &str,
+        section: &str,
         keys: impl ExactSizeIterator<Item = &'a String>,
-        fits: fn(&str) -> bool,
+        is_valid: fn(&str) -> bool,
     ) {
-        let path = format!("firewall.{what}");
+        let path = format!("firewall.{section}");
         let max = FirewallConfig::ITEMS_MAX;
         if keys.len() > max {
-            self.errors.push(FieldError::new(&path, format!("there are more than {max}")));
+            self.errors.push(FieldError::new(&path, format!("must have at most {max} entries")));
         }
-        for key in keys.filter(|key| !fits(key)) {
+        for key in keys.filter(|key| !is_valid(key)) {
             let message = format!(
-                "{key:?} is not 1 to {NAME_OCTETS_MAX} letters, digits, '-' and '_' (an alias begins with a letter \
-                 and is not called any or self)"
+                "{key:?} is not 1 to {NAME_BYTES_MAX} letters, digits, '-' and '_' (an alias name starts with a letter \
+                 and cannot be any or self)"
             );
             self.errors.push(FieldError::new(&path, message));
         }
@@ -145,11 +150,11 @@ impl Reader<'_> {
             match alias.alias_type {
                 AliasType::Host => {
                     let host = entry.parse::<IpAddr>().map(IpNet::from);
-                    let host = host.map_err(|_| format!("{entry:?} is no IP address"));
-                    networks.extend(self.note(&at, host));
+                    let host = host.map_err(|_| format!("{entry:?} is not an IP address"));
+                    networks.extend(self.record(&at, host));
                 }
-                AliasType::Network => networks.extend(self.note(&at, network(entry))),
-                AliasType::Port => ports.extend(self.note(&at, port_range(entry))),
+                AliasType::Network => networks.extend(self.record(&at, network(entry))),
+                AliasType::Port => ports.extend(self.record(&at, port_range(entry))),
                 AliasType::UrlTable => {}
             }
         }
@@ -160,9 +165,9 @@ impl Reader<'_> {
             AliasType::Host | AliasType::Network => Some(NamedSet::Networks(networks)),
             AliasType::Port => Some(NamedSet::Ports(ports)),
             AliasType::UrlTable => {
-                let why = "url_table is not provided: a gateway does not fetch its rules from the web; \
+                let why = "url_table is not supported: the gateway does not download rules from the web; \
                            put the entries into an alias of type network";
-                self.note(format_args!("{path}.alias_type"), Err(why.to_owned()))
+                self.record(format_args!("{path}.alias_type"), Err(why.to_owned()))
             }
         }
     }
@@ -174,35 +179,36 @@ impl Reader<'_> {
             some => some.split(',').try_fold([false; 7], |mut days, name| {
                 let name = name.trim();
                 let day = DAYS.iter().position(|day| day.eq_ignore_ascii_case(name));
-                let day = day.ok_or_else(|| format!("{name:?} is none of {}", DAYS.join(", ")))?;
+                let day =
+                    day.ok_or_else(|| format!("{name:?} is not one of {}", DAYS.join(", ")))?;
                 days[day] = true;
                 Ok(days)
             }),
         };
-        let ranges = self.note(format_args!("{path}.time_ranges"), ranges);
-        let days = self.note(format_args!("{path}.days_of_week"), days);
+        let ranges = self.record(format_args!("{path}.time_ranges"), ranges);
+        let days = self.record(format_args!("{path}.days_of_week"), days);
         Some(Schedule { days: days?, ranges: ranges? })
     }
 
     fn rule(&mut self, id: &str, rule: &RuleConfig) -> Option<FilterRule> {
         let path = format!("firewall.rules.{id}");
         let interface = rule.interface.as_deref().map(interface).transpose();
-        let interface = self.note(format_args!("{path}.interface"), interface);
-        let traffic = Words {
+        let interface = self.record(format_args!("{path}.interface"), interface);
+        let traffic = MatchText {
             family: match rule.ip_version {
                 IpVersion::Inet => Some(Family::V4),
                 IpVersion::Inet6 => Some(Family::V6),
                 IpVersion::Both => None,
             },
             protocol: rule.protocol,
-            source: (&rule.src_addr, rule.src_port.as_deref()),
-            destination: (&rule.dst_addr, rule.dst_port.as_deref()),
+            source: EndpointText { address: &rule.src_addr, ports: rule.src_port.as_deref() },
+            destination: EndpointText { address: &rule.dst_addr, ports: rule.dst_port.as_deref() },
         };
         let traffic = self.traffic(&path, &traffic)?;
         if traffic.destination.addresses == Addresses::Node && rule.direction == RuleDirection::Out
         {
-            let why = "what goes to the node itself never goes out";
-            self.note::<()>(format_args!("{path}.direction"), Err(why.to_owned()));
+            let why = "cannot be out for traffic to the node itself";
+            self.record::<()>(format_args!("{path}.direction"), Err(why.to_owned()));
         }
         Some(FilterRule {
             id: id.to_owned(),
@@ -223,26 +229,29 @@ impl Reader<'_> {
         })
     }
 
-    fn traffic(&mut self, path: &str, words: &Words<'_>) -> Option<Traffic> {
-        let protocol = protocol(words.protocol);
-        let mut places = Vec::new();
-        for (end, (address, ports)) in [("src", words.source), ("dst", words.destination)] {
+    fn traffic(&mut self, path: &str, criteria: &MatchText<'_>) -> Option<Traffic> {
+        let protocol = protocol(criteria.protocol);
+        let mut endpoints = Vec::new();
+        for (end, EndpointText { address, ports }) in
+            [("src", criteria.source), ("dst", criteria.destination)]
+        {
             let addresses = self.addresses(address, end == "dst");
-            let addresses = self.note(format_args!("{path}.{end}_addr"), addresses);
+            let addresses = self.record(format_args!("{path}.{end}_addr"), addresses);
             let at = format_args!("{path}.{end}_port");
-            let read = ports.map_or(Ok(Ports::Any), |text| self.ports(text));
-            let read = self.note(at, read);
+            let parsed = ports.map_or(Ok(Ports::Any), |text| self.ports(text));
+            let parsed = self.record(at, parsed);
             if ports.is_some() && !protocol.has_ports() {
                 let why = "ports need protocol tcp, udp or tcp/udp";
                 self.errors.push(FieldError::new(at.to_string(), why));
             }
-            places.push(addresses.zip(read).map(|(addresses, ports)| Place { addresses, ports }));
+            endpoints
+                .push(addresses.zip(parsed).map(|(addresses, ports)| Place { addresses, ports }));
         }
-        let destination = places.pop().flatten();
-        let (source, destination) = (places.pop().flatten()?, destination?);
-        let traffic = Traffic { family: words.family, protocol, source, destination };
-        if asks_for_both_versions(&traffic) {
-            let why = "nothing can match: it asks for IPv4 and IPv6 at once";
+        let destination = endpoints.pop().flatten();
+        let (source, destination) = (endpoints.pop().flatten()?, destination?);
+        let traffic = Traffic { family: criteria.family, protocol, source, destination };
+        if mixes_ip_versions(&traffic) {
+            let why = "nothing can match: the rule requires both IPv4 and IPv6";
             self.errors.push(FieldError::new(path, why));
         }
         Some(traffic)
@@ -250,13 +259,16 @@ impl Reader<'_> {
 
     fn addresses(&self, text: &str, is_destination: bool) -> Result<Addresses, String> {
         if let Some(code) = text.strip_prefix(PREFIX) {
-            let country = Country::read(code).ok_or_else(|| format!("{code:?} {NO_COUNTRY}"))?;
+            let country =
+                Country::read(code).ok_or_else(|| format!("{code:?} {INVALID_COUNTRY}"))?;
             return Ok(Addresses::Set(country.set()));
         }
         match (text, self.config.aliases.get(text).map(|alias| alias.alias_type)) {
             ("any", _) => Ok(Addresses::Any),
             ("self", _) if is_destination => Ok(Addresses::Node),
-            (_, Some(AliasType::Port)) => Err(format!("alias {text} holds ports")),
+            (_, Some(AliasType::Port)) => {
+                Err(format!("alias {text} contains ports, not addresses"))
+            }
             (_, Some(AliasType::Host | AliasType::Network | AliasType::UrlTable)) => {
                 Ok(Addresses::Set(text.to_owned()))
             }
@@ -268,7 +280,7 @@ impl Reader<'_> {
     fn ports(&self, text: &str) -> Result<Ports, String> {
         match self.config.aliases.get(text) {
             Some(alias) if alias.alias_type == AliasType::Port => Ok(Ports::Set(text.to_owned())),
-            Some(_) => Err(format!("alias {text} holds no ports")),
+            Some(_) => Err(format!("alias {text} contains addresses, not ports")),
             None if is_alias_name(text) => Err(format!("there is no alias {text}")),
             None => port_range(text).map(Ports::Range),
         }
@@ -276,23 +288,25 @@ impl Reader<'_> {
 
     fn nat(&mut self, id: &str, rule: &NatRuleConfig) -> Option<NatRule> {
         let path = format!("firewall.nat.{id}");
-        let interface = self.note(format_args!("{path}.interface"), interface(&rule.interface));
+        let interface = self.record(format_args!("{path}.interface"), interface(&rule.interface));
         let to = match rule.redirect_addr.as_deref() {
             None => Ok(None),
-            Some(text) => text.parse().map(Some).map_err(|_| format!("{text:?} is no IP address")),
+            Some(text) => {
+                text.parse().map(Some).map_err(|_| format!("{text:?} is not an IP address"))
+            }
         };
-        let to = self.note(format_args!("{path}.redirect_addr"), to)?;
+        let to = self.record(format_args!("{path}.redirect_addr"), to)?;
         let ports = rule.redirect_port.as_deref().map(port_range).transpose();
-        let ports = self.note(format_args!("{path}.redirect_port"), ports)?;
-        let words = Words {
+        let ports = self.record(format_args!("{path}.redirect_port"), ports)?;
+        let criteria = MatchText {
             family: to.map(Family::of),
             protocol: rule.protocol,
-            source: (&rule.src_addr, rule.src_port.as_deref()),
-            destination: (&rule.dst_addr, rule.dst_port.as_deref()),
+            source: EndpointText { address: &rule.src_addr, ports: rule.src_port.as_deref() },
+            destination: EndpointText { address: &rule.dst_addr, ports: rule.dst_port.as_deref() },
         };
-        let traffic = self.traffic(&path, &words)?;
+        let traffic = self.traffic(&path, &criteria)?;
         if traffic.destination.addresses == Addresses::Node {
-            let why = "self is for filter rules; give the address";
+            let why = "self is valid only in filter rules; use the address";
             self.errors.push(FieldError::new(format!("{path}.dst_addr"), why));
         }
         if ports.is_some() && !traffic.protocol.has_ports() {
@@ -309,16 +323,25 @@ impl Reader<'_> {
     }
 }
 
-/// What a rule says of packets, as it says it.
-struct Words<'a> {
+/// Unparsed match criteria of a rule.
+struct MatchText<'a> {
     family: Option<Family>,
     protocol: RuleProtocol,
-    source: (&'a str, Option<&'a str>),
-    destination: (&'a str, Option<&'a str>),
+    source: EndpointText<'a>,
+    destination: EndpointText<'a>,
 }
 
+/// Unparsed source or destination of a rule.
+#[derive(Clone, Copy)]
+struct EndpointText<'a> {
+    address: &'a str,
+    ports: Option<&'a str>,
+}
+
+/// Builds the translation of a NAT rule.
+///
 /// # Errors
-/// Which field is wrong, and why.
+/// The invalid field and the error message.
 fn translation(
     kind: NatType,
     to: Option<IpAddr>,
@@ -327,9 +350,10 @@ fn translation(
 ) -> Result<Translation, (&'static str, &'static str)> {
     let address = to.ok_or(("redirect_addr", "is missing"));
     let port = match ports {
-        Some(range) if range.first != range.last => {
-            Err(("redirect_port", "is one port here; leave it off to keep each port as it is"))
-        }
+        Some(range) if range.first != range.last => Err((
+            "redirect_port",
+            "must be a single port for dnat; omit it to leave ports unchanged",
+        )),
         other => Ok(other.map(|range| range.first)),
     };
     match kind {
@@ -337,32 +361,32 @@ fn translation(
         NatType::Dnat => Ok(Translation::Destination(address?, port?)),
         NatType::Masquerade if to.is_some() || ports.is_some() => Err((
             "redirect_addr",
-            "masquerade takes the address of the interface; use snat to give one",
+            "masquerade uses the interface's address; use snat to choose one",
         )),
         NatType::Masquerade => Ok(Translation::Masquerade),
         NatType::Binat => {
             let inside = match &traffic.source.addresses {
                 Addresses::Network(net) if net.prefix_len() == net.max_prefix_len() => net.addr(),
                 Addresses::Any | Addresses::Network(_) | Addresses::Set(_) | Addresses::Node => {
-                    return Err(("src_addr", "is one inner address for binat"));
+                    return Err(("src_addr", "must be a single inside address for binat"));
                 }
             };
             let has_ports = [&traffic.source, &traffic.destination].map(|p| p.ports != Ports::Any);
             if ports.is_some() || has_ports.contains(&true) {
-                return Err(("nat_type", "binat translates addresses and knows no ports"));
+                return Err(("nat_type", "binat translates addresses only and cannot have ports"));
             }
             Ok(Translation::OneToOne { inside, outside: address? })
         }
         NatType::Nat64 | NatType::Nat46 => Err((
             "nat_type",
-            "is not provided: nftables does not translate between IPv4 and IPv6; run a translator such as Jool \
-             beside the gateway",
+            "is not supported: nftables does not translate between IPv4 and IPv6; run a translator such as Jool \
+             next to the gateway",
         )),
     }
 }
 
-/// Whether its parts leave nothing that it could match.
-fn asks_for_both_versions(traffic: &Traffic) -> bool {
+/// Returns whether the criteria require both IPv4 and IPv6, so that nothing can match.
+fn mixes_ip_versions(traffic: &Traffic) -> bool {
     let of = |place: &Place| match &place.addresses {
         Addresses::Network(net) => Some(Family::of(net.addr())),
         Addresses::Any | Addresses::Set(_) | Addresses::Node => None,
@@ -382,8 +406,8 @@ fn asks_for_both_versions(traffic: &Traffic) -> bool {
     all.contains(&Some(Family::V4)) && all.contains(&Some(Family::V6))
 }
 
-fn protocol(words: RuleProtocol) -> Protocol {
-    match words {
+fn protocol(protocol: RuleProtocol) -> Protocol {
+    match protocol {
         RuleProtocol::Any => Protocol::Any,
         RuleProtocol::Tcp => Protocol::Tcp,
         RuleProtocol::Udp => Protocol::Udp,
@@ -398,7 +422,7 @@ fn protocol(words: RuleProtocol) -> Protocol {
 
 fn is_id(text: &str) -> bool {
     let plain = |b: u8| b.is_ascii_alphanumeric() || b == b'-' || b == b'_';
-    (1..=NAME_OCTETS_MAX).contains(&text.len()) && text.bytes().all(plain)
+    (1..=NAME_BYTES_MAX).contains(&text.len()) && text.bytes().all(plain)
 }
 
 fn is_alias_name(text: &str) -> bool {
@@ -412,7 +436,7 @@ fn interface(text: &str) -> Result<Interface, String> {
         "core" => Ok(Interface::Core),
         _ => match text.strip_prefix("port").and_then(|number| number.parse().ok()) {
             Some(number) => Ok(Interface::Port(PortId(number))),
-            None if (1..=INTERFACE_OCTETS_MAX).contains(&text.len()) && text.bytes().all(plain) => {
+            None if (1..=INTERFACE_BYTES_MAX).contains(&text.len()) && text.bytes().all(plain) => {
                 Ok(Interface::Named(text.to_owned()))
             }
             None => Err(format!("{text:?} is not access, core, port1 or the name of an interface")),
@@ -423,7 +447,7 @@ fn interface(text: &str) -> Result<Interface, String> {
 fn network(text: &str) -> Result<IpNet, String> {
     let net = text.parse::<IpAddr>().map(IpNet::from).or_else(|_| text.parse::<IpNet>());
     net.ok().filter(|net| net.trunc() == *net).ok_or_else(|| {
-        format!("{text:?} is no address and no network such as 192.0.2.0/24, host bits zero")
+        format!("{text:?} is not an address or a network with zero host bits, such as 192.0.2.0/24")
     })
 }
 
@@ -432,11 +456,11 @@ pub(crate) fn port_range(text: &str) -> Result<PortRange, String> {
     let port = |text: &str| text.trim().parse::<u16>().ok().filter(|port| *port > 0);
     match (port(first), port(last)) {
         (Some(first), Some(last)) if first <= last => Ok(PortRange { first, last }),
-        _ => Err(format!("{text:?} is no port and no range such as 8000-8100")),
+        _ => Err(format!("{text:?} is not a port or a range such as 8000-8100")),
     }
 }
 
-/// Minutes since midnight of `08:00-17:00`.
+/// Parses a range such as `08:00-17:00` into minutes since midnight.
 fn time_range(text: &str) -> Result<(u16, u16), String> {
     let minutes = |text: &str| {
         let (hours, minutes) = text.trim().split_once(':')?;
@@ -444,10 +468,10 @@ fn time_range(text: &str) -> Result<(u16, u16), String> {
         (minutes < 60 && hours <= 24 && hours * 60 + minutes <= 24 * 60)
             .then(|| hours * 60 + minutes)
     };
-    let range = text.split_once('-').and_then(|(begin, end)| minutes(begin).zip(minutes(end)));
+    let range = text.split_once('-').and_then(|(create, end)| minutes(create).zip(minutes(end)));
     range
-        .filter(|(begin, end)| begin != end && *begin < 24 * 60)
-        .ok_or_else(|| format!("{text:?} is no range such as 08:00-17:00"))
+        .filter(|(create, end)| create != end && *create < 24 * 60)
+        .ok_or_else(|| format!("{text:?} is not a time range such as 08:00-17:00"))
 }
 
 #[cfg(test)]

@@ -1,4 +1,4 @@
-//! The items of the packet filter as single resources, in the words of AiFw.
+//! Firewall rules, aliases and schedules as individual resources in the AiFw dialect.
 
 use super::plan::ordered;
 use super::{ById, FirewallConfig, PRIORITY_DEFAULT};
@@ -7,53 +7,53 @@ use model::UnixMs;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-/// A kind of item that requests make, change and remove one by one.
+/// A type of firewall item that the API creates, updates and deletes individually.
 pub trait Item: Clone + PartialEq + Sized + Send + Sync + 'static {
-    /// What a request says of it.
+    /// Body of a create or update request.
     type Request: Clone + Send + Sync + 'static;
-    /// How an answer shows it.
+    /// Representation in responses.
     type View: Send + 'static;
-    /// What it is called in messages.
+    /// Name of the item type in messages.
     const WHAT: &'static str;
 
-    /// All of its kind.
+    /// Returns all items of this type.
     fn all(config: &FirewallConfig) -> &ById<Self>;
-    /// The same, to change them.
+    /// Returns all items of this type, mutably.
     fn all_mut(config: &mut FirewallConfig) -> &mut ById<Self>;
-    /// A new one that only has what cannot be left off.
+    /// Creates an item from the request's required fields, with defaults for the rest.
     ///
     /// # Errors
-    /// [`ApiError::Invalid`] when the request lacks that.
-    fn begin(request: &Self::Request) -> Result<Self, ApiError>;
-    /// Takes over what a request says, and keeps the rest.
+    /// [`ApiError::Invalid`] if a required field is missing.
+    fn create(request: &Self::Request) -> Result<Self, ApiError>;
+    /// Applies the fields present in the request and keeps the rest.
     ///
     /// # Errors
-    /// [`ApiError::Invalid`].
-    fn take(&mut self, request: Self::Request) -> Result<(), ApiError>;
-    /// As an answer shows it.
+    /// [`ApiError::Invalid`] if the fields contradict each other.
+    fn apply(&mut self, request: Self::Request) -> Result<(), ApiError>;
+    /// Returns the item's representation in responses.
     fn view(&self, id: &str) -> Self::View;
-    /// Its place among its kind, where there is an order.
+    /// Returns the item's priority; 0 for unordered types.
     fn priority(&self) -> u32 {
         0
     }
-    /// The same, to change it.
+    /// Returns the priority mutably; `None` for unordered types.
     fn priority_mut(&mut self) -> Option<&mut u32> {
         None
     }
-    /// The id that the request asks for.
-    fn wanted_id(_request: &Self::Request) -> Option<&str> {
+    /// Returns the ID that the request specifies, if any.
+    fn requested_id(_request: &Self::Request) -> Option<&str> {
         None
     }
 }
 
 impl FirewallConfig {
-    /// All items of a kind, in the order of their evaluation.
+    /// Returns all items of a type in evaluation order.
     #[must_use]
     pub fn items<I: Item>(&self) -> Vec<I::View> {
         ordered(I::all(self), I::priority).into_iter().map(|(id, item)| item.view(id)).collect()
     }
 
-    /// One item.
+    /// Returns one item.
     ///
     /// # Errors
     /// [`ApiError::NotFound`].
@@ -61,37 +61,37 @@ impl FirewallConfig {
         I::all(self).get(id).map(|item| item.view(id)).ok_or_else(|| unknown::<I>(id))
     }
 
-    /// Adds an item under a new id of [`item_id`], or under the one that it asks for. What is there already, the
-    /// same, is a repetition.
+    /// Adds an item under `id` (from [`item_id`]), or under the ID that the request specifies. If an identical item
+    /// already exists, the request is a retry and that item is returned.
     ///
     /// # Errors
-    /// [`ApiError::Invalid`], and [`ApiError::Conflict`] when another has the id.
+    /// [`ApiError::Invalid`], or [`ApiError::Conflict`] if a different item has the ID.
     pub fn add_item<I: Item>(
         &mut self,
         id: &str,
         request: I::Request,
     ) -> Result<I::View, ApiError> {
-        let id = I::wanted_id(&request).unwrap_or(id).to_owned();
-        let mut item = I::begin(&request)?;
+        let id = I::requested_id(&request).unwrap_or(id).to_owned();
+        let mut item = I::create(&request)?;
         let all = I::all_mut(self);
         if let Some(priority) = item.priority_mut() {
-            // After all others, unless the request says where.
+            // Last, unless the request sets a priority.
             *priority = all.values().map(I::priority).max().unwrap_or(0).max(PRIORITY_DEFAULT);
         }
-        item.take(request)?;
-        let known = all.iter().find(|(known, _)| **known == id || is_repetition(known, &id));
-        match known {
+        item.apply(request)?;
+        let existing = all.iter().find(|(existing, _)| **existing == id || is_retry(existing, &id));
+        match existing {
             None => {
                 let view = item.view(&id);
                 all.insert(id, item);
                 Ok(view)
             }
-            Some((known, there)) if *there == item => Ok(there.view(known)),
-            Some(_) => Err(ApiError::conflict(format!("{} {id} is there already", I::WHAT))),
+            Some((existing, stored)) if *stored == item => Ok(stored.view(existing)),
+            Some(_) => Err(ApiError::conflict(format!("{} {id} already exists", I::WHAT))),
         }
     }
 
-    /// Changes what the request names and keeps the rest.
+    /// Updates the fields present in the request and keeps the rest.
     ///
     /// # Errors
     /// [`ApiError::NotFound`] and [`ApiError::Invalid`].
@@ -100,16 +100,16 @@ impl FirewallConfig {
         id: &str,
         request: I::Request,
     ) -> Result<I::View, ApiError> {
-        if I::wanted_id(&request).is_some_and(|wanted| wanted != id) {
-            let why = "is the id and stays; make a new one and remove this one";
+        if I::requested_id(&request).is_some_and(|wanted| wanted != id) {
+            let why = "is the ID and cannot change; create a new item and remove this one";
             return Err(ApiError::invalid("name", why));
         }
         let item = I::all_mut(self).get_mut(id).ok_or_else(|| unknown::<I>(id))?;
-        item.take(request)?;
+        item.apply(request)?;
         Ok(item.view(id))
     }
 
-    /// Changes all items of a kind.
+    /// Applies `change` to every item of a type.
     pub fn change_all<I: Item>(&mut self, mut change: impl FnMut(&mut I)) {
         let all = I::all_mut(self);
         for (id, mut item) in all.clone() {
@@ -126,16 +126,19 @@ impl FirewallConfig {
         I::all_mut(self).remove(id).map(drop).ok_or_else(|| unknown::<I>(id))
     }
 
-    /// Gives filter rules or translations the order of the list, which has each of them once.
+    /// Reorders filter or NAT rules to match a list of IDs.
     ///
     /// # Errors
-    /// [`ApiError::Invalid`] for any other list.
+    /// [`ApiError::Invalid`] unless the list contains each rule exactly once.
     pub fn reorder<I: Item>(&mut self, order: &RuleOrder) -> Result<(), ApiError> {
         let (field, ids) = match (&order.rule_ids, &order.order) {
             (Some(ids), None) => ("rule_ids", ids),
             (None, Some(ids)) => ("order", ids),
             (Some(_), Some(_)) | (None, None) => {
-                return Err(ApiError::invalid("rule_ids", "give rule_ids or order, one of both"));
+                return Err(ApiError::invalid(
+                    "rule_ids",
+                    "give exactly one of rule_ids and order",
+                ));
             }
         };
         let all = I::all_mut(self);
@@ -145,36 +148,36 @@ impl FirewallConfig {
             let why = format!("must name each {} exactly once; there are {}", I::WHAT, all.len());
             return Err(ApiError::invalid(field, why));
         }
-        // Room for a rule between two others.
+        // Steps of 10 leave room to insert rules.
         for (priority, id) in (1..).map(|n: u32| n * 10).zip(ids) {
-            if let Some(place) = all.get_mut(id).and_then(I::priority_mut) {
-                *place = priority;
+            if let Some(target) = all.get_mut(id).and_then(I::priority_mut) {
+                *target = priority;
             }
         }
         Ok(())
     }
 }
 
-/// A new order of rules. AiFw's documentation and its programs name the list differently.
+/// A new rule order. The list has two names because AiFw's documentation and its clients differ.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct RuleOrder {
-    /// Ids of all rules, the first to be evaluated first.
+    /// IDs of all rules in evaluation order.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub rule_ids: Option<Vec<String>>,
-    /// The same under another name.
+    /// Alias of `rule_ids`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub order: Option<Vec<String>>,
 }
 
-/// Whether a rule is in force.
+/// Status of a rule.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "lowercase")]
 pub enum RuleStatus {
-    /// It is.
+    /// The rule is enabled.
     #[default]
     Active,
-    /// It is kept and does nothing.
+    /// The rule is stored but has no effect.
     Disabled,
 }
 
@@ -184,21 +187,22 @@ impl RuleStatus {
     }
 }
 
-/// Puts what a request says in the place of what is there.
-pub(super) fn replace<T>(place: &mut T, given: Option<T>) {
+/// Overwrites `target` if the request has a value.
+pub(super) fn replace<T>(target: &mut T, given: Option<T>) {
     if let Some(given) = given {
-        *place = given;
+        *target = given;
     }
 }
 
-/// The same for what may be absent, which an empty text says.
-pub(super) fn replace_text(place: &mut Option<String>, given: Option<String>) {
+/// Like [`replace`] for an optional field; an empty string clears it.
+pub(super) fn replace_text(target: &mut Option<String>, given: Option<String>) {
     if let Some(given) = given {
-        *place = Some(given).filter(|text| !text.is_empty());
+        *target = Some(given).filter(|text| !text.is_empty());
     }
 }
 
-/// A port or range as one text, or as two numbers; `field` is what they begin with.
+/// Returns a port or range given either as text or as start and end numbers. `field` is the common prefix of the field
+/// names.
 pub(super) fn ports(
     field: &str,
     text: Option<String>,
@@ -218,8 +222,8 @@ pub(super) fn ports(
     }
 }
 
-/// What a request says in one of its two forms: fields of its own, or an object in their place.
-pub(super) fn one_form<T: Clone + Default + PartialEq>(
+/// Returns a value that a request gives either as flat fields or as a nested object, but not both.
+pub(super) fn flat_or_nested<T: Clone + Default + PartialEq>(
     field: &str,
     flat: T,
     nested: Option<&T>,
@@ -228,7 +232,7 @@ pub(super) fn one_form<T: Clone + Default + PartialEq>(
         None => Ok(flat),
         Some(nested) if flat == T::default() => Ok(nested.clone()),
         Some(_) => {
-            let why = "stands for the fields beside it: give one form or the other";
+            let why = "conflicts with the flat fields: use one form or the other";
             Err(ApiError::invalid(field, why))
         }
     }
@@ -238,17 +242,16 @@ fn unknown<I: Item>(id: &str) -> ApiError {
     ApiError::not_found(format!("{} {id}", I::WHAT))
 }
 
-/// Where the octets that are not of the time begin in an id of [`item_id`], and how long it is.
-const ID_RANDOM_AT: usize = 14;
-const ID_OCTETS: usize = 36;
+/// Offset of the random part in an ID from [`item_id`], and the ID's length.
+const ID_RANDOM_OFFSET: usize = 14;
+const ID_BYTES: usize = 36;
 
-/// An id for a new item: a UUID of version 7 (RFC 9562 §5.7), so that items of one priority stand in the order
-/// in which they were made.
+/// Generates an item ID: a version 7 UUID (RFC 9562 §5.7), so that items of equal priority sort by creation time.
 #[must_use]
 pub fn item_id(at: UnixMs, random: &[u8; 32]) -> String {
     let ms = at.0 & 0xffff_ffff_ffff;
     let word = |from: usize| {
-        random.iter().skip(from).take(8).fold(0_u64, |word, octet| word << 8 | u64::from(*octet))
+        random.iter().skip(from).apply(8).fold(0_u64, |word, byte| word << 8 | u64::from(*byte))
     };
     let (first, second) = (word(0), word(8));
     format!(
@@ -261,16 +264,17 @@ pub fn item_id(at: UnixMs, random: &[u8; 32]) -> String {
     )
 }
 
-/// Whether two generated ids come from the same octets, as those of a repeated request do.
-fn is_repetition(known: &str, id: &str) -> bool {
-    let random = id.get(ID_RANDOM_AT..).filter(|_| id.len() == ID_OCTETS);
-    random.is_some_and(|random| known.len() == ID_OCTETS && known.ends_with(random))
+/// Returns whether two generated IDs have the same random part, as those of a retried request do.
+fn is_retry(existing: &str, id: &str) -> bool {
+    let random = id.get(ID_RANDOM_OFFSET..).filter(|_| id.len() == ID_BYTES);
+    random.is_some_and(|random| existing.len() == ID_BYTES && existing.ends_with(random))
 }
 
-/// When an item with such an id was made, in seconds since 1970.
+/// Returns the creation time (Unix seconds) encoded in a generated ID.
 pub(super) fn created_at(id: &str) -> Option<u64> {
-    let is_ours = id.len() == ID_OCTETS && id.get(ID_RANDOM_AT..=ID_RANDOM_AT) == Some("7");
-    let time = id.get(..8).zip(id.get(9..13)).filter(|_| is_ours)?;
+    let is_generated =
+        id.len() == ID_BYTES && id.get(ID_RANDOM_OFFSET..=ID_RANDOM_OFFSET) == Some("7");
+    let time = id.get(..8).zip(id.get(9..13)).filter(|_| is_generated)?;
     let ms = u64::from_str_radix(&format!("{}{}", time.0, time.1), 16).ok()?;
     Some(UnixMs(ms).as_secs())
 }
@@ -282,30 +286,30 @@ mod tests {
     use serde_json::json;
 
     fn request(value: serde_json::Value) -> RuleRequest {
-        serde_json::from_value(value).expect("is a request")
+        serde_json::from_value(value).expect("valid request")
     }
 
-    fn id(ms: u64, octet: u8) -> String {
-        item_id(UnixMs(ms), &[octet; 32])
+    fn id(ms: u64, byte: u8) -> String {
+        item_id(UnixMs(ms), &[byte; 32])
     }
 
     #[test]
-    fn an_id_tells_when_it_was_made_and_whose_repetition_it_is() {
+    fn an_id_encodes_its_creation_time_and_identifies_retries() {
         let first = id(1_700_000_000_123, 0xab);
         assert_eq!(first, "018bcfe5-687b-7bab-abab-abababababab");
         assert_eq!(created_at(&first), Some(1_700_000_000));
         assert_eq!(created_at("office-hours"), None);
-        assert!(id(1_700_000_000_124, 1) > first, "a later one comes later");
-        assert!(is_repetition(&first, &id(5, 0xab)) && !is_repetition(&first, &id(5, 0xac)));
-        assert!(!is_repetition("a", "b"));
+        assert!(id(1_700_000_000_124, 1) > first, "IDs sort by time");
+        assert!(is_retry(&first, &id(5, 0xab)) && !is_retry(&first, &id(5, 0xac)));
+        assert!(!is_retry("a", "b"));
     }
 
     #[test]
-    fn a_new_rule_comes_last_and_a_repeated_request_makes_no_other() {
+    fn a_new_rule_goes_last_and_a_retry_adds_no_duplicate() {
         let mut config = FirewallConfig::default();
-        for (octet, priority) in [(9, Some(300)), (8, None), (1, None)] {
+        for (byte, priority) in [(9, Some(300)), (8, None), (1, None)] {
             let rule = RuleRequest { priority, ..request(json!({ "action": "pass" })) };
-            config.add_item::<RuleConfig>(&id(u64::from(10 - octet) << 20, octet), rule).unwrap();
+            config.add_item::<RuleConfig>(&id(u64::from(10 - byte) << 20, byte), rule).unwrap();
         }
         let ids = |config: &FirewallConfig| -> Vec<String> {
             config.items::<RuleConfig>().into_iter().map(|rule| rule.id).collect()
@@ -313,8 +317,8 @@ mod tests {
         let before = ids(&config);
         assert_eq!(before, [id(1 << 20, 9), id(2 << 20, 8), id(9 << 20, 1)]);
         let again = request(json!({ "action": "pass" }));
-        let known = config.add_item::<RuleConfig>(&id(99 << 20, 1), again).unwrap();
-        assert_eq!((known.id, ids(&config)), (before[2].clone(), before.clone()));
+        let existing = config.add_item::<RuleConfig>(&id(99 << 20, 1), again).unwrap();
+        assert_eq!((existing.id, ids(&config)), (before[2].clone(), before.clone()));
 
         let mut order = before.clone();
         order.reverse();
@@ -328,7 +332,7 @@ mod tests {
     }
 
     #[test]
-    fn both_forms_of_a_rule_say_the_same_and_a_change_keeps_the_rest() {
+    fn flat_and_nested_forms_are_equivalent_and_updates_are_partial() {
         let nested = json!({ "action": "block", "protocol": "tcp", "rule_match": {
             "src_addr": "192.0.2.0/24", "dst_port": "8000-8100"
         } });
@@ -349,13 +353,13 @@ mod tests {
     }
 
     #[test]
-    fn an_alias_is_known_by_its_name_and_is_renamed_with_its_rules() {
-        let request = |value| serde_json::from_value(value).expect("is a request");
+    fn an_alias_is_keyed_by_name_and_renaming_updates_its_rules() {
+        let request = |value| serde_json::from_value(value).expect("valid request");
         let mut config = FirewallConfig::default();
         let office = json!({ "name": "office", "alias_type": "host", "entries": ["192.0.2.1"] });
-        let made = config.add_item::<AliasConfig>("unused", request(office.clone())).unwrap();
-        assert_eq!(made.id, "office");
-        assert_eq!(config.add_item::<AliasConfig>("unused", request(office)), Ok(made));
+        let created = config.add_item::<AliasConfig>("unused", request(office.clone())).unwrap();
+        assert_eq!(created.id, "office");
+        assert_eq!(config.add_item::<AliasConfig>("unused", request(office)), Ok(created));
         let other = json!({ "name": "office", "alias_type": "port" });
         let refused = config.add_item::<AliasConfig>("unused", request(other));
         assert!(matches!(refused, Err(ApiError::Conflict { .. })), "{refused:?}");
@@ -363,7 +367,7 @@ mod tests {
         assert!(matches!(renamed, Err(ApiError::Invalid { .. })), "{renamed:?}");
 
         let rule = json!({ "action": "pass", "src_addr": "office", "dst_addr": "offices" });
-        let rule: RuleRequest = serde_json::from_value(rule).expect("is a request");
+        let rule: RuleRequest = serde_json::from_value(rule).expect("valid request");
         config.add_item::<RuleConfig>("a", rule).unwrap();
         assert!(config.rename_alias("office", "office").is_err());
         config.rename_alias("office", "home").unwrap();

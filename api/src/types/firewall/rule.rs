@@ -1,4 +1,6 @@
-use super::resource::{Item, RuleStatus, created_at, one_form, ports, replace, replace_text};
+//! Filter rules as API resources.
+
+use super::resource::{Item, RuleStatus, created_at, flat_or_nested, ports, replace, replace_text};
 use super::{ById, FirewallConfig, IpVersion, RuleAction, RuleConfig, RuleDirection, RuleProtocol};
 use crate::error::ApiError;
 use serde::{Deserialize, Serialize};
@@ -7,76 +9,76 @@ use utoipa::ToSchema;
 /// A filter rule.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Rule {
-    /// Its id.
+    /// Unique ID.
     pub id: String,
-    /// Rules with a lower one come first, and among equals the older ones.
+    /// Evaluation order; lower values come first, then older rules.
     pub priority: u32,
-    /// What becomes of a packet.
+    /// Action for matching packets.
     pub action: RuleAction,
-    /// On which side of the interface the packet is seen.
+    /// Direction of the packet relative to the interface.
     pub direction: RuleDirection,
-    /// `access`, `port1`, `core` or a Linux interface; any when absent.
+    /// `access`, `port1`, `core` or a Linux interface; any if absent.
     pub interface: Option<String>,
     /// IP version.
     pub ip_version: IpVersion,
-    /// What the packet carries.
+    /// IP protocol.
     pub protocol: RuleProtocol,
-    /// Where it comes from and where it goes.
+    /// Source and destination.
     pub rule_match: RuleMatch,
-    /// What is remembered of a flow.
+    /// State tracking.
     pub state_options: StateOptions,
-    /// Whether it logs what it matches.
+    /// Whether matching packets are logged.
     pub log: bool,
-    /// Whether it decides at once.
+    /// Whether a match stops evaluation.
     pub quick: bool,
-    /// Words about it.
+    /// Free-text description.
     pub label: String,
-    /// The schedule by which it is in force.
+    /// Schedule during which the rule applies.
     pub schedule_id: Option<String>,
-    /// Whether it is in force.
+    /// Rule status.
     pub status: RuleStatus,
-    /// When it was made, in seconds since 1970; absent for an id that an operator chose.
+    /// Creation time (Unix seconds); absent if an operator chose the ID.
     pub created_at: Option<u64>,
 }
 
-/// Both ends of what a rule matches.
+/// Source and destination that a rule matches.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct RuleMatch {
-    /// `any`, an address, a network, or an alias.
+    /// Source: `any`, an address, a network or an alias.
     pub src_addr: String,
-    /// A port, a range, or an alias; any when absent.
+    /// Source port, range or alias; any if absent.
     pub src_port: Option<String>,
-    /// As `src_addr`, or `self` for the node itself.
+    /// Destination, like `src_addr`, or `self` for the node itself.
     pub dst_addr: String,
-    /// As `src_port`.
+    /// Destination port, range or alias; any if absent.
     pub dst_port: Option<String>,
 }
 
-/// What a rule remembers of a flow.
+/// State tracking options of a rule.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct StateOptions {
     /// `keep_state` for rules that pass, `none` for the others.
     pub tracking: StateTracking,
 }
 
-/// Whether answers pass with the flow that they belong to.
+/// State tracking mode.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum StateTracking {
-    /// They do.
+    /// Replies to an accepted flow are accepted too.
     KeepState,
-    /// There are none.
+    /// No state is kept.
     None,
 }
 
-/// A new filter rule, or what is to change of one. What is left off stays, or is the default.
+/// Creates or updates a filter rule. Absent fields are unchanged or take their defaults.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct RuleRequest {
-    /// What becomes of a packet; a new rule needs it.
+    /// Action for matching packets; required on creation.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub action: Option<RuleAction>,
-    /// On which side of the interface the packet is seen.
+    /// Direction of the packet relative to the interface.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub direction: Option<RuleDirection>,
     /// `access`, `port1`, `core` or a Linux interface; empty for any.
@@ -85,80 +87,80 @@ pub struct RuleRequest {
     /// IP version.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub ip_version: Option<IpVersion>,
-    /// What the packet carries.
+    /// IP protocol.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub protocol: Option<RuleProtocol>,
-    /// Both ends, instead of the eight fields below.
+    /// Source and destination; an alternative to the eight `src_*` and `dst_*` fields.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub rule_match: Option<RuleMatchRequest>,
-    /// `any`, an address, a network, or an alias.
+    /// Source: `any`, an address, a network or an alias.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub src_addr: Option<String>,
-    /// A port, a range, or an alias; empty for any.
+    /// Source port, range or alias; empty for any.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub src_port: Option<String>,
-    /// Instead of `src_port`: the lowest.
+    /// First source port; an alternative to `src_port`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub src_port_start: Option<u16>,
-    /// The highest, if there is more than one.
+    /// Last source port of a range.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub src_port_end: Option<u16>,
-    /// As `src_addr`, or `self` for the node itself.
+    /// Destination, like `src_addr`, or `self` for the node itself.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub dst_addr: Option<String>,
-    /// As `src_port`.
+    /// Destination port, range or alias; empty for any.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub dst_port: Option<String>,
-    /// As `src_port_start`.
+    /// First destination port; an alternative to `dst_port`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub dst_port_start: Option<u16>,
-    /// As `src_port_end`.
+    /// Last destination port of a range.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub dst_port_end: Option<u16>,
-    /// Rules with a lower one come first; a new rule comes last.
+    /// Evaluation order; lower values come first. A new rule goes last by default.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub priority: Option<u32>,
-    /// Log what it matches.
+    /// Log matching packets.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub log: Option<bool>,
-    /// Decide at once.
+    /// Stop evaluation on a match.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub quick: Option<bool>,
-    /// Words about it.
+    /// Free-text description.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub label: Option<String>,
-    /// Says nothing new: a rule that passes keeps state, and one that blocks has none to keep.
+    /// Accepted for compatibility: pass rules always keep state and block rules never do.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub state_tracking: Option<StateTracking>,
-    /// Whether it is in force.
+    /// Rule status.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub status: Option<RuleStatus>,
-    /// The schedule by which it is in force; empty for always.
+    /// Schedule during which the rule applies; empty for always.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub schedule_id: Option<String>,
 }
 
-/// Both ends of what a rule matches.
+/// Source and destination that a rule matches.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct RuleMatchRequest {
-    /// `any`, an address, a network, or an alias.
+    /// Source: `any`, an address, a network or an alias.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub src_addr: Option<String>,
-    /// A port, a range, or an alias; empty for any.
+    /// Source port, range or alias; empty for any.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub src_port: Option<String>,
-    /// As `src_addr`, or `self` for the node itself.
+    /// Destination, like `src_addr`, or `self` for the node itself.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub dst_addr: Option<String>,
-    /// As `src_port`.
+    /// Destination port, range or alias; empty for any.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub dst_port: Option<String>,
 }
 
 impl RuleRequest {
-    /// Both ends, from whichever form.
-    fn ends(&self) -> Result<RuleMatchRequest, ApiError> {
+    /// Returns the source and destination from the flat or the nested fields.
+    fn endpoints(&self) -> Result<RuleMatchRequest, ApiError> {
         let flat = self.clone();
         let flat = RuleMatchRequest {
             src_addr: flat.src_addr,
@@ -166,7 +168,7 @@ impl RuleRequest {
             dst_addr: flat.dst_addr,
             dst_port: ports("dst_port", flat.dst_port, self.dst_port_start, self.dst_port_end)?,
         };
-        one_form("rule_match", flat, self.rule_match.as_ref())
+        flat_or_nested("rule_match", flat, self.rule_match.as_ref())
     }
 }
 
@@ -183,27 +185,27 @@ impl Item for RuleConfig {
         &mut config.rules
     }
 
-    fn begin(request: &RuleRequest) -> Result<Self, ApiError> {
+    fn create(request: &RuleRequest) -> Result<Self, ApiError> {
         let action = request.action.ok_or_else(|| ApiError::invalid("action", "is missing"))?;
         Ok(Self::new(action))
     }
 
-    fn take(&mut self, request: RuleRequest) -> Result<(), ApiError> {
-        let ends = request.ends()?;
+    fn apply(&mut self, request: RuleRequest) -> Result<(), ApiError> {
+        let endpoints = request.endpoints()?;
         replace(&mut self.action, request.action);
         let passes = self.action == RuleAction::Pass;
         if passes && request.state_tracking == Some(StateTracking::None) {
-            let why = "is keep_state for a rule that passes: its answers pass too";
+            let why = "must be keep_state for a pass rule: replies are always accepted";
             return Err(ApiError::invalid("state_tracking", why));
         }
         replace(&mut self.direction, request.direction);
         replace_text(&mut self.interface, request.interface);
         replace(&mut self.ip_version, request.ip_version);
         replace(&mut self.protocol, request.protocol);
-        replace(&mut self.src_addr, ends.src_addr);
-        replace_text(&mut self.src_port, ends.src_port);
-        replace(&mut self.dst_addr, ends.dst_addr);
-        replace_text(&mut self.dst_port, ends.dst_port);
+        replace(&mut self.src_addr, endpoints.src_addr);
+        replace_text(&mut self.src_port, endpoints.src_port);
+        replace(&mut self.dst_addr, endpoints.dst_addr);
+        replace_text(&mut self.dst_port, endpoints.dst_port);
         replace(&mut self.priority, request.priority);
         replace(&mut self.log, request.log);
         replace(&mut self.quick, request.quick);

@@ -1,3 +1,5 @@
+//! Validation of groups, pools and subscribers, and their conversion to domain types.
+
 use super::{GroupInit, InitRequest, NatInit, PoolInit, RateInit, SubscriberInit};
 use crate::types::config::typed;
 use crate::types::{AdminInit, Configuration, FieldError};
@@ -9,35 +11,35 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
 use std::str::FromStr;
 
-/// Most groups of a cluster; each needs a virtual router id of its own.
+/// Maximum number of groups in a cluster; each needs its own VRID.
 const GROUPS_MAX: usize = 64;
-/// Most pools that one request may bring.
+/// Maximum number of pools in one request.
 const POOLS_MAX: usize = 256;
-/// Most subscribers that one request may bring.
+/// Maximum number of subscribers in one request.
 const SUBSCRIBERS_MAX: usize = 100_000;
-/// Most errors that one answer lists.
+/// Maximum number of errors in one response.
 pub(in crate::types) const ERRORS_MAX: usize = 100;
-/// The longest name of a cluster, group, pool or node, in octets.
-const NAME_OCTETS_MAX: usize = 63;
-/// The longest AC-Name, in octets.
-const AC_NAME_OCTETS_MAX: usize = 64;
-/// The longest user name, in octets: what a RADIUS attribute can carry (RFC 2865 §5).
-const USERNAME_OCTETS_MAX: usize = 253;
-/// The longest subscriber password, in octets: PAP counts them in one octet (RFC 1334 §2.2.1).
-const SECRET_OCTETS_MAX: usize = 255;
-/// The shortest and longest password of an API user, in characters.
+/// Maximum length of a cluster, group, pool or node name, in bytes.
+const NAME_BYTES_MAX: usize = 63;
+/// Maximum length of the AC-Name, in bytes.
+const AC_NAME_BYTES_MAX: usize = 64;
+/// Maximum length of a username, in bytes: the capacity of a RADIUS attribute (RFC 2865 §5).
+const USERNAME_BYTES_MAX: usize = 253;
+/// Maximum length of a subscriber password, in bytes: PAP has a one-octet length field (RFC 1334 §2.2.1).
+const SECRET_BYTES_MAX: usize = 255;
+/// Allowed length of an API user's password, in characters.
 const ADMIN_PASSWORD_CHARS: std::ops::RangeInclusive<usize> = 8..=128;
-/// DNS servers of a pool; a DHCP option of them stays small.
+/// Maximum number of DNS servers per pool, to keep the DHCP option small.
 const DNS_MAX: usize = 4;
 /// Lease times that are accepted, in seconds.
 const LEASE_S: std::ops::RangeInclusive<u32> = 10..=2_592_000;
 /// Port block sizes that are accepted.
 const PORTS_PER_BLOCK: std::ops::RangeInclusive<u32> = 16..=32_768;
 
-/// An [`InitRequest`] that was found to be right, in the types of the domain.
+/// A validated [`InitRequest`], in domain types.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct InitPlan {
-    /// A name for people.
+    /// Display name of the cluster.
     pub cluster_name: String,
     /// The first API user.
     pub admin: AdminInit,
@@ -45,40 +47,40 @@ pub struct InitPlan {
     pub groups: Vec<GroupPlan>,
     /// Pools; their `group` is the number given above.
     pub pools: Vec<Pool>,
-    /// Users that are checked without RADIUS.
+    /// Local users, authenticated without RADIUS.
     pub subscribers: Vec<Subscriber>,
     /// The whole configuration, if it was given.
     pub config: Option<Value>,
 }
 
-/// A group whose preferred nodes are still names: the nodes join later.
+/// A validated group. Its preferred nodes are names, not IDs, because they join later.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct GroupPlan {
-    /// Its number.
+    /// Group ID.
     pub id: GroupId,
-    /// Its name.
+    /// Name.
     pub name: String,
-    /// Virtual router id.
+    /// Virtual router ID (VRID).
     pub vrid: u8,
-    /// The address on the core network that moves with the group.
+    /// Virtual IP address on the core network.
     pub core_address: Ipv4Addr,
     /// Network prefix length of `core_address`.
     pub core_prefix_len: u8,
-    /// Names of the nodes that should own it, best first.
+    /// Names of the preferred active nodes, most preferred first.
     pub preferred: Vec<String>,
     /// AC-Name in PADO and PADS.
     pub ac_name: String,
-    /// What the group serves.
+    /// Access protocols.
     pub services: Vec<GroupService>,
 }
 
 impl InitRequest {
-    /// Checks everything and converts it.
+    /// Validates the request and converts it to domain types.
     ///
     /// # Errors
-    /// All that is wrong, each with its path; at most 100 entries.
+    /// All validation errors, each with its path; at most 100.
     pub fn plan(&self) -> Result<InitPlan, Vec<FieldError>> {
-        let mut check = Check::default();
+        let mut check = Validator::default();
         check.name("cluster_name", &self.cluster_name);
         check.admin(&self.admin);
         let config = self.config.clone().map(|tree| typed(&[], tree));
@@ -87,7 +89,7 @@ impl InitRequest {
             None => check.network_plan(&self.groups, &self.pools),
         };
         check.count("subscribers", self.subscribers.len(), 0..=SUBSCRIBERS_MAX);
-        // Of two with one name the first counts, as in the report about the second.
+        // If two pools share a name, use the first: the second is reported as the duplicate.
         let by_name = pools.iter().rev().map(|p| (p.name.as_str(), p)).collect();
         let names = self.pools.iter().map(|p| p.name.as_str());
         let names: BTreeSet<_> = names.chain(pools.iter().map(|p| p.name.as_str())).collect();
@@ -112,7 +114,7 @@ impl InitRequest {
     }
 }
 
-/// Checks groups and pools alone, as a later change of them must be.
+/// Validates only groups and pools, for configuration changes after the bootstrap.
 ///
 /// # Errors
 /// As [`InitRequest::plan`].
@@ -120,13 +122,13 @@ pub(in crate::types) fn plan_network(
     groups: &[GroupInit],
     pools: &[PoolInit],
 ) -> Result<(Vec<GroupPlan>, Vec<Pool>), Vec<FieldError>> {
-    let mut check = Check::default();
+    let mut check = Validator::default();
     let plan = check.network_plan(groups, pools);
     check.finish()?;
     Ok(plan)
 }
 
-/// Checks one user alone, as a later change of it must be; the paths are names of its fields.
+/// Validates a single user, for changes after the bootstrap. Error paths are plain field names.
 ///
 /// # Errors
 /// As [`InitRequest::plan`].
@@ -136,37 +138,43 @@ pub(in crate::types) fn plan_subscriber<'a>(
 ) -> Result<Subscriber, Vec<FieldError>> {
     let pools: BTreeMap<_, _> = pools.map(|pool| (pool.name.as_str(), pool)).collect();
     let names = pools.keys().copied().collect();
-    let mut check = Check::default();
+    let mut check = Validator::default();
     let planned = check.subscriber("", user, &names, &pools);
     check.finish()?;
-    // Whatever is missing was refused.
+    // `None` always comes with an error, which `finish` has already returned.
     planned.ok_or_else(Vec::new)
 }
 
-/// `10.0.0.1/24` without its length.
+/// Strips the prefix length from an address such as `10.0.0.1/24`.
 fn host_part(text: &str) -> &str {
     text.split_once('/').map_or(text, |(host, _)| host)
 }
 
-/// Collects what is wrong.
-#[derive(Default)]
-struct Check {
-    errors: Vec<FieldError>,
-    left_off: usize,
+/// A validated pool with its position in the request, for error paths.
+struct IndexedPool {
+    index: usize,
+    pool: Pool,
 }
 
-impl Check {
-    fn refuse(&mut self, path: impl Into<String>, message: impl Into<String>) {
+/// Collects validation errors.
+#[derive(Default)]
+struct Validator {
+    errors: Vec<FieldError>,
+    omitted: usize,
+}
+
+impl Validator {
+    fn reject(&mut self, path: impl Into<String>, message: impl Into<String>) {
         if self.errors.len() < ERRORS_MAX - 1 {
             self.errors.push(FieldError::new(path, message));
         } else {
-            self.left_off += 1;
+            self.omitted += 1;
         }
     }
 
     fn finish(mut self) -> Result<(), Vec<FieldError>> {
-        if self.left_off > 0 {
-            self.errors.push(FieldError::new("", format!("and {} more errors", self.left_off)));
+        if self.omitted > 0 {
+            self.errors.push(FieldError::new("", format!("and {} more errors", self.omitted)));
         }
         if self.errors.is_empty() { Ok(()) } else { Err(self.errors) }
     }
@@ -174,32 +182,32 @@ impl Check {
     fn count(&mut self, path: &str, have: usize, want: std::ops::RangeInclusive<usize>) {
         if !want.contains(&have) {
             let (low, high) = want.into_inner();
-            self.refuse(path, format!("has {have} entries, must have {low} to {high}"));
+            self.reject(path, format!("has {have} entries, must have {low} to {high}"));
         }
     }
 
     fn name(&mut self, path: &str, name: &str) {
-        let fits = (1..=NAME_OCTETS_MAX).contains(&name.len())
+        let fits = (1..=NAME_BYTES_MAX).contains(&name.len())
             && name.bytes().all(|b| b.is_ascii_alphanumeric() || b"-_.".contains(&b));
         if !fits {
-            self.refuse(
+            self.reject(
                 path,
-                format!("must be 1 to {NAME_OCTETS_MAX} letters, digits, '-', '_' or '.'"),
+                format!("must be 1 to {NAME_BYTES_MAX} letters, digits, '-', '_' or '.'"),
             );
         }
     }
 
-    /// Text that goes into protocol fields and tables: no control characters.
-    fn text(&mut self, path: &str, text: &str, octets_max: usize) {
-        if text.is_empty() || text.len() > octets_max || text.chars().any(char::is_control) {
-            self.refuse(path, format!("must be 1 to {octets_max} octets of printable text"));
+    /// Validates text that goes into protocol fields and tables, where control characters are not allowed.
+    fn text(&mut self, path: &str, text: &str, bytes_max: usize) {
+        if text.is_empty() || text.len() > bytes_max || text.chars().any(char::is_control) {
+            self.reject(path, format!("must be 1 to {bytes_max} bytes of printable text"));
         }
     }
 
     fn parse<T: FromStr>(&mut self, path: &str, text: &str, what: &str) -> Option<T> {
         let value = text.parse().ok();
         if value.is_none() {
-            self.refuse(path, format!("{text:?} is not {what}"));
+            self.reject(path, format!("{text:?} is not {what}"));
         }
         value
     }
@@ -208,7 +216,7 @@ impl Check {
         let addr: Ipv4Addr = self.parse(path, text, "an IPv4 address")?;
         if addr.is_unspecified() || addr.is_loopback() || addr.is_multicast() || addr.is_broadcast()
         {
-            self.refuse(path, format!("{addr} is not the address of a host"));
+            self.reject(path, format!("{addr} is not a host address"));
             return None;
         }
         Some(addr)
@@ -219,7 +227,7 @@ impl Check {
             "pppoe" => Some(GroupService::Pppoe),
             "dhcp" => Some(GroupService::Dhcp),
             other => {
-                self.refuse(path, format!("{other:?} is not \"pppoe\" or \"dhcp\""));
+                self.reject(path, format!("{other:?} is not \"pppoe\" or \"dhcp\""));
                 None
             }
         }
@@ -228,7 +236,7 @@ impl Check {
     fn rate(&mut self, path: &str, rate: RateInit) -> Rate {
         for (field, bps) in [("down_bps", rate.down_bps), ("up_bps", rate.up_bps)] {
             if bps > RATE_BPS_MAX {
-                self.refuse(
+                self.reject(
                     format!("{path}.{field}"),
                     format!("{bps} is more than {RATE_BPS_MAX} bits per second"),
                 );
@@ -237,7 +245,7 @@ impl Check {
         Rate { down_bps: rate.down_bps, up_bps: rate.up_bps }
     }
 
-    /// `field` is empty for a list of plain values.
+    /// Reports duplicate values in a list. `field` is empty for a list of plain values.
     fn distinct<T: Ord>(
         &mut self,
         list: &str,
@@ -250,7 +258,7 @@ impl Check {
             if let Some(earlier) = first.get(&value) {
                 let dot = if field.is_empty() { "" } else { "." };
                 let text = format!("is the same as in {list}[{earlier}]");
-                self.refuse(format!("{list}[{i}]{dot}{field}"), text);
+                self.reject(format!("{list}[{i}]{dot}{field}"), text);
             } else {
                 first.insert(value, i);
             }
@@ -258,15 +266,15 @@ impl Check {
     }
 
     fn admin(&mut self, admin: &AdminInit) {
-        self.text("admin.username", &admin.username, NAME_OCTETS_MAX);
+        self.text("admin.username", &admin.username, NAME_BYTES_MAX);
         let chars = admin.password.expose().chars().count();
         if !ADMIN_PASSWORD_CHARS.contains(&chars) {
             let (low, high) = ADMIN_PASSWORD_CHARS.into_inner();
-            self.refuse("admin.password", format!("must have {low} to {high} characters"));
+            self.reject("admin.password", format!("must have {low} to {high} characters"));
         }
     }
 
-    /// Groups and pools of a whole configuration.
+    /// Validates a full configuration and returns its groups and pools.
     fn configuration(
         &mut self,
         request: &InitRequest,
@@ -276,10 +284,7 @@ impl Check {
             [("groups", request.groups.is_empty()), ("pools", request.pools.is_empty())]
         {
             if !is_empty {
-                self.refuse(
-                    list,
-                    format!("belong below `config.{list}`, since there is a `config`"),
-                );
+                self.reject(list, format!("must be under `config.{list}` when `config` is given"));
             }
         }
         let planned = Configuration::check(tree).and_then(|config| config.plan());
@@ -290,7 +295,7 @@ impl Check {
             }
             Err(errors) => {
                 for error in errors {
-                    self.refuse(format!("config.{}", error.path), error.message);
+                    self.reject(format!("config.{}", error.path), error.message);
                 }
                 Default::default()
             }
@@ -312,12 +317,12 @@ impl Check {
         let core = groups.iter().map(|g| Some(host_part(&g.core_address)));
         self.distinct("groups", "core_address", core);
         let planned_pools: Vec<_> = (pools.iter().take(POOLS_MAX).enumerate())
-            .filter_map(|(i, p)| self.pool(i, p, groups).map(|pool| (i, pool)))
+            .filter_map(|(i, p)| self.pool(i, p, groups).map(|pool| IndexedPool { index: i, pool }))
             .collect();
         self.distinct("pools", "name", pools.iter().map(|p| Some(p.name.as_str())));
         self.overlaps(&planned, &planned_pools);
         self.ipv6_overlaps(&planned_pools);
-        (planned, planned_pools.into_iter().map(|(_, pool)| pool).collect())
+        (planned, planned_pools.into_iter().map(|indexed| indexed.pool).collect())
     }
 
     fn group(&mut self, i: usize, g: &GroupInit) -> Option<GroupPlan> {
@@ -325,12 +330,12 @@ impl Check {
         self.name(&at("name"), &g.name);
         let vrid = u8::try_from(g.vrid).ok().filter(|vrid| *vrid != 0);
         if vrid.is_none() {
-            self.refuse(at("vrid"), format!("{} is not 1 to 255", g.vrid));
+            self.reject(at("vrid"), format!("{} is not 1 to 255", g.vrid));
         }
         let core = self.core_address(&at("core_address"), &g.core_address);
-        self.text(&at("ac_name"), &g.ac_name, AC_NAME_OCTETS_MAX);
+        self.text(&at("ac_name"), &g.ac_name, AC_NAME_BYTES_MAX);
         if g.services.is_empty() {
-            self.refuse(at("services"), "must name at least one service");
+            self.reject(at("services"), "must name at least one service");
         }
         let services: Vec<_> = (g.services.iter().enumerate())
             .filter_map(|(k, s)| self.service(&at(&format!("services[{k}]")), s))
@@ -355,16 +360,16 @@ impl Check {
 
     fn core_address(&mut self, path: &str, text: &str) -> Option<(Ipv4Addr, u8)> {
         let Some((host, len)) = text.split_once('/') else {
-            self.refuse(path, format!("{text:?} is not an address with a prefix length"));
+            self.reject(path, format!("{text:?} is not an address with a prefix length"));
             return None;
         };
         let len = len.parse::<u8>().ok().filter(|len| (8..=31).contains(len));
         if len.is_none() {
-            self.refuse(path, format!("the prefix length of {text:?} is not 8 to 31"));
+            self.reject(path, format!("the prefix length of {text:?} is not 8 to 31"));
         }
         let (host, len) = (self.host(path, host)?, len?);
-        if len <= 30 && is_edge(host, len) {
-            self.refuse(path, format!("{host} is the network or broadcast address of its /{len}"));
+        if len <= 30 && is_network_or_broadcast(host, len) {
+            self.reject(path, format!("{host} is the network or broadcast address of its /{len}"));
             return None;
         }
         Some((host, len))
@@ -376,9 +381,9 @@ impl Check {
         let service = self.service(&at("service"), &p.service);
         let group = groups.iter().position(|g| g.name == p.group);
         match group {
-            None => self.refuse(at("group"), format!("there is no group {:?}", p.group)),
+            None => self.reject(at("group"), format!("there is no group {:?}", p.group)),
             Some(g) if service.is_some() && !groups[g].services.contains(&p.service) => {
-                self.refuse(at("service"), format!("group {} does not serve it", p.group));
+                self.reject(at("service"), format!("is not a service of group {}", p.group));
             }
             Some(_) => {}
         }
@@ -386,7 +391,7 @@ impl Check {
         let gateway = self.host(&at("gateway"), &p.gateway);
         let prefix_len = u8::try_from(p.prefix_len).ok().filter(|len| (8..=32).contains(len));
         if prefix_len.is_none() {
-            self.refuse(at("prefix_len"), format!("{} is not 8 to 32", p.prefix_len));
+            self.reject(at("prefix_len"), format!("{} is not 8 to 32", p.prefix_len));
         }
         self.count(&at("dns"), p.dns.len(), 0..=DNS_MAX);
         let dns = (p.dns.iter().take(DNS_MAX).enumerate())
@@ -394,7 +399,7 @@ impl Check {
             .collect();
         if !LEASE_S.contains(&p.lease_s) {
             let (low, high) = LEASE_S.into_inner();
-            self.refuse(at("lease_s"), format!("{} is not {low} to {high}", p.lease_s));
+            self.reject(at("lease_s"), format!("{} is not {low} to {high}", p.lease_s));
         }
         let nat = match &p.nat {
             None => None,
@@ -403,7 +408,7 @@ impl Check {
         let rate = p.rate.map_or_else(Rate::default, |rate| self.rate(&at("rate"), rate));
         let ipv6 = p.ipv6.as_ref().map(|ipv6| ipv6.plan().map(Box::new)).transpose();
         if let Err(error) = &ipv6 {
-            self.refuse(format!("{}.{}", at("ipv6"), error.path), error.message.clone());
+            self.reject(format!("{}.{}", at("ipv6"), error.path), error.message.clone());
         }
         let pool = Pool {
             name: p.name.clone(),
@@ -424,11 +429,11 @@ impl Check {
         Some(pool)
     }
 
-    /// How range, gateway and network fit together.
+    /// Checks that a pool's range, gateway and network are consistent.
     fn pool_network(&mut self, i: usize, pool: &Pool) {
         let range = pool.range;
         if range.contains(pool.gateway) {
-            self.refuse(format!("pools[{i}].gateway"), format!("lies inside the range {range}"));
+            self.reject(format!("pools[{i}].gateway"), format!("is inside the range {range}"));
         }
         match pool.service {
             // A PPP link has two ends and no subnet: RFC 1332 gives each end an address.
@@ -436,16 +441,18 @@ impl Check {
             GroupService::Dhcp => {
                 let len = pool.prefix_len;
                 if len > 30 {
-                    let text = format!("/{len} leaves a DHCP client no neighbour: at most 30");
-                    self.refuse(format!("pools[{i}].prefix_len"), text);
+                    let text = format!(
+                        "/{len} has no room for a DHCP client and its gateway; the maximum is 30"
+                    );
+                    self.reject(format!("pools[{i}].prefix_len"), text);
                     return;
                 }
                 let network = network(pool.gateway, len);
-                let inside = |a: Ipv4Addr| network.contains(a) && !is_edge(a, len);
+                let inside = |a: Ipv4Addr| network.contains(a) && !is_network_or_broadcast(a, len);
                 if !inside(range.first) || !inside(range.last) {
                     let text =
-                        format!("is not inside the hosts of the gateway's network {network}");
-                    self.refuse(format!("pools[{i}].range"), text);
+                        format!("is outside the host addresses of the gateway's network {network}");
+                    self.reject(format!("pools[{i}].range"), text);
                 }
             }
         }
@@ -459,29 +466,30 @@ impl Check {
         if ports.is_none() {
             let (low, high) = PORTS_PER_BLOCK.into_inner();
             let text = format!("{} is not {low} to {high}", nat.ports_per_block);
-            self.refuse(format!("{path}.ports_per_block"), text);
+            self.reject(format!("{path}.ports_per_block"), text);
         }
         Some(NatPool { public: public?, ports_per_block: ports? })
     }
 
-    /// An IPv6 network belongs to one pool.
-    fn ipv6_overlaps(&mut self, pools: &[(usize, Pool)]) {
+    /// Reports IPv6 networks that overlap those of another pool.
+    fn ipv6_overlaps(&mut self, pools: &[IndexedPool]) {
         let networks = |pool: &Pool| -> Vec<Ipv6Net> {
             pool.ipv6.iter().flat_map(|ipv6| ipv6.networks()).collect()
         };
-        for (at, (i, pool)) in pools.iter().enumerate() {
+        for (at, IndexedPool { index: i, pool }) in pools.iter().enumerate() {
             let own = networks(pool);
             let hits = |other: &Pool| {
                 networks(other).iter().any(|other| own.iter().any(|net| net.overlaps(*other)))
             };
-            if let Some((k, _)) = pools[..at].iter().find(|(_, other)| hits(other)) {
-                self.refuse(format!("pools[{i}].ipv6"), format!("overlaps pools[{k}].ipv6"));
+            if let Some(other) = pools[..at].iter().find(|other| hits(&other.pool)) {
+                let k = other.index;
+                self.reject(format!("pools[{i}].ipv6"), format!("overlaps pools[{k}].ipv6"));
             }
         }
     }
 
-    /// One address must not have two meanings.
-    fn overlaps(&mut self, groups: &[GroupPlan], pools: &[(usize, Pool)]) {
+    /// Reports overlaps between core addresses, pool ranges, gateways and CGNAT ranges.
+    fn overlaps(&mut self, groups: &[GroupPlan], pools: &[IndexedPool]) {
         let mut taken: Vec<(String, Ipv4Range)> = groups
             .iter()
             .map(|g| {
@@ -489,43 +497,43 @@ impl Check {
                 (format!("the core address of group {}", g.name), only)
             })
             .collect();
-        for (i, pool) in pools {
+        for IndexedPool { index: i, pool } in pools {
             let nat = pool.nat.as_ref().map(|nat| ("nat.public", nat.public));
             for (field, range) in [("range", pool.range)].into_iter().chain(nat) {
                 let hit =
                     taken.iter().find(|(_, t)| t.first <= range.last && range.first <= t.last);
                 if let Some((what, _)) = hit {
-                    self.refuse(format!("pools[{i}].{field}"), format!("overlaps {what}"));
+                    self.reject(format!("pools[{i}].{field}"), format!("overlaps {what}"));
                 }
                 taken.push((format!("pools[{i}].{field}"), range));
             }
         }
-        for (i, pool) in pools {
+        for IndexedPool { index: i, pool } in pools {
             let own = format!("pools[{i}].range"); // reported by `pool_network`
             let hit = taken.iter().find(|(what, t)| *what != own && t.contains(pool.gateway));
             if let Some((what, _)) = hit {
-                self.refuse(format!("pools[{i}].gateway"), format!("lies inside {what}"));
+                self.reject(format!("pools[{i}].gateway"), format!("is inside {what}"));
             }
         }
     }
 
     fn subscriber(
         &mut self,
-        place: &str,
+        prefix: &str,
         s: &SubscriberInit,
         names: &BTreeSet<&str>,
         pools: &BTreeMap<&str, &Pool>,
     ) -> Option<Subscriber> {
-        let at = |field: &str| format!("{place}{field}");
-        self.text(&at("username"), &s.username, USERNAME_OCTETS_MAX);
-        let octets = s.password.expose().len();
-        if octets == 0 || octets > SECRET_OCTETS_MAX {
-            self.refuse(at("password"), format!("must have 1 to {SECRET_OCTETS_MAX} octets"));
+        let at = |field: &str| format!("{prefix}{field}");
+        self.text(&at("username"), &s.username, USERNAME_BYTES_MAX);
+        let bytes = s.password.expose().len();
+        if bytes == 0 || bytes > SECRET_BYTES_MAX {
+            self.reject(at("password"), format!("must be 1 to {SECRET_BYTES_MAX} bytes long"));
         }
         let rate = s.rate.map(|rate| self.rate(&at("rate"), rate));
         let unknown = s.pool.as_deref().filter(|name| !names.contains(name));
         if let Some(name) = unknown {
-            self.refuse(at("pool"), format!("there is no pool {name:?}"));
+            self.reject(at("pool"), format!("there is no pool {name:?}"));
         }
         let address = match &s.address {
             None => None,
@@ -533,12 +541,15 @@ impl Check {
         };
         if let (Some(address), None) = (address, unknown) {
             let inside = match &s.pool {
-                // A pool that is itself wrong was reported; do not blame its users too.
+                // An invalid pool has already been reported; do not report its users too.
                 Some(name) => pools.get(name.as_str()).is_none_or(|p| p.range.contains(address)),
                 None => pools.values().any(|p| p.range.contains(address)),
             };
             if !inside {
-                self.refuse(at("address"), format!("{address} lies in no pool of this user"));
+                self.reject(
+                    at("address"),
+                    format!("{address} is not in any pool available to this user"),
+                );
             }
         }
         Some(Subscriber {
@@ -566,7 +577,7 @@ fn network(host: Ipv4Addr, len: u8) -> Ipv4Range {
 }
 
 /// Whether `host` is the first or last address of its network.
-fn is_edge(host: Ipv4Addr, len: u8) -> bool {
+fn is_network_or_broadcast(host: Ipv4Addr, len: u8) -> bool {
     let net = network(host, len);
     host == net.first || host == net.last
 }

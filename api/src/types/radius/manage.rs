@@ -1,4 +1,4 @@
-//! What an operator sees of RADIUS users and records, under `/api/v1/radius`.
+//! RADIUS administration under `/api/v1/radius`: users, batches, records and server status.
 
 use super::{AccountingRecord, PostAuth, RadiusUser};
 use crate::types::config::LoginOrder;
@@ -6,38 +6,38 @@ use model::Revision;
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 
-/// Which users to list.
+/// RADIUS user list query.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 #[serde(deny_unknown_fields)]
 pub struct RadiusUserQuery {
-    /// At most so many, 1 to 1000; 100 when absent.
+    /// Maximum number of entries, 1 to 1000; default 100.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[param(minimum = 1, maximum = 1000)]
     pub limit: Option<u32>,
-    /// Only names after this one: the `next` of the page before.
+    /// Return only names after this one; use `next` of the previous page.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub after: Option<String>,
 }
 
 impl RadiusUserQuery {
-    /// The limit when the caller names none.
+    /// Default page size.
     pub const LIMIT_DEFAULT: u32 = 100;
-    /// The largest page.
+    /// Maximum page size.
     pub const LIMIT_MAX: u32 = 1000;
 }
 
-/// A user, as an operator sees it.
+/// A RADIUS user with its batch.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct RadiusUserInfo {
     /// The user.
     #[serde(flatten)]
     pub user: RadiusUser,
-    /// Its batch.
+    /// Batch name.
     pub batch: String,
-    /// Its last day, in UTC.
+    /// Last valid day, in UTC.
     pub expiration_date: Option<String>,
-    /// Its version, for `If-Match`.
+    /// Version for `If-Match`.
     #[serde(default)]
     #[schema(value_type = u64)]
     pub revision: Revision,
@@ -46,40 +46,40 @@ pub struct RadiusUserInfo {
 /// A page of users.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct RadiusUserList {
-    /// By name.
+    /// Entries, sorted by name.
     pub users: Vec<RadiusUserInfo>,
-    /// How many are on this page.
+    /// Number of entries on this page.
     pub count: usize,
-    /// Pass it as `after` to get the next page.
+    /// Cursor for the next page; pass it as `after`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub next: Option<String>,
 }
 
-/// What may be changed of a user.
+/// Update of a RADIUS user.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct RadiusUserUpdate {
-    /// Whether it may come in.
+    /// Whether the user may log in.
     pub is_active: bool,
 }
 
 /// A batch, without its users.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct RadiusBatchInfo {
-    /// Its name.
+    /// Name.
     pub name: String,
     /// `csv` or `prefix`.
     #[schema(example = "prefix")]
     pub strategy: String,
-    /// How many users were made.
+    /// Number of users created.
     pub users: usize,
-    /// Last day of its users, in UTC.
+    /// Last valid day of its users, in UTC.
     pub expiration_date: Option<String>,
-    /// When it was made, in seconds since 1970.
+    /// Creation time (Unix seconds).
     pub created_at: u64,
-    /// False when it was interrupted: none of its users may come in. Make it again, or remove it.
+    /// False if creation was interrupted; none of its users can then log in. Create the batch again or remove it.
     pub is_complete: bool,
-    /// Its version, for `If-Match`.
+    /// Version for `If-Match`.
     #[serde(default)]
     #[schema(value_type = u64)]
     pub revision: Revision,
@@ -88,87 +88,87 @@ pub struct RadiusBatchInfo {
 /// All batches.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct RadiusBatchList {
-    /// By name.
+    /// Entries, sorted by name.
     pub batches: Vec<RadiusBatchInfo>,
-    /// How many.
+    /// Number of entries.
     pub count: usize,
 }
 
-/// Answer to a removal.
+/// Response to a removal.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct RadiusRemoved {
-    /// The user, or the batch.
+    /// Name of the removed user or batch.
     pub name: String,
 }
 
-/// Which sessions to list.
+/// Accounting session query.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 #[serde(deny_unknown_fields)]
 pub struct RadiusSessionQuery {
-    /// Of this user.
+    /// Only this user.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub username: Option<String>,
-    /// Only open ones, or only ended ones.
+    /// `true` for open sessions only, `false` for ended ones only.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub is_open: Option<bool>,
-    /// Which page, from 1.
+    /// Page number, from 1.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[param(minimum = 1)]
     pub page: Option<u32>,
-    /// At most so many, 1 to 1000; 100 when absent.
+    /// Maximum number of entries, 1 to 1000; default 100.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[param(minimum = 1, maximum = 1000)]
     pub limit: Option<u32>,
 }
 
 impl RadiusSessionQuery {
-    /// The limit when the caller names none.
+    /// Default page size.
     pub const LIMIT_DEFAULT: u32 = 100;
-    /// The largest page.
+    /// Maximum page size.
     pub const LIMIT_MAX: u32 = 1000;
 }
 
 /// A page of sessions, newest first.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct RadiusSessionList {
-    /// Newest first.
+    /// Entries, newest first.
     pub sessions: Vec<AccountingRecord>,
-    /// How many are on this page.
+    /// Number of entries on this page.
     pub count: usize,
-    /// How many there are on all pages.
+    /// Total number of sessions on all pages.
     pub total: usize,
 }
 
-/// Which outcomes of authentications to list.
+/// Authentication log query.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 #[serde(deny_unknown_fields)]
 pub struct PostAuthQuery {
-    /// At most so many, 1 to 1000; 100 when absent.
+    /// Maximum number of entries, 1 to 1000; default 100.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[param(minimum = 1, maximum = 1000)]
     pub limit: Option<u32>,
-    /// Only older ones than this: the `next` of the page before.
+    /// Return only older entries; use `next` of the previous page.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub before: Option<String>,
 }
 
 impl PostAuthQuery {
-    /// The limit when the caller names none.
+    /// Default page size.
     pub const LIMIT_DEFAULT: u32 = 100;
-    /// The largest page.
+    /// Maximum page size.
     pub const LIMIT_MAX: u32 = 1000;
 }
 
 /// The outcome of one authentication.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct PostAuthEntry {
-    /// Its own id, for paging.
+    /// Entry ID, for pagination.
     pub id: String,
-    /// When it was told, in seconds since 1970.
+    /// Time of the report (Unix seconds).
     pub at: u64,
-    /// What was told.
+    /// The reported outcome.
     #[serde(flatten)]
     pub outcome: PostAuth,
 }
@@ -176,37 +176,37 @@ pub struct PostAuthEntry {
 /// A page of outcomes, newest first.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct PostAuthList {
-    /// Newest first.
+    /// Entries, newest first.
     pub outcomes: Vec<PostAuthEntry>,
-    /// How many are on this page.
+    /// Number of entries on this page.
     pub count: usize,
-    /// Pass it as `before` to get the next page.
+    /// Cursor for the next page; pass it as `before`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub next: Option<String>,
 }
 
-/// The RADIUS servers of subscribers, and what waits for them.
+/// Status of the RADIUS servers and of the accounting queue.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct RadiusStatus {
-    /// Who decides whether a subscriber may come in.
+    /// Authentication order.
     pub login: LoginOrder,
-    /// Beginnings and ends of sessions that no accounting server has yet.
+    /// Number of queued Start and Stop records that no accounting server has acknowledged.
     pub waiting: usize,
-    /// When the oldest of them happened, in seconds since 1970.
+    /// Time of the oldest queued record (Unix seconds).
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub oldest_at: Option<u64>,
-    /// How many gave way to newer ones since the cluster was made, and are lost.
+    /// Number of records lost to queue overflow since the cluster was bootstrapped.
     pub lost: u64,
-    /// What each data node sees.
+    /// Server status per data node.
     pub nodes: Vec<RadiusNodeStatus>,
 }
 
-/// The RADIUS servers as one node sees them. Only the node that owns a group asks for its subscribers.
+/// The RADIUS servers as seen by one node. Only a group's active node sends requests for its subscribers.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct RadiusNodeStatus {
-    /// Its name.
+    /// Node name.
     pub node: String,
-    /// Its servers, in the order in which they are asked; absent when the node does not answer.
+    /// Servers in the order in which they are tried; absent if the node does not respond.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub servers: Option<Vec<RadiusServerStatus>>,
 }
@@ -217,9 +217,9 @@ pub struct RadiusServerStatus {
     /// `authentication` or `accounting`.
     #[schema(example = "authentication")]
     pub purpose: String,
-    /// Where it listens.
+    /// Server address and port.
     #[schema(example = "192.0.2.10:1812")]
     pub address: String,
-    /// False after several requests without an answer, until it answers again.
+    /// False after several unanswered requests, until the server responds again.
     pub up: bool,
 }

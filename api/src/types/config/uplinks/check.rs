@@ -1,11 +1,11 @@
-//! The meaning of what is typed into `uplinks`, and what is refused there.
+//! Parsing and validation of the `uplinks` section.
 
 use super::{
     DEFAULT_INSTANCE, InstanceConfig, LeakConfig, Packets, UplinkGatewayConfig, UplinkPolicyConfig,
     UplinkProtocol, UplinksConfig,
 };
 use crate::types::FieldError;
-use crate::types::config::node::{NO_LINK_NAME, is_link_name};
+use crate::types::config::node::{INVALID_LINK_NAME, is_link_name};
 use crate::types::config::ntp::network;
 use crate::types::config::path;
 use crate::types::firewall::{IpVersion, port_range};
@@ -14,48 +14,47 @@ use model::firewall::PortRange;
 use std::net::IpAddr;
 use std::ops::RangeInclusive;
 
-/// Routing tables of the kernel itself, and those that `bngd` keeps.
-const TAKEN_TABLES: [RangeInclusive<u32>; 2] = [253..=255, 18_400..=18_999];
+/// Routing tables reserved by the kernel and by `bngd`.
+const RESERVED_TABLES: [RangeInclusive<u32>; 2] = [253..=255, 18_400..=18_999];
 
-/// What is wrong: the key, and why.
-type Wrong = (&'static str, String);
+/// The invalid key and the error message.
+type KeyError = (&'static str, String);
 
-fn addresses(key: &'static str, text: &str) -> Result<Option<IpNet>, Wrong> {
+fn addresses(key: &'static str, text: &str) -> Result<Option<IpNet>, KeyError> {
     if text == "any" {
         return Ok(None);
     }
-    let net =
-        network(text.trim()).ok_or((key, "is no address, no network and not `any`".into()))?;
+    let net = network(text.trim()).ok_or((key, "is not an address, a network or `any`".into()))?;
     Ok(Some(net.trunc()))
 }
 
-/// Reads ports and ranges with commas between them; `None` stands for any port.
+/// Parses a comma-separated list of ports and ranges; `None` matches any port.
 fn ports(
     key: &'static str,
     text: Option<&String>,
     protocol: UplinkProtocol,
-) -> Result<Vec<Option<PortRange>>, Wrong> {
+) -> Result<Vec<Option<PortRange>>, KeyError> {
     let Some(text) = text.filter(|text| text.trim() != "any") else { return Ok(vec![None]) };
     let has_ports = matches!(protocol, UplinkProtocol::Tcp | UplinkProtocol::Udp);
-    must(has_ports, key, "needs the protocol tcp or udp")?;
-    must(text.split(',').count() <= 8, key, "has at most 8 ports or ranges")?;
+    ensure(has_ports, key, "needs the protocol tcp or udp")?;
+    ensure(text.split(',').count() <= 8, key, "must have at most 8 ports or ranges")?;
     let range =
         |text: &str| port_range(&text.replace(':', "-")).map(Some).map_err(|why| (key, why));
     text.split(',').map(range).collect()
 }
 
-fn must(is_fine: bool, key: &'static str, why: &str) -> Result<(), Wrong> {
-    if is_fine { Ok(()) } else { Err((key, why.to_owned())) }
+fn ensure(condition: bool, key: &'static str, why: &str) -> Result<(), KeyError> {
+    if condition { Ok(()) } else { Err((key, why.to_owned())) }
 }
 
-/// The node's own packets come in by `lo`, and always take the routes of the machine.
-fn way_in(key: &'static str, name: &str) -> Result<(), Wrong> {
-    must(is_link_name(name), key, NO_LINK_NAME)?;
-    must(name != "lo", key, "would take the node's own packets off their way")
+/// Validates an ingress interface. `lo` is rejected because the node's own traffic must use the host's routes.
+fn check_ingress(key: &'static str, name: &str) -> Result<(), KeyError> {
+    ensure(is_link_name(name), key, INVALID_LINK_NAME)?;
+    ensure(name != "lo", key, "would reroute the node's own traffic")
 }
 
 impl Packets {
-    /// Whether some of them are of one IP version.
+    /// Returns whether packets of the given IP version can match.
     #[must_use]
     pub fn has_version(&self, is_v6: bool) -> bool {
         self.version != if is_v6 { IpVersion::Inet } else { IpVersion::Inet6 }
@@ -64,10 +63,10 @@ impl Packets {
 }
 
 impl UplinkGatewayConfig {
-    /// The word for the core interface of each node.
+    /// Alias for each node's core interface.
     pub const CORE: &str = "core";
 
-    /// Its `next_hop`.
+    /// Parses `next_hop`.
     #[must_use]
     pub fn address(&self) -> Option<IpAddr> {
         let address: IpAddr = self.next_hop.trim().parse().ok()?;
@@ -75,16 +74,15 @@ impl UplinkGatewayConfig {
             .then_some(address)
     }
 
-    fn check(&self, all: &UplinksConfig) -> Result<(), Wrong> {
-        let address =
-            self.address().ok_or(("next_hop", "is not the address of a router".into()))?;
-        let is_alike = self.monitor_target.is_none_or(|to| to.is_ipv6() == address.is_ipv6());
-        must(is_alike, "monitor_target", "has another IP version than next_hop")?;
-        must(is_link_name(&self.interface), "interface", NO_LINK_NAME)?;
-        must(all.has_instance(&self.instance_id), "instance_id", "is no instance")?;
-        must(self.loss_pct_up <= self.loss_pct_down, "loss_pct_up", "is above loss_pct_down")?;
+    fn check(&self, all: &UplinksConfig) -> Result<(), KeyError> {
+        let address = self.address().ok_or(("next_hop", "is not a valid next hop".into()))?;
+        let same_version = self.monitor_target.is_none_or(|to| to.is_ipv6() == address.is_ipv6());
+        ensure(same_version, "monitor_target", "must have the same IP version as next_hop")?;
+        ensure(is_link_name(&self.interface), "interface", INVALID_LINK_NAME)?;
+        ensure(all.has_instance(&self.instance_id), "instance_id", "is not a routing instance")?;
+        ensure(self.loss_pct_up <= self.loss_pct_down, "loss_pct_up", "is above loss_pct_down")?;
         let latency = self.latency_ms_up.zip(self.latency_ms_down);
-        must(
+        ensure(
             latency.is_none_or(|(up, down)| up <= down),
             "latency_ms_up",
             "is above latency_ms_down",
@@ -93,11 +91,11 @@ impl UplinkGatewayConfig {
 }
 
 impl UplinkPolicyConfig {
-    /// What it matches.
+    /// Returns the match criteria, one entry per combination of ports.
     ///
     /// # Errors
-    /// The key that is wrong, and why.
-    pub fn packets(&self) -> Result<Vec<Packets>, Wrong> {
+    /// The invalid key and the error message.
+    pub fn packets(&self) -> Result<Vec<Packets>, KeyError> {
         let networks =
             [addresses("src_addr", &self.src_addr)?, addresses("dst_addr", &self.dst_addr)?];
         let all = Packets {
@@ -107,54 +105,67 @@ impl UplinkPolicyConfig {
             ports: [None; 2],
         };
         let has_any = all.has_version(false) || all.has_version(true);
-        must(has_any, "ip_version", "and the addresses are not of one version")?;
+        ensure(has_any, "ip_version", "does not match the IP version of the addresses")?;
         let from = ports("src_port", self.src_port.as_ref(), self.protocol)?;
         let to = ports("dst_port", self.dst_port.as_ref(), self.protocol)?;
         let pairs = from.iter().flat_map(|from| to.iter().map(|to| [*from, *to]));
         Ok(pairs.map(|ports| Packets { ports, ..all }).collect())
     }
 
-    fn check(&self, all: &UplinksConfig) -> Result<(), Wrong> {
-        const NO_TARGET: &str = "is no gateway, no group and no instance";
-        self.iface_in.iter().try_for_each(|name| way_in("iface_in", name))?;
-        must(all.kinds_of(&self.target_id) > 0, "target_id", NO_TARGET)?;
-        let is_there = self.fallback_target_id.iter().all(|id| all.kinds_of(id) > 0);
-        must(is_there, "fallback_target_id", NO_TARGET)?;
+    fn check(&self, all: &UplinksConfig) -> Result<(), KeyError> {
+        const UNKNOWN_TARGET: &str = "is not a gateway, group or instance";
+        self.iface_in.iter().try_for_each(|name| check_ingress("iface_in", name))?;
+        ensure(all.count_targets(&self.target_id) > 0, "target_id", UNKNOWN_TARGET)?;
+        let exists = self.fallback_target_id.iter().all(|id| all.count_targets(id) > 0);
+        ensure(exists, "fallback_target_id", UNKNOWN_TARGET)?;
         self.packets().map(drop)
     }
 }
 
 impl LeakConfig {
-    /// What it matches on the way there.
+    /// Returns the match criteria of the forward direction.
     ///
     /// # Errors
-    /// The key that is wrong, and why.
-    pub fn packets(&self) -> Result<Vec<Packets>, Wrong> {
+    /// The invalid key and the error message.
+    pub fn packets(&self) -> Result<Vec<Packets>, KeyError> {
         let networks = [None, addresses("prefix", &self.prefix)?];
         let all = Packets { protocol: self.protocol, networks, ..Packets::default() };
         let to = ports("ports", self.ports.as_ref(), self.protocol)?;
         Ok(to.into_iter().map(|to| Packets { ports: [None, to], ..all }).collect())
     }
 
-    fn check(&self, all: &UplinksConfig) -> Result<(), Wrong> {
-        must(all.has_instance(&self.src_instance_id), "src_instance_id", "is no instance")?;
-        must(all.has_instance(&self.dst_instance_id), "dst_instance_id", "is no instance")?;
+    fn check(&self, all: &UplinksConfig) -> Result<(), KeyError> {
+        ensure(
+            all.has_instance(&self.src_instance_id),
+            "src_instance_id",
+            "is not a routing instance",
+        )?;
+        ensure(
+            all.has_instance(&self.dst_instance_id),
+            "dst_instance_id",
+            "is not a routing instance",
+        )?;
         let differ = self.src_instance_id != self.dst_instance_id;
-        must(differ, "dst_instance_id", "is the same as src_instance_id")?;
+        ensure(differ, "dst_instance_id", "is the same as src_instance_id")?;
         self.packets().map(drop)
     }
 }
 
 impl InstanceConfig {
-    fn check(&self, all: &UplinksConfig) -> Result<(), Wrong> {
+    fn check(&self, all: &UplinksConfig) -> Result<(), KeyError> {
         let number = self.fib_number;
-        let is_free = number > 0 && !TAKEN_TABLES.iter().any(|taken| taken.contains(&number));
-        must(is_free, "fib_number", "may not be 0, 253 to 255, or 18400 to 18999")?;
+        let is_free =
+            number > 0 && !RESERVED_TABLES.iter().any(|reserved| reserved.contains(&number));
+        ensure(is_free, "fib_number", "may not be 0, 253 to 255, or 18400 to 18999")?;
         let others = || all.instances.values().filter(|other| !std::ptr::eq(*other, self));
-        must(others().all(|other| other.fib_number != number), "fib_number", "is another's")?;
-        self.interfaces.iter().try_for_each(|name| way_in("interfaces", name))?;
-        let are_own = others().all(|other| other.interfaces.is_disjoint(&self.interfaces));
-        must(are_own, "interfaces", "has one that is in another instance")
+        ensure(
+            others().all(|other| other.fib_number != number),
+            "fib_number",
+            "is already used by another instance",
+        )?;
+        self.interfaces.iter().try_for_each(|name| check_ingress("interfaces", name))?;
+        let are_exclusive = others().all(|other| other.interfaces.is_disjoint(&self.interfaces));
+        ensure(are_exclusive, "interfaces", "contains an interface of another instance")
     }
 }
 
@@ -163,14 +174,14 @@ impl UplinksConfig {
         id == DEFAULT_INSTANCE || self.instances.contains_key(id)
     }
 
-    /// How many of gateway, group and instance there are with an id.
-    fn kinds_of(&self, id: &str) -> usize {
+    /// Counts the gateways, groups and instances with this ID.
+    fn count_targets(&self, id: &str) -> usize {
         let all =
             [self.gateways.contains_key(id), self.groups.contains_key(id), self.has_instance(id)];
-        all.into_iter().filter(|is_there| *is_there).count()
+        all.into_iter().filter(|exists| *exists).count()
     }
 
-    /// The policies in the order in which they are asked.
+    /// Returns the policies in evaluation order.
     #[must_use]
     pub fn ordered_policies(&self) -> Vec<(&String, &UplinkPolicyConfig)> {
         let mut all: Vec<_> = self.policies.iter().collect();
@@ -178,27 +189,28 @@ impl UplinksConfig {
         all
     }
 
-    /// What is wrong, each with its path.
+    /// Returns all validation errors, each with its path.
     #[must_use]
     pub fn errors(&self) -> Vec<FieldError> {
         let mut errors = Vec::new();
-        let mut tell = |kind: &str, id: &str, checked: Result<(), Wrong>| {
+        let mut report = |kind: &str, id: &str, checked: Result<(), KeyError>| {
             let is_target = matches!(kind, "gateways" | "groups" | "instances");
-            if is_target && (self.kinds_of(id) > 1 || id == DEFAULT_INSTANCE) {
+            if is_target && (self.count_targets(id) > 1 || id == DEFAULT_INSTANCE) {
                 let why = "has the id of another gateway, group or instance";
                 errors.push(FieldError::new(path(&["uplinks", kind, id]), why));
             } else if let Err((key, why)) = checked {
                 errors.push(FieldError::new(path(&["uplinks", kind, id, key]), why));
             }
         };
-        self.gateways.iter().for_each(|(id, one)| tell("gateways", id, one.check(self)));
-        self.policies.iter().for_each(|(id, one)| tell("policies", id, one.check(self)));
-        self.instances.iter().for_each(|(id, one)| tell("instances", id, one.check(self)));
-        self.leaks.iter().for_each(|(id, one)| tell("leaks", id, one.check(self)));
+        self.gateways.iter().for_each(|(id, one)| report("gateways", id, one.check(self)));
+        self.policies.iter().for_each(|(id, one)| report("policies", id, one.check(self)));
+        self.instances.iter().for_each(|(id, one)| report("instances", id, one.check(self)));
+        self.leaks.iter().for_each(|(id, one)| report("leaks", id, one.check(self)));
         for (id, group) in &self.groups {
-            let stranger = group.members.keys().find(|id| !self.gateways.contains_key(*id));
-            let wrong = stranger.map(|id| ("members", format!("has {id}, which is no gateway")));
-            tell("groups", id, wrong.map_or(Ok(()), Err));
+            let unknown = group.members.keys().find(|id| !self.gateways.contains_key(*id));
+            let error =
+                unknown.map(|id| ("members", format!("contains {id}, which is not a gateway")));
+            report("groups", id, error.map_or(Ok(()), Err));
         }
         errors
     }
@@ -210,7 +222,7 @@ mod tests {
     use serde_json::json;
 
     #[test]
-    fn what_leads_nowhere_or_would_divert_the_node_itself_is_refused_with_its_place() {
+    fn invalid_targets_and_rerouting_of_local_traffic_are_rejected() {
         let good = json!({ "uplinks": {
             "gateways": { "a": { "next_hop": "10.254.0.253" } },
             "groups": { "g": { "members": { "a": {} } } },

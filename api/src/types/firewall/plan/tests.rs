@@ -2,12 +2,12 @@ use super::*;
 use crate::types::Configuration;
 use serde_json::{Value, json};
 
-#[expect(clippy::needless_pass_by_value, reason = "the rows are made in place")]
+#[expect(clippy::needless_pass_by_value, reason = "callers build the value inline")]
 fn check(firewall: Value) -> Result<Firewall, Vec<(String, String)>> {
     let config = Configuration::check(&json!({ "firewall": firewall }));
     let config =
         config.map_err(|all| all.into_iter().map(|e| (e.path, e.message)).collect::<Vec<_>>())?;
-    Ok(config.firewall.plan().expect("it was checked"))
+    Ok(config.firewall.plan().expect("the configuration was validated"))
 }
 
 fn order(firewall: &Firewall) -> Vec<&str> {
@@ -15,7 +15,7 @@ fn order(firewall: &Firewall) -> Vec<&str> {
 }
 
 #[test]
-fn rules_stand_in_the_order_in_which_the_first_match_decides() {
+fn rules_are_planned_in_first_match_order() {
     let firewall = check(json!({ "rules": {
         "a": { "action": "block", "priority": 20 },
         "b": { "action": "pass", "priority": 10 },
@@ -28,7 +28,7 @@ fn rules_stand_in_the_order_in_which_the_first_match_decides() {
 }
 
 #[test]
-fn a_schedule_that_is_missing_or_off_constrains_nothing() {
+fn a_missing_or_disabled_schedule_is_ignored() {
     let firewall = check(json!({
         "schedules": {
             "night": { "time_ranges": "22:00-06:00", "days_of_week": "fri, Sat" },
@@ -49,34 +49,44 @@ fn a_schedule_that_is_missing_or_off_constrains_nothing() {
 
 #[test]
 #[expect(clippy::too_many_lines, reason = "a table")]
-fn everything_that_is_wrong_is_told_at_once_with_its_path() {
+fn all_errors_are_reported_with_their_paths() {
     let rows = [
-        ("aliases.any", json!({ "alias_type": "host" }), "aliases", "not called any"),
-        ("aliases.x", json!({ "alias_type": "url_table" }), "aliases.x.alias_type", "not provided"),
+        ("aliases.any", json!({ "alias_type": "host" }), "aliases", "cannot be any"),
+        (
+            "aliases.x",
+            json!({ "alias_type": "url_table" }),
+            "aliases.x.alias_type",
+            "not supported",
+        ),
         (
             "aliases.y",
             json!({ "alias_type": "host", "entries": ["192.0.2.0/24"] }),
             "aliases.y.entries[0]",
-            "no IP address",
+            "not an IP address",
         ),
         (
             "aliases.z",
             json!({ "alias_type": "port", "entries": ["80", "9-8"] }),
             "aliases.z.entries[1]",
-            "no port",
+            "not a port",
         ),
-        ("schedules.s", json!({ "time_ranges": "8-17" }), "schedules.s.time_ranges", "no range"),
+        (
+            "schedules.s",
+            json!({ "time_ranges": "8-17" }),
+            "schedules.s.time_ranges",
+            "not a time range",
+        ),
         (
             "schedules.t",
             json!({ "time_ranges": "65535:00-17:00" }),
             "schedules.t.time_ranges",
-            "no range",
+            "not a time range",
         ),
         (
             "schedules.u",
             json!({ "time_ranges": "08:00-17:00", "days_of_week": "monday" }),
             "schedules.u.days_of_week",
-            "none of mon",
+            "not one of mon",
         ),
         (
             "rules.a",
@@ -88,7 +98,7 @@ fn everything_that_is_wrong_is_told_at_once_with_its_path() {
             "rules.b",
             json!({ "action": "block", "dst_addr": "192.0.2.1/24" }),
             "rules.b.dst_addr",
-            "host bits zero",
+            "zero host bits",
         ),
         (
             "rules.c",
@@ -112,16 +122,16 @@ fn everything_that_is_wrong_is_told_at_once_with_its_path() {
             "rules.f",
             json!({ "action": "block", "dst_addr": "self", "direction": "out" }),
             "rules.f.direction",
-            "never goes out",
+            "cannot be out",
         ),
         (
             "rules.g",
             json!({ "action": "block", "src_addr": "self" }),
             "rules.g.src_addr",
-            "no address",
+            "not an address",
         ),
         ("rules.h;drop", json!({ "action": "block" }), "rules", "letters, digits"),
-        ("nat.a", json!({ "nat_type": "nat64" }), "nat.a.nat_type", "not provided"),
+        ("nat.a", json!({ "nat_type": "nat64" }), "nat.a.nat_type", "not supported"),
         ("nat.b", json!({ "nat_type": "dnat" }), "nat.b.redirect_addr", "is missing"),
         (
             "nat.c",
@@ -133,13 +143,13 @@ fn everything_that_is_wrong_is_told_at_once_with_its_path() {
             "nat.d",
             json!({ "nat_type": "binat", "redirect_addr": "192.0.2.1" }),
             "nat.d.src_addr",
-            "one inner address",
+            "single inside address",
         ),
         (
             "nat.e",
             json!({ "nat_type": "dnat", "protocol": "tcp", "redirect_addr": "192.0.2.1", "redirect_port": "1-2" }),
             "nat.e.redirect_port",
-            "one port",
+            "single port",
         ),
         (
             "nat.f",
@@ -159,16 +169,16 @@ fn everything_that_is_wrong_is_told_at_once_with_its_path() {
         let (kind, id) = at.split_once('.').unwrap();
         all[kind][id] = value.clone();
     }
-    let errors = check(all).expect_err("all of it is wrong");
-    for (at, _, path, words) in rows {
+    let errors = check(all).expect_err("every row is invalid");
+    for (at, _, path, expected) in rows {
         let path = format!("firewall.{path}");
-        let found = errors.iter().any(|(p, message)| *p == path && message.contains(words));
-        assert!(found, "{at}: no {path} with {words:?} in {errors:#?}");
+        let found = errors.iter().any(|(p, message)| *p == path && message.contains(expected));
+        assert!(found, "{at}: no {path} with {expected:?} in {errors:#?}");
     }
 }
 
 #[test]
-fn a_translation_that_a_pool_does_already_is_refused() {
+fn source_nat_for_cgnat_addresses_is_rejected() {
     let tree = |nat: Value| {
         json!({
             "groups": { "south": {
@@ -184,7 +194,7 @@ fn a_translation_that_a_pool_does_already_is_refused() {
     };
     let binat =
         json!({ "nat_type": "binat", "src_addr": "100.64.0.9", "redirect_addr": "203.0.113.9" });
-    let errors = Configuration::check(&tree(binat)).expect_err("it has a port block");
+    let errors = Configuration::check(&tree(binat)).expect_err("the address is behind CGNAT");
     assert_eq!(errors[0].path, "firewall.nat.x.src_addr");
     let forward =
         json!({ "nat_type": "dnat", "dst_addr": "203.0.113.9", "redirect_addr": "100.64.0.9" });

@@ -12,7 +12,7 @@ fn ipv6(delegated: &str, delegated_len: u8) -> Ipv6Config {
 }
 
 #[test]
-fn a_right_request_becomes_domain_types() {
+fn a_valid_request_converts_to_domain_types() {
     let plan = request().plan().unwrap();
     assert_eq!(plan.groups[0].id, GroupId(1));
     assert_eq!(plan.groups[0].services, [GroupService::Pppoe, GroupService::Dhcp]);
@@ -26,12 +26,12 @@ fn a_right_request_becomes_domain_types() {
     assert_eq!(plan.subscribers[1].password, Secret::new("p2"));
 }
 
-/// Spoils the right request in one place.
-type Spoil = fn(&mut InitRequest);
+/// Makes one field of the valid request invalid.
+type Mutation = fn(&mut InitRequest);
 
 #[test]
-fn each_mistake_is_reported_at_its_place() {
-    let rows: &[(&str, Spoil)] = &[
+fn each_error_is_reported_with_its_path() {
+    let rows: &[(&str, Mutation)] = &[
         ("cluster_name", |r| r.cluster_name = "a b".into()),
         ("admin.username", |r| r.admin.username = String::new()),
         ("admin.password", |r| r.admin.password = Secret::new("short")),
@@ -93,31 +93,31 @@ fn each_mistake_is_reported_at_its_place() {
         ("subscribers[0].address", |r| r.subscribers[0].address = Some("192.0.2.9".into())),
         ("subscribers[1].address", |r| r.subscribers[0].address = r.subscribers[1].address.clone()),
     ];
-    for (n, (path, spoil)) in rows.iter().enumerate() {
-        let mut wrong = request();
-        spoil(&mut wrong);
-        let errors = wrong.plan().expect_err(path);
+    for (n, (path, mutate)) in rows.iter().enumerate() {
+        let mut invalid = request();
+        mutate(&mut invalid);
+        let errors = invalid.plan().expect_err(path);
         let paths: Vec<_> = errors.iter().map(|e| e.path.as_str()).collect();
         assert_eq!(paths, [*path], "row {n}: {errors:?}");
     }
 }
 
 #[test]
-fn all_mistakes_are_reported_at_once_up_to_a_bound() {
-    let mut wrong = request();
-    wrong.groups[0].vrid = 0;
-    wrong.pools[1].gateway = "here".into();
-    wrong.subscribers[0].password = Secret::new("");
-    assert_eq!(wrong.plan().unwrap_err().len(), 3);
+fn all_errors_are_reported_up_to_the_limit() {
+    let mut invalid = request();
+    invalid.groups[0].vrid = 0;
+    invalid.pools[1].gateway = "here".into();
+    invalid.subscribers[0].password = Secret::new("");
+    assert_eq!(invalid.plan().unwrap_err().len(), 3);
 
-    wrong.subscribers = vec![wrong.subscribers[0].clone(); 500];
-    let errors = wrong.plan().unwrap_err();
+    invalid.subscribers = vec![invalid.subscribers[0].clone(); 500];
+    let errors = invalid.plan().unwrap_err();
     assert_eq!(errors.len(), ERRORS_MAX);
     assert!(errors[ERRORS_MAX - 1].message.starts_with("and "), "{errors:?}");
 }
 
 #[test]
-fn no_group_is_a_mistake_and_no_pool_is_not() {
+fn a_group_is_required_and_pools_are_optional() {
     let mut r = request();
     (r.pools, r.subscribers) = (vec![], vec![]);
     assert!(r.plan().is_ok());
@@ -126,7 +126,7 @@ fn no_group_is_a_mistake_and_no_pool_is_not() {
 }
 
 #[test]
-fn a_whole_configuration_stands_in_the_place_of_groups_and_pools() {
+fn a_full_configuration_replaces_groups_and_pools() {
     let sample = include_str!("../../../../../deploy/config/cluster.toml");
     let request: InitRequest = toml::from_str(sample).unwrap();
     let plan = request.plan().unwrap();
@@ -141,9 +141,9 @@ fn a_whole_configuration_stands_in_the_place_of_groups_and_pools() {
     let mut twice = request.clone();
     twice.groups = self::request().groups;
     assert_eq!(paths(&twice), ["groups"]);
-    let mut wrong = request.clone();
-    wrong.config.as_mut().unwrap()["pools"]["dhcp"]["lease_s"] = 1.into();
-    assert_eq!(paths(&wrong), ["config.pools.dhcp.lease_s"]);
-    wrong.config = Some(serde_json::json!({}));
-    assert_eq!(paths(&wrong), ["config.groups"], "nobody could be served");
+    let mut invalid = request.clone();
+    invalid.config.as_mut().unwrap()["pools"]["dhcp"]["lease_s"] = 1.into();
+    assert_eq!(paths(&invalid), ["config.pools.dhcp.lease_s"]);
+    invalid.config = Some(serde_json::json!({}));
+    assert_eq!(paths(&invalid), ["config.groups"], "at least one group is required");
 }
